@@ -16,14 +16,21 @@ package struct ClusterSearch: Sendable {
     /// What this node answers. The caller must store a changed record before any other node can see it.
     package private(set) var report: DiscoveryReport
     private let size: Int
+    private let namedFounders: Set<String>
     /// Once set, this node never proposes a new cluster.
     private var hasSeenCluster = false
     /// The addresses of the last proposal. Those nodes may have made their promise, so they are asked even after DNS
     /// has stopped showing them.
     private var proposed: [PeerAddress] = []
 
-    /// - Parameter size: the number of nodes that form a new cluster.
-    package init(_ report: DiscoveryReport, size: Int) { (self.report, self.size) = (report, size) }
+    /// - Parameters:
+    ///   - size: the number of nodes that form a new cluster.
+    ///   - founders: unless empty, exactly these nodes form it, however many others DNS shows.
+    package init(_ report: DiscoveryReport, size: Int, founders: Set<String> = []) {
+        self.report = report
+        self.size = founders.isEmpty ? size : founders.count
+        namedFounders = founders
+    }
 
     /// The addresses to ask in addition to those in DNS.
     package var knownAddresses: [PeerAddress] { proposed + (report.record.map { Array($0.members.values) } ?? []) }
@@ -97,6 +104,20 @@ package struct ClusterSearch: Sendable {
             report.record = record
             return nil
         }
+        guard !namedFounders.isEmpty else { return propose(listed, round) }
+        guard namedFounders.contains(report.name) else {
+            return "only \(list(Array(namedFounders))) may form the cluster"
+        }
+        let missing = namedFounders.subtracting(listed.compactMap { round.answers[$0]?.name })
+        guard missing.isEmpty else {
+            return "no answer from the founders \(list(Array(missing))) yet: "
+                + "they are not running or not in DNS, UDP is blocked, or they have another cluster secret"
+        }
+        return propose(listed.filter { namedFounders.contains(round.answers[$0]?.name ?? "") }, round)
+    }
+
+    /// Proposes these nodes as the founders, and makes the promise if they all agree. Otherwise, returns the reason.
+    private mutating func propose(_ listed: [PeerAddress], _ round: DiscoveryRound) -> String? {
         guard listed.count == size else {
             return "DNS shows \(listed.count) nodes, and a new cluster needs exactly \(size)"
         }

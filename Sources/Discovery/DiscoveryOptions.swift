@@ -4,6 +4,8 @@ package struct DiscoveryOptions: Hashable, Sendable {
     package var hostName = ""
     /// `cluster_formation.target_cluster_size_hint`: the number of nodes that form a new cluster.
     package var size = 0
+    /// `cluster_formation.dns.founders`: the names of those nodes. If it is not empty, it replaces `size`.
+    package var founders: Set<String> = []
     /// `cluster_formation.discovery_retry_interval`, in milliseconds.
     package var retryInterval = 1_000
     /// `cluster_formation.discovery_retry_limit`; nil to wait forever.

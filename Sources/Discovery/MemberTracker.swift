@@ -9,6 +9,12 @@ package struct MemberTracker: Sendable {
     /// Starts with the result of the search.
     package init(_ report: DiscoveryReport) { self.report = report }
 
+    /// Returns the sorted names of the nodes that have started as members of another cluster.
+    package func foreignNodes(among answers: [DiscoveryReport]) -> [String] {
+        let records = answers.compactMap(\.record).filter { $0.stage != .promised }
+        return Set(records.filter { $0.founders != report.record?.founders }.map(\.name)).sorted()
+    }
+
     /// Evaluates one round.
     ///
     /// - Parameter members: the numbers of the nodes in the cluster's metadata.

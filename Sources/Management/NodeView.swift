@@ -11,6 +11,8 @@ import Topology
 package struct NodeView: Sendable {
     private let broker: NIOLoopBound<NodeBroker>
     private let eventLoop: any EventLoop
+    /// Peer discovery keeps this current.
+    package let foreignNodes = ForeignNodes()
     let changeOrder = ChangeOrder()
     let lanes = ScanLanes()
     let keeper: HistoryKeeper

@@ -32,6 +32,7 @@ struct Overview {
         // Only for who sees the nodes.
         var churn_rates: JSON?
         var node: String?
+        var foreign_nodes: [String]?
         var listeners: [ListenerView]?
         var contexts: [ContextView]?
         var cluster_tags: JSON
@@ -106,6 +107,7 @@ struct Overview {
         let held = (nodes.map(\.held) + orphans).reduce(HeldMessages(), +)
         let own = managementListeners
         let faults = nodes.flatMap { $0.faults ?? [] }
+        let foreignNodes = await view.foreignNodes.names
         return try await view.look { broker in
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
@@ -120,7 +122,7 @@ struct Overview {
                     queues: topology.virtualHosts.reduce(0) { $0 + topology.queueCount(vhost: $1.name) }),
                 queue_totals: held.lengths, message_stats: JSON(summing: nodes.flatMap(\.messages)),
                 churn_rates: JSON(summing: nodes.flatMap(\.churn)),
-                node: node,
+                node: node, foreign_nodes: foreignNodes,
                 listeners: nodes.flatMap(\.listeners) + own.map { ListenerView(node, $0.protocolName, $0.address) },
                 contexts: topology.nodes.compactMap { ContextView($0) }, cluster_tags: topology.clusterTags,
                 unstarted_links: UnstartedLinks(in: topology, for: principal),

@@ -99,6 +99,7 @@ package struct ClusterReport: Sendable {
     package var isHealthy: Bool {
         reachesAllNodes && nodes(.drained).count < nodes.count && missingLinks.isEmpty && unreadyNodes.isEmpty
             && leaders.leaderless.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
+            && foreignNodes.isEmpty
     }
 
     var configurationFaults: [JSON] { overview["configuration_faults"]?.array ?? [] }
@@ -110,6 +111,9 @@ package struct ClusterReport: Sendable {
             return names.isEmpty ? nil : "\(text) on \(view.names.list(names.sorted()))"
         }
     }
+
+    /// Nodes of another cluster that share this one's DNS name.
+    private var foreignNodes: [String] { (overview["foreign_nodes"]?.array ?? []).map(\.text.printable) }
 
     private var mqttStores: [JSON] { overview["mqtt_stores"]?.array ?? [] }
 
@@ -137,6 +141,7 @@ package struct ClusterReport: Sendable {
         if let caveat = view.caveat { return [caveat] }
         let names = view.names
         var parts: [String] = []
+        if !foreignNodes.isEmpty { parts.append("DNS shows another cluster: \(foreignNodes.joined(separator: ", "))") }
         if case let down = nodes(.down), !down.isEmpty { parts.append(clause(down, "down")) }
         for node in nodes(.unreachable) {
             let witnesses = names.list(view.witnesses(of: node))

@@ -13,7 +13,7 @@ extension RabbitMQKeys {
             keys: ["quorum_queue.property_equivalence.*"]),
         passedOver("replication is tuned automatically", keys: ["raft.*", "quorum_queue.*", "metadata_store.*"]),
         passedOver(
-            "peers are discovered only through cluster_formation.classic_config.nodes or DNS",
+            "peers are discovered only through cluster_formation.classic_config.nodes, DNS or the pod's name",
             keys: [
                 "cluster_formation.aws.*", "cluster_formation.consul.*", "cluster_formation.discovery_*",
                 "cluster_formation.dns.*", "cluster_formation.etcd.*", "cluster_formation.internal_lock_retries",

@@ -4,11 +4,11 @@ import PeerLink
 import Primitives
 import Replication
 
-// The keys of peer discovery by DNS. They are in effect only with that backend, so they are read together.
+// The keys of peer discovery. Their effect depends on the backend, so they are read together.
 extension ServerConfiguration {
     private static let backendKey = "cluster_formation.peer_discovery_backend"
     private static let hostNameKey = "cluster_formation.dns.hostname"
-    private static let sizeKey = "cluster_formation.target_cluster_size_hint"
+    static let sizeKey = "cluster_formation.target_cluster_size_hint"
 
     /// Each returns what is expected if the value is invalid.
     private static let discoveryOptions: [String: @Sendable (inout DiscoveryOptions, String) -> String?] = [
@@ -20,6 +20,13 @@ extension ServerConfiguration {
             options.size = Int(value) ?? 0
             let limit = GroupDescriptor.voterLimit
             return 2...limit ~= options.size ? nil : "a number from 2 to \(limit)"
+        },
+        "cluster_formation.dns.founders": { options, value in
+            let names = value.split(separator: ",").map { $0.trimmed.replacing("@", with: "-") }
+            options.founders = Set(names)
+            let limit = GroupDescriptor.voterLimit
+            let areValid = options.founders.count { DiscoveryOptions.isValid(nodeName: $0) } == names.count
+            return areValid && 2...limit ~= names.count ? nil : "2 to \(limit) different node names, with commas"
         },
         "cluster_formation.discovery_retry_interval": { options, value in
             options.retryInterval = Int(value) ?? 0
@@ -41,13 +48,14 @@ extension ServerConfiguration {
 
     static let discoveryKeys: [String: Parser] = {
         var keys = discoveryOptions.mapValues { _ -> Parser in { _, _ in nil } }
+        for key in [StatefulSet.startKey, StatefulSet.suffixKey] { keys[key] = { _, _ in nil } }
         keys[backendKey] = { configuration, value in
             let name = value.lowercased()
             configuration.discovery = ["dns", "rabbit_peer_discovery_dns"].contains(name) ? DiscoveryOptions() : nil
             let isClassic = ["classic_config", "classic", "config", "rabbit_peer_discovery_classic_config"].contains(
                 name)
-            return isClassic || configuration.discovery != nil
-                ? nil : "classic_config or dns; use dns for Kubernetes and Consul"
+            return isClassic || configuration.discovery != nil || StatefulSet.backendNames.contains(name)
+                ? nil : "classic_config, dns or k8s; use dns for Consul"
         }
         return keys
     }()
@@ -55,7 +63,12 @@ extension ServerConfiguration {
     /// Reads the options, and makes this node the only one until discovery has found the others.
     mutating func settleDiscovery(_ settings: [Setting], on machine: Machine, _ problems: inout [ConfigurationError]) {
         let backend = ServerConfiguration.backendKey
-        for setting in settings {
+        let isPod = settings.contains { $0.key == backend && StatefulSet.backendNames.contains($0.value.lowercased()) }
+        if isPod { settleStatefulSet(settings, on: machine, &problems) }
+        for setting in settings where !(isPod && StatefulSet.keys.contains(setting.key)) {
+            if [StatefulSet.startKey, StatefulSet.suffixKey].contains(setting.key) {
+                warnings.append("\(setting.origin): \(setting.key) has no effect: \(backend) is not k8s")
+            }
             guard let parse = ServerConfiguration.discoveryOptions[setting.key] else { continue }
             guard var options = discovery else {
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(backend) is not dns")
@@ -67,7 +80,9 @@ extension ServerConfiguration {
             discovery = options
         }
         guard let discovery else { return }
-        for key in [ServerConfiguration.hostNameKey, ServerConfiguration.sizeKey] where hasOrigins[key] == nil {
+        let required =
+            [ServerConfiguration.hostNameKey] + (discovery.founders.isEmpty ? [ServerConfiguration.sizeKey] : [])
+        for key in required where hasOrigins[key] == nil {
             problems.append(located("\(backend) = dns requires \(key)"))
         }
         if !hasPeerSecret {
@@ -76,13 +91,34 @@ extension ServerConfiguration {
         if !nodes.isEmpty {
             warnings.append(located("cluster_formation.classic_config has no effect: \(backend) is dns").description)
         }
-        let name = hasNodeName ? nodeName : machine.nodeName ?? (machine.hostName.isEmpty ? nodeName : machine.hostName)
+        let name = discoveryName(on: machine)
         nodeName = String(name.map { $0 == "@" ? "-" : $0 })
         if !DiscoveryOptions.isValid(nodeName: nodeName) {
             problems.append(located("node.name = \(name): expected at most 253 ASCII characters without spaces"))
         }
         let address = ListenAddress(host: discovery.listenHost ?? ListenAddress.everywhere, port: Int(discovery.port))
         nodes = [ConfiguredNode(id: NodeID(1), name: nodeName, address: address)]
+    }
+
+    private func discoveryName(on machine: Machine) -> String {
+        hasNodeName ? nodeName : machine.nodeName ?? (machine.hostName.isEmpty ? nodeName : machine.hostName)
+    }
+
+    private mutating func settleStatefulSet(
+        _ settings: [Setting], on machine: Machine, _ problems: inout [ConfigurationError]
+    ) {
+        if !nodes.isEmpty {
+            let warning = "cluster_formation.classic_config has no effect: \(ServerConfiguration.backendKey) is k8s"
+            warnings.append(located(warning).description)
+        }
+        do throws(ConfigurationError) {
+            let pods = try StatefulSet(nodeName: discoveryName(on: machine), settings: settings)
+            nodes = pods.nodes
+            nodeName = pods.ownName
+            hasNumber = pods.own.id
+        } catch {
+            problems.append(located(error.description))
+        }
     }
 
     /// Replaces the nodes with those that discovery has found.

@@ -84,6 +84,7 @@ extension ServerConfiguration {
                     + "\(GroupDescriptor.voterLimit), because every node votes on the metadata")
         }
         nodes.sort { $0.id < $1.id }
+        guard hasNumber == nil else { return }
         let isNamed = hasNodeName || nodes.isEmpty || nodes.contains { $0.name == nodeName }
         let wanted = isNamed ? nodeName : machine.nodeName ?? ""
         let parts = wanted.split(separator: "@", maxSplits: 1).map { String($0) }

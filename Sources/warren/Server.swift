@@ -124,7 +124,7 @@ struct Server: Service {
                 }
             }
             tasks.addTask { await certificates.watch(hangups, on: loop, logger: logger) }
-            tasks.addTask { await discovery?.trackMembers(of: node, configuration: configuration) }
+            tasks.addTask { await discovery?.trackMembers(of: node, view: view, configuration: configuration) }
             try await gracefulShutdown()
             logger.info("stopping")
             try await resources.stop()

@@ -122,6 +122,14 @@ struct ClusterSearchTests {
         #expect(network.record("a")?.members["b"] == Network.address("m"))
     }
 
+    @Test func trackerNamesOnlyTheNodesOfAnotherCluster() throws {
+        var network = Network("abcdxyz")
+        network.settle("abc", dns: "abc")
+        network.settle("xyz", dns: "xyz")
+        let tracker = MemberTracker(try #require(network.searches["a"]).report)
+        #expect(tracker.foreignNodes(among: network.searches.values.map(\.report)) == ["x", "y", "z"])
+    }
+
     @Test func aTruncatedRecordIsNotRead() throws {
         var network = Network("abc")
         network.settle("abc", dns: "abc")

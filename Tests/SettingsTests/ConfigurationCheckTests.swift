@@ -81,7 +81,7 @@ import Testing
     @Test(arguments: [
         ("auth_backends.1 = kerberos", "expected internal, "),
         ("auth_backends.2.authn = http", "auth_http.user_path is not set"),
-        ("cluster_formation.peer_discovery_backend = k8s", "expected classic_config or dns"),
+        ("cluster_formation.peer_discovery_backend = etcd", "expected classic_config, dns or k8s"),
         ("management.restrictions.operator_policy_changes.disabled = true", "cannot be restricted"),
         ("default_limits.vhosts.a.max_queues = 1", "warren limit set"),
         ("default_pass = encrypted:abc", "default_pass = ********: expected the plain password"),

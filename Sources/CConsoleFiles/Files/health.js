@@ -83,6 +83,7 @@ function banner(health) {
   /** @type {string[]} */
   const alarms = health.alarms.map((/** @type {Item} */ { resource, node }) => `${resource} alarm on ${node}`)
   const isGrave = !health.in_majority || alarms.length > 0 || health.leaderless_count > 0 || isFullyDrained(health)
+    || !!health.foreign_nodes
   /** @type {Item[]} */
   const incomplete = health.incomplete_replicas ?? []
   /** @type {Item[]} */
@@ -91,6 +92,8 @@ function banner(health) {
     || (health.nodes > 1 && (!health.fault_tolerance || health.queue_fault_tolerance === 0))
   return h("div", { class: isGrave ? "grave" : isDegraded ? "troubled" : "calm" },
     health.in_majority ? majority(health) : minority(health),
+    !!health.foreign_nodes && h("p", { key: "foreign" }, h("b", null, "DNS shows another cluster: "),
+      health.foreign_nodes.join(", "), "."),
     incomplete.length > 0 && h("p", { key: "incomplete" }, h("b", null, "Replicas that lack messages: "),
       incomplete.map((replica, index) => [index > 0 && ", ", queueLink(replica), " on " + replica.node]), "."),
     alarms.length > 0 && h("p", { key: "alarms" }, h("b", null, "Publishers are blocked: "), alarms.join(", "), "."),

@@ -33,7 +33,7 @@ package final class PeerDiscovery: Sendable {
     ///
     /// - Throws: if the retry limit is reached, or the record cannot be stored.
     package func findCluster(isStopping: () -> Bool) async throws -> DiscoveryRecord? {
-        var search = ClusterSearch(published.withLock { $0 }, size: options.size)
+        var search = ClusterSearch(published.withLock { $0 }, size: options.size, founders: options.founders)
         var logged: (reason: String, at: ContinuousClock.Instant)?
         var retries = 0
         while !isStopping() {
@@ -71,17 +71,27 @@ package final class PeerDiscovery: Sendable {
     /// - Parameters:
     ///   - cluster: returns the numbers of the nodes in the metadata, and of those that replication reaches.
     ///   - follow: is given the current addresses after each round.
+    ///   - onForeignNodes: is given the nodes in DNS that belong to another cluster, whenever they change.
     package func trackMembers(
-        cluster: () async throws -> (members: Set<UInt16>, connected: Set<UInt16>), follow: (DiscoveryRecord) -> Void
+        cluster: () async throws -> (members: Set<UInt16>, connected: Set<UInt16>), follow: (DiscoveryRecord) -> Void,
+        onForeignNodes: ([String]) async -> Void
     ) async {
         var tracker = MemberTracker(published.withLock { $0 })
         var isFailing = false
+        var foreignNodes: [String] = []
         while !Task.isCancelled {
             let (listed, failure) = await lookUp()
             let known = tracker.report.record?.members ?? [:]
             let answers = await socket.ask(Set(listed + (failure?.partial ?? []) + known.values))
             guard !Task.isCancelled, let state = try? await cluster() else { break }
             tracker.update(answers: answers, members: state.members)
+            let found = tracker.foreignNodes(among: (listed + (failure?.partial ?? [])).compactMap { answers[$0] })
+            // A failed lookup does not show that the other cluster is gone.
+            if found != foreignNodes && (failure == nil || !found.isEmpty) {
+                foreignNodes = found
+                log(foreignNodes: found)
+                await onForeignNodes(found)
+            }
             if let record = tracker.report.record {
                 for (name, address) in record.members where known[name, default: address] != address {
                     logger.info("\(name) has a new address", metadata: ["address": "\(address)"])
@@ -98,6 +108,13 @@ package final class PeerDiscovery: Sendable {
             let isSettled = !state.members.isEmpty && state.members == state.connected
             try? await Task.sleep(for: .seconds(isSettled ? 5 : 1))
         }
+    }
+
+    private func log(foreignNodes: [String]) {
+        guard !foreignNodes.isEmpty else { return logger.notice("DNS no longer shows another cluster") }
+        logger.error(
+            "DNS shows nodes of another cluster; clients that use this name see two separate sets of queues",
+            metadata: ["name": "\(options.hostName)", "nodes": "\(foreignNodes)"])
     }
 
     private func publish(_ report: DiscoveryReport) throws(DiscoveryFailure) {

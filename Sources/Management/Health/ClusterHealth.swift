@@ -23,6 +23,8 @@ struct ClusterHealth {
         var nodes: Int
         /// Whether this node reaches a majority of the nodes, counting itself.
         var in_majority: Bool
+        /// Nodes of another cluster that share this one's DNS name.
+        var foreign_nodes: [String]?
         var unreachable: [String]
         /// Reachable nodes that cannot do their part yet, for example because they are rejoining.
         var not_ready: [String]
@@ -108,7 +110,7 @@ struct ClusterHealth {
         let (name, isInMajority) = try await view.look { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
         let topology = try await view.look { $0.topology }
         return Answer(
-            node: name, nodes: nodes.count, in_majority: isInMajority,
+            node: name, nodes: nodes.count, in_majority: isInMajority, foreign_nodes: await view.foreignNodes.names,
             unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unready.map(\.name),
             drained: running.filter { $0.being_drained == true }.map(\.name), missing_links: nodes.unlinkedPairs,
             alarms: alarms, fault_tolerance: tolerance.failures(amongMembers: nodes.map(\.name)),

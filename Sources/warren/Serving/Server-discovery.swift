@@ -1,6 +1,7 @@
 import Discovery
 import Gateway
 import Logging
+import Management
 import NIOCore
 import PeerLink
 import Primitives
@@ -18,7 +19,7 @@ extension PeerDiscovery {
     }
 
     /// Passes changed addresses to the running node until the task is cancelled.
-    func trackMembers(of node: NIOLoopBound<RunningNode>, configuration: ServerConfiguration) async {
+    func trackMembers(of node: NIOLoopBound<RunningNode>, view: NodeView, configuration: ServerConfiguration) async {
         await trackMembers {
             try await node.eventLoop.submit {
                 let replication = node.value.replication
@@ -28,6 +29,8 @@ extension PeerDiscovery {
             }.get()
         } follow: { record in
             node.eventLoop.execute { node.value.follow(record.nodes, configuration: configuration) }
+        } onForeignNodes: {
+            await view.foreignNodes.update($0)
         }
     }
 }
