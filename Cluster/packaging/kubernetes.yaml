@@ -82,6 +82,8 @@ spec:
             matchLabels: {app: warren}
       ports:
         - {port: 25672}
+        # Only for cluster_formation.peer_discovery_backend = dns.
+        - {port: 25672, protocol: UDP}
 ---
 # Keep a majority, two of the three nodes, running during voluntary disruptions.
 apiVersion: policy/v1
@@ -101,7 +103,7 @@ metadata:
   labels: {app: warren}
 spec:
   serviceName: warren-nodes
-  # Must match the number of WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_N variables below.
+  # From 3 to 7. When you lower it, run `warren cluster forget` for each pod that goes (see docs/installation.md).
   replicas: 3
   # A node is ready only when a majority is running, so the pods must start in parallel.
   podManagementPolicy: Parallel
@@ -114,8 +116,7 @@ spec:
       # Service variables such as WARREN_PORT would mix with the variables that configure Warren.
       enableServiceLinks: false
       # A terminating pod waits until it can stop without the loss of a quorum (see preStop below). If another pod has a
-      # new, empty disk, that lasts until all data is copied, so allow enough time to copy a full disk. Pods that all
-      # terminate at once wait for each other. To stop them all: kubectl delete pod -l app=warren --grace-period=60
+      # new, empty disk, that lasts until all data is copied, so allow enough time to copy a full disk.
       terminationGracePeriodSeconds: 3600
       securityContext:
         runAsNonRoot: true
@@ -141,12 +142,13 @@ spec:
             # listen on it before the cluster's DNS has a record for it.
             - name: WARREN_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_1
-              value: warren-0@warren-0.warren-nodes.$(NAMESPACE).svc.cluster.local
-            - name: WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_2
-              value: warren-1@warren-1.warren-nodes.$(NAMESPACE).svc.cluster.local
-            - name: WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_3
-              value: warren-2@warren-2.warren-nodes.$(NAMESPACE).svc.cluster.local
+            - name: WARREN_CLUSTER_FORMATION_PEER_DISCOVERY_BACKEND
+              value: k8s
+            - name: WARREN_CLUSTER_FORMATION_K8S_HOSTNAME_SUFFIX
+              value: .warren-nodes.$(NAMESPACE).svc.cluster.local
+            # The first three pods form the cluster, and any others join it. Scaling does not change this number.
+            - name: WARREN_CLUSTER_FORMATION_TARGET_CLUSTER_SIZE_HINT
+              value: "3"
             - name: WARREN_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: warren, key: cluster-secret}}
             # The NetworkPolicy above protects the peer port. If the network itself is not trusted, give
@@ -187,15 +189,16 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Waits, without a time limit, until no queue would lose its quorum, then moves leaders and clients
-                # to the other nodes. The user must be an administrator.
+                # Waits until no queue would lose its quorum, unless waiting cannot help, and says so in the pod's log.
+                # Then moves leaders and clients to the other nodes, for which the user must be an administrator.
                 command:
                   - bash
                   - -c
                   - |
-                    as=(--user "$WARREN_DEFAULT_USER" --password "$WARREN_DEFAULT_PASS")
-                    until warren check quorum "${as[@]}"; do sleep 1; done
-                    warren drain "${as[@]}"
+                    as=(--user="$WARREN_DEFAULT_USER" --password="$WARREN_DEFAULT_PASS")
+                    warren await-online-quorum-plus-one --before-stop --timeout 3540 --down-timeout 120 "${as[@]}" \
+                        2>&1 | tee -a /proc/1/fd/2
+                    warren drain --request-timeout 30 "${as[@]}"
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}

@@ -12,6 +12,7 @@ import kubernetes_validate
 import pytest
 import yaml
 
+from kubelet import Manifest
 from single import BINARY, ROOT
 
 PLACE = ROOT / "Cluster/packaging"
@@ -116,29 +117,14 @@ def test_kubernetes_accepts_the_manifest(document):
 
 
 @pytest.mark.parametrize("ordinal", range(STATEFUL_SET["spec"]["replicas"]))
-def test_a_pod_finds_its_number_and_the_others(ordinal, tmp_path):
-    known = {
-        "metadata.namespace": "shop", "metadata.name": f"{STATEFUL_SET['metadata']['name']}-{ordinal}",
-        "cluster-secret": "c", "user": "u", "password": "p"}
-    variables = {}
-    for entry in CONTAINER["env"]:
-        source = entry.get("valueFrom", {})
-        name = source.get("fieldRef", {}).get("fieldPath") or source.get("secretKeyRef", {}).get("key")
-        # As the kubelet does: a variable can be used behind its definition.
-        text = known[name] if name else re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], entry["value"])
-        variables[entry["name"]] = text
+def test_the_settings_of_a_pod_cause_no_warning(ordinal, tmp_path):
+    variables = Manifest().variables(f"warren-{ordinal}")
     (tmp_path / "conf.d").mkdir()
     for name, text in MANIFEST[0]["data"].items():
         (tmp_path / "conf.d" / name).write_text(text)
     (tmp_path / "warren.conf").write_text((PLACE / "container.conf").read_text())
     done = run(BINARY, "config", "check", "--config", tmp_path / "warren.conf", **variables)
     assert (done.returncode, done.stderr) == (0, "")
-    settings = dict(line.split("  # ")[0].split(" = ") for line in done.stdout.splitlines())
-    nodes = {key: value for key, value in settings.items() if ".nodes." in key}
-    assert len(nodes) == STATEFUL_SET["spec"]["replicas"]
-    own = nodes[f"cluster_formation.classic_config.nodes.{ordinal + 1}"]
-    service = STATEFUL_SET["spec"]["serviceName"]
-    assert own == f"{settings['node.name']}@{settings['node.name']}.{service}.shop.svc.cluster.local"
 
 
 def test_the_optional_listeners_can_be_reached(tmp_path):
@@ -160,7 +146,7 @@ def test_the_probes_and_the_end_of_a_pod_are_commands():
         assert_is_known(CONTAINER[name]["exec"]["command"])
     shell, *arguments = CONTAINER["lifecycle"]["preStop"]["exec"]["command"]
     assert run(shell, "-n", *arguments).returncode == 0
-    for command in re.findall(r"\bwarren [a-z]+(?: [a-z]+)?", arguments[-1]):
+    for command in re.findall(r"\bwarren [a-z-]+(?: [a-z]+)?", arguments[-1]):
         assert_is_known(command.split())
 
 
@@ -170,6 +156,7 @@ def test_a_rollout_waits_for_the_probes():
     assert CONTAINER["livenessProbe"]["exec"]["command"] == ["warren", "check", "alive"]
     script = CONTAINER["lifecycle"]["preStop"]["exec"]["command"][-1]
     wait, goodbye = (line for line in script.splitlines() if "warren " in line)
-    assert re.fullmatch(r'until warren check quorum "\$\{as\[@\]\}"; do sleep 1; done', wait)
+    timeout = int(re.match(r"warren await-online-quorum-plus-one --before-stop --timeout (\d+) ", wait)[1])
+    assert 30 < POD["terminationGracePeriodSeconds"] - timeout <= 60
     assert goodbye.startswith("warren drain")
     assert POD["terminationGracePeriodSeconds"] >= 3600
