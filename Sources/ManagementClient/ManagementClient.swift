@@ -118,6 +118,12 @@ package actor ManagementClient {
         try await ask(.GET, path, query: query, .none)
     }
 
+    /// Returns the node's metrics in Prometheus's text format.
+    package func metrics() async throws(ManagementFailure) -> String {
+        let exchange = HTTPExchange(method: .GET, path: "/metrics", headers: [:], body: ByteBuffer())
+        return String(decoding: try await run(exchange, .none), as: UTF8.self)
+    }
+
     /// What a list holds. It is read in pages, so that the node does other things in between.
     package func list(_ path: [String]) async throws(ManagementFailure) -> [JSON] {
         for _ in 0..<3 {

@@ -16,17 +16,18 @@ struct Warren: AsyncParsableCommand {
             DefinitionsCommand.self, BackupCommand.self, RestoreCommand.self, ExchangeCommand.self, BindingCommand.self,
             UserCommand.self, VirtualHostCommand.self, PolicyCommand.self, PermissionCommand.self, LimitCommand.self,
             ShovelCommand.self, FederationCommand.self, ConnectionCommand.self, TopCommand.self, TraceCommand.self,
-            ConfigCommand.self, MigrateCommand.self,
+            ConfigCommand.self, MigrateCommand.self, StandaloneCommand.self,
         ])
 
     static func main() async {
         var status = ExitCode.success
+        let root: any ParsableCommand.Type = RabbitMQTool.isInvoked ? RabbitMQTool.self : Warren.self
         do {
-            var command = try parseAsRoot()
+            var command = try root.parseAsRoot()
             if var command = command as? any AsyncParsableCommand { try await command.run() } else { try command.run() }
         } catch {
-            status = exitCode(for: error)
-            report(fullMessage(for: error), isHelp: status == .success)
+            status = root.exitCode(for: error)
+            report(root.fullMessage(for: error), isHelp: status == .success)
         }
         fflush(nil)
         endProcess(status: status.rawValue)

@@ -1,0 +1,68 @@
+import Gateway
+import ManagementClient
+import Settings
+
+/// A health check of RabbitMQ's command line tools. Probes have no password, so it uses only routes without a login.
+enum RabbitMQProbe: Equatable {
+    /// The node responds.
+    case alive
+    /// The node has finished starting. It may be drained.
+    case running
+    /// Like `running`, but the tool waits for it.
+    case startup
+    /// All configured client ports are open.
+    case ports
+    /// This route below `/api/health/checks` succeeds.
+    case route([String])
+
+    /// Returns nil unless the words are a supported subcommand with its arguments.
+    init?(_ words: [String]) {
+        switch (words.first ?? "", words.count - 1) {
+        // There are no mirrored queues to wait for, but the Kubernetes operator's stop hook asks.
+        case ("ping", 0), ("await_online_synchronized_mirror", 0): self = .alive
+        case ("status", 0), ("check_running", 0), ("is_running", 0): self = .running
+        case ("await_startup", 0), ("wait", 0...1): self = .startup
+        case ("check_port_connectivity", 0): self = .ports
+        case ("node_health_check", 0): self = .route(["ready-to-serve-clients"])
+        case ("check_alarms", 0): self = .route(["alarms"])
+        case ("check_local_alarms", 0): self = .route(["local-alarms"])
+        case ("check_virtual_hosts", 0): self = .route(["virtual-hosts"])
+        case ("check_if_node_is_quorum_critical", 0): self = .route(["quorum"])
+        case ("check_port_listener", 1): self = .route(["port-listener", words[1]])
+        case ("check_protocol_listener", 1): self = .route(["protocol-listener", words[1]])
+        default: return nil
+        }
+    }
+
+    /// Returns why the check fails, or nil if it passes.
+    func failure(of client: ManagementClient, configuration: ServerConfiguration) async -> String? {
+        do throws(ManagementFailure) {
+            switch self {
+            case .alive:
+                _ = try await client.check(["is-in-service"])
+                return nil
+            case .running, .startup:
+                guard try await client.check(["is-in-service"]).isOk else { return nil }
+                return try await closedPort(of: configuration.clientListeners.filter(\.isRequired), client)
+            case .ports:
+                return try await closedPort(of: configuration.clientListeners, client)
+            case .route(let path):
+                let verdict = try await client.check(path)
+                return verdict.isOk ? nil : verdict.reason
+            }
+        } catch {
+            return error.description
+        }
+    }
+
+    private func closedPort(
+        of listeners: [ConfiguredListener], _ client: ManagementClient
+    ) async throws(ManagementFailure) -> String? {
+        for port in listeners.map(\.address.port) where port != 0 {
+            guard try await client.check(["port-listener", "\(port)"]).isOk else {
+                return "the node is not listening on port \(port)"
+            }
+        }
+        return nil
+    }
+}

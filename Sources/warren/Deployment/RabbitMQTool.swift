@@ -1,0 +1,114 @@
+import ArgumentParser
+import Foundation
+import Gateway
+import ManagementClient
+import Settings
+
+/// The subcommands of RabbitMQ's tools that health checks and stop hooks use.
+///
+/// The container image links the tools' names to `warren`, which then runs this command instead of its own.
+struct RabbitMQTool: AsyncParsableCommand {
+    private static let name = CommandLine.arguments.first?.split(separator: "/").last.map { String($0) } ?? ""
+    private static let configurationFile = "/etc/warren/warren.conf"
+
+    /// Whether the process was started under the name of one of the tools.
+    static var isInvoked: Bool {
+        ["ctl", "-diagnostics", "-upgrade", "-queues", "-streams", "-plugins"].contains { name == "rabbitmq" + $0 }
+    }
+
+    static let configuration = CommandConfiguration(
+        commandName: name, abstract: "Runs RabbitMQ's health checks and stop hooks on the Warren node of this machine.",
+        discussion: "Use 'warren' for everything else.")
+
+    @Flag(name: [.short, .long, .customShort("s"), .customLong("silent")], help: "Print nothing if a check passes.")
+    var quiet = false
+
+    @Option(name: .shortAndLong, help: "How long to wait, in seconds.")
+    var timeout: String?
+
+    @Option(name: .shortAndLong, help: "The node, which must be on this machine.")
+    var node: String?
+
+    @Flag(name: .shortAndLong, help: "Has no effect.")
+    var longnames = false
+
+    @Option(name: [.customLong("erlang-cookie"), .customLong("pid"), .customShort("P")], help: "Has no effect.")
+    var ignored: [String] = []
+
+    @Option(name: [.customShort("p"), .long], help: "Has no effect.")
+    var vhost: String?
+
+    @Argument(parsing: .allUnrecognized, help: "The subcommand and its arguments.")
+    var words: [String] = []
+
+    func validate() throws {
+        guard !words.contains("--help"), words.first != "help" else { throw CleanExit.helpRequest() }
+        guard let host = node?.split(separator: "@").dropFirst().first.map({ String($0) }) else { return }
+        guard host == Machine.this.hostName || Machine.this.isHere(host) else {
+            throw ValidationError("\(host) is another machine. Use 'warren' with --node to reach it.")
+        }
+    }
+
+    func run() async throws {
+        guard let subcommand = words.first else { throw ValidationError("Missing subcommand.") }
+        let hasFile = FileManager.default.fileExists(atPath: Self.configurationFile)
+        let local = LocalNode(try ConfigurationSources.parse(hasFile ? ["--config", Self.configurationFile] : []))
+        do {
+            if let probe = RabbitMQProbe(words) {
+                try await check(probe, on: local)
+                if !quiet { print(subcommand == "ping" ? "Ping succeeded" : "ok") }
+            } else if words == ["cluster_status"] {
+                try await check(.running, on: local)
+                // As a probe, this must not fail because another node is down.
+                try? await runWarren(["cluster", "status"], on: local)
+            } else if let arguments = try warrenArguments() {
+                try await runWarren(arguments, on: local)
+            } else {
+                complain("'\(Self.name) \(subcommand)' is not supported\(words.count > 1 ? " in this form" : "").")
+                complain(RabbitMQEquivalents.advice(for: subcommand, of: Self.name))
+                throw ExitCode(EX_USAGE)
+            }
+        } catch let failure as ManagementFailure {
+            complain(failure.description)
+            throw ExitCode(EX_UNAVAILABLE)
+        }
+    }
+
+    private func runWarren(_ arguments: [String], on local: LocalNode) async throws {
+        var command = try Warren.parseAsRoot(arguments + local.commandOptions) as? any AsyncParsableCommand
+        try await command?.run()
+    }
+
+    /// Returns the `warren` command that does the same, if the subcommand is supported.
+    private func warrenArguments() throws -> [String]? {
+        switch words {
+        case ["await_online_quorum_plus_one"]:
+            ["await-online-quorum-plus-one", "--before-stop", "--timeout=\(try seconds(default: 120))"]
+        case ["drain"], ["revive"]: words + ["--request-timeout=\(try seconds(default: 600))"]
+        default: nil
+        }
+    }
+
+    private func check(_ probe: RabbitMQProbe, on local: LocalNode) async throws {
+        let limit = try seconds(default: probe == .startup ? 300 : 60)
+        let client = try local.client(timeout: .seconds(limit))
+        var failure: String?
+        _ = try await Patience.wait(seconds: limit) {
+            failure = await probe.failure(of: client, configuration: local.configuration)
+            return failure == nil || probe != .startup
+        }
+        if let failure {
+            complain(failure)
+            throw ExitCode(EX_UNAVAILABLE)
+        }
+    }
+
+    private func seconds(default standard: Int) throws -> Int {
+        guard let timeout else { return standard }
+        let year = 365 * 86_400
+        guard let seconds = timeout == "infinity" ? year : Int(timeout), seconds > 0 else {
+            throw ValidationError("--timeout must be a positive number of seconds, or 'infinity'.")
+        }
+        return min(seconds, year)
+    }
+}

@@ -1,0 +1,107 @@
+"""The commands of RabbitMQ that the container image offers for health checks and stop hooks."""
+import re
+import subprocess
+
+import pytest
+
+from authority import Authority
+from containers import CLEAN_ENVIRONMENT
+from single import BINARY, ROOT, free_port
+
+LIVENESS = [
+    "rabbitmq-diagnostics -q ping", "rabbitmq-diagnostics check_running --quiet --timeout 30", "rabbitmqctl -q status",
+    "rabbitmq-diagnostics -n rabbit@localhost -s is_running", "rabbitmq-diagnostics -q check_virtual_hosts",
+    "rabbitmqctl -q wait --pid 1 -t 2", "rabbitmqctl -q wait /var/lib/rabbitmq/pid -t 2"]
+ALARMS = ["rabbitmq-diagnostics -q check_local_alarms", "rabbitmq-diagnostics -q check_alarms"]
+READINESS = [
+    "rabbitmq-diagnostics -q check_port_connectivity", "rabbitmq-diagnostics -q check_protocol_listener amqp",
+    "rabbitmq-diagnostics -q check_port_listener $WARREN_LISTENERS_TCP_DEFAULT", "rabbitmqctl -q node_health_check"]
+STOP_HOOK = (
+    "rabbitmq-upgrade await_online_quorum_plus_one -t 604800 && "
+    "rabbitmq-upgrade await_online_synchronized_mirror -t 604800 && rabbitmq-upgrade drain -t 604800")
+
+
+class Container:
+    """A node and a shell with the same variables, and with the image's links to the executable."""
+
+    def __init__(self, directory):
+        for tool in re.search(r"for tool in (.*?);", (ROOT / "Cluster/packaging/Dockerfile").read_text())[1].split():
+            (directory / f"rabbitmq{tool}").symlink_to(BINARY)
+        self.node = None
+        self.variables = CLEAN_ENVIRONMENT | {
+            "PATH": str(directory), "WARREN_DATA_DIR": str(directory / "data"),
+            "RABBITMQ_DEFAULT_USER": "shop", "RABBITMQ_DEFAULT_PASS": "-secret",
+            "WARREN_LISTENERS_TCP_DEFAULT": str(free_port()), "WARREN_MANAGEMENT_TCP_PORT": str(free_port()),
+            "WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_1": f"warren@127.0.0.1:{free_port()}"}
+
+    def start(self, **variables):
+        self.variables |= variables
+        self.node = subprocess.Popen([BINARY, "server"], env=self.variables)
+        self.expect(0, "rabbitmqctl await_startup --timeout 60")
+
+    def expect(self, status, *lines):
+        """Runs each line, checks its exit status, and returns the output."""
+        output = ""
+        for line in lines:
+            done = subprocess.run(
+                ["/bin/sh", "-c", line], env=self.variables, capture_output=True, text=True, timeout=90, check=False)
+            assert done.returncode == status, f"{line}: {done.stderr}"
+            output += done.stdout + done.stderr
+        return output
+
+
+@pytest.fixture
+def container(tmp_path):
+    container = Container(tmp_path)
+    yield container
+    if container.node:
+        container.node.kill()
+        container.node.wait()
+
+
+def test_probes_follow_the_state_of_the_node(container):
+    container.expect(69, *LIVENESS, *ALARMS, *READINESS, "rabbitmqctl cluster_status")
+    container.start()
+    assert container.expect(0, *LIVENESS, *ALARMS, *READINESS) == ""
+    assert "warren" in container.expect(0, "rabbitmqctl cluster_status")
+    container.expect(69, "rabbitmq-diagnostics check_protocol_listener mqtt")
+    container.expect(0, "rabbitmq-queues check_if_node_is_quorum_critical", STOP_HOOK, *LIVENESS)
+    container.expect(69, *READINESS)
+    container.expect(0, "rabbitmq-upgrade revive", "rabbitmqctl await_startup", *READINESS)
+    # Probes keep working after the password has been changed.
+    container.variables["RABBITMQ_DEFAULT_PASS"] = "outdated"
+    container.expect(0, *LIVENESS, *ALARMS, *READINESS, "rabbitmqctl cluster_status")
+    container.expect(1, "rabbitmq-upgrade drain")
+
+
+def test_probes_report_an_alarm_of_a_node_that_has_only_https(container, tmp_path):
+    certificate, key = Authority(tmp_path).sign("node", "/CN=localhost")
+    container.start(
+        WARREN_MANAGEMENT_SSL_PORT=container.variables.pop("WARREN_MANAGEMENT_TCP_PORT"),
+        WARREN_MANAGEMENT_SSL_CERTFILE=str(certificate), WARREN_MANAGEMENT_SSL_KEYFILE=str(key),
+        WARREN_DISK_FREE_LIMIT_ABSOLUTE="1000000GB")
+    assert container.expect(69, *ALARMS).count("alarms in effect") == 2
+
+
+@pytest.mark.parametrize("line, advice", [
+    ("rabbitmqctl add_user alice sesame", "'warren user add'"),
+    ("rabbitmqctl -p shop list_queues name", "'warren queue list'"),
+    ("rabbitmqctl status --formatter json", "'warren status'"),
+    ("rabbitmq-queues rebalance all", "'warren queue rebalance'"),
+    ("rabbitmq-plugins enable --offline rabbitmq_mqtt", "enabled_plugins"),
+    ("rabbitmqctl eval ok.", "no direct equivalent"),
+    ("rabbitmqctl", "Missing subcommand"),
+    ("rabbitmqctl ping -t soon", "--timeout"),
+    ("rabbitmq-upgrade -n rabbit@192.0.2.1 drain", "another machine")])
+def test_other_commands_fail_with_advice(container, line, advice):
+    output = container.expect(64, line)
+    assert advice in output and "sesame" not in output
+
+
+def test_every_recommended_command_exists():
+    table = (ROOT / "Sources/warren/Deployment/RabbitMQEquivalents.swift").read_text()
+    commands = set(re.findall(r'^ +"\w+": "(\w[\w-]*(?: \w[\w-]*)?)', table, re.MULTILINE))
+    assert len(commands) > 30
+    for command in commands:
+        usage = subprocess.check_output([BINARY, *command.split(), "--help"], text=True)
+        assert f"USAGE: warren {'check' if command.startswith('check') else command} " in usage
