@@ -6,7 +6,7 @@ import subprocess
 import time
 
 import pytest
-from single import BINARY, ROOT, free_port
+from single import BINARY, ROOT, Node, free_port
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("dpkg-shlibdeps"), reason="packages are installed by root, and on Debian")
@@ -234,6 +234,33 @@ def test_an_upgrade_restarts_a_node_only_where_it_is_alone(packages, machine):
     assert machine.asked() == []
 
 
+def test_an_upgrade_restarts_no_member_however_its_cluster_was_formed(packages, machine, node):
+    def requests_with(variables):
+        assert "rejects the configuration" not in machine.configure_beside_service(variables)
+        return machine.asked()
+
+    machine.install(packages[0])
+    secret = {"WARREN_CLUSTER_SECRET": "s" * 32, "WARREN_MANAGEMENT_TCP_PORT": str(free_port())}
+    assert requests_with(secret | {
+        "WARREN_CLUSTER_FORMATION_PEER_DISCOVERY_BACKEND": "dns", "WARREN_CLUSTER_FORMATION_DNS_HOSTNAME": "localhost",
+        "WARREN_CLUSTER_FORMATION_TARGET_CLUSTER_SIZE_HINT": "3", "WARREN_CLUSTER_ALLOW_UNENCRYPTED": "true"}) == []
+    # Other nodes may have joined a node that does not answer.
+    assert requests_with(secret) == []
+
+    members = "cluster_formation.classic_config.nodes"
+    settings = [f"cluster.secret={'s' * 32}", f"{members}.1=warren@127.0.0.1:{free_port()}"]
+    founder = secret | {"WARREN_MANAGEMENT_TCP_PORT": str(node(*settings).http)}
+    assert requests_with(founder) == ["try-restart"]
+    (machine.root.parent / "joiner").mkdir()
+    joiner = Node(
+        machine.root.parent / "joiner", *settings, "node.name=joiner", f"{members}.2=joiner@127.0.0.1:{free_port()}")
+    try:
+        assert requests_with(founder) == []
+    finally:
+        joiner.stop()
+    assert requests_with(founder) == []
+
+
 def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(packages, machine):
     machine.install(packages[0])
     machine.write("/usr/bin/warren", RECORDER)
@@ -258,10 +285,11 @@ def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(packages,
     assert machine.asked() == ["try-restart"]
 
 
-def test_an_upgrade_notices_a_file_that_the_service_cannot_read(packages, machine):
+def test_an_upgrade_notices_a_file_that_the_service_cannot_read(packages, machine, node):
     machine.install(packages[0])
     machine.write("/etc/warren/secret", "s" * 32)
     variables = {"WARREN_CLUSTER_SECRET_FILE": "/etc/warren/secret"}
+    variables["WARREN_MANAGEMENT_TCP_PORT"] = str(node().http)
     machine.configure_beside_service(variables)
     assert machine.asked() == ["try-restart"]
 
