@@ -1,0 +1,206 @@
+"""Runs the container image. Tests/make-base-image makes its base."""
+import contextlib
+import os
+import pathlib
+import shlex
+import shutil
+import subprocess
+import tempfile
+import urllib.request
+
+import pika
+import pytest
+
+import manual
+from containers import BASE, FILE_LIMIT, Podman, until
+from nameserver import private_network
+from single import ROOT
+
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.skipif(
+        os.geteuid() != 0 or not shutil.which("podman") or not BASE.exists(),
+        reason="needs root, Podman and the base image")]
+
+RABBITMQ_COMPOSE = """
+services:
+  rabbitmq:
+    image: warren
+    container_name: rabbitmq
+    hostname: rabbitmq
+    user: rabbitmq
+    command: rabbitmq-server
+    environment:
+      RABBITMQ_DEFAULT_USER: shop
+      RABBITMQ_DEFAULT_PASS: secret
+      RABBITMQ_ERLANG_COOKIE: cookie
+    ports: ["5672:5673"]
+    volumes:
+      - data:/var/lib/rabbitmq
+      - ./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf:ro
+      - ./enabled_plugins:/etc/rabbitmq/enabled_plugins:ro
+    healthcheck:
+      test: rabbitmq-diagnostics -q check_running && rabbitmq-diagnostics -q check_local_alarms
+volumes:
+  data:
+"""
+
+
+@pytest.fixture(scope="module")
+def engine():
+    # Podman limits the length of its directory's path, and cannot keep layers on an overlay file system.
+    with private_network(), tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", directory], check=True)
+        try:
+            podman = Podman(pathlib.Path(directory))
+            podman.build_image()
+            yield podman
+        finally:
+            subprocess.run(["umount", "--lazy", directory], check=True)
+
+
+@pytest.fixture
+def podman(engine):
+    yield engine
+    engine.remove_containers()
+
+
+@contextlib.contextmanager
+def orders(address):
+    with pika.BlockingConnection(pika.URLParameters(f"amqp://{address}")) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("orders", durable=True, arguments={"x-queue-type": "quorum"})
+        yield channel
+
+
+def publish(body, address="127.0.0.1"):
+    with orders(address) as channel:
+        channel.basic_publish("", "orders", body, mandatory=True)
+
+
+def take_all(address="127.0.0.1"):
+    with orders(address) as channel:
+        return list(iter(lambda: channel.basic_get("orders", auto_ack=True)[2], None))
+
+
+def start(podman, *options):
+    """Replaces the container `node`, and discards its anonymous volume."""
+    podman("rm", "--force", "--volumes", "--ignore", "--time=0", "node")
+    podman("run", "--detach", "--name=node", "--publish=5672:5672", *options, "warren")
+    podman.await_ready("node")
+
+
+def test_the_command_in_the_manual_keeps_messages_in_its_volume(podman):
+    script = manual.blocks(manual.sections("installation")["Docker"], "sh")[0].replace("\\\n", "")
+    line = next(line for line in script.splitlines() if line.startswith("docker run"))
+    command = shlex.split(line.replace("65536", str(FILE_LIMIT)))[1:]
+    podman(*command)
+    podman.await_ready("warren")
+    podman("healthcheck", "run", "warren")
+    publish(b"kept")
+    podman("stop", "warren")
+    assert podman("wait", "warren").stdout == "0\n"
+    podman("rm", "--volumes", "warren")
+    podman(*command)
+    podman.await_ready("warren")
+    assert take_all() == [b"kept"]
+
+
+@pytest.mark.parametrize("families", ["4", "6", "46"])
+def test_clients_connect_over_each_address_family(podman, families):
+    subnets = {"4": "10.0.1.0/24", "6": "fd00:1::/64"}
+    hosts = {"4": "10.0.1.2", "6": "[fd00:1::2]"}
+    podman(
+        "network", "create", "--internal", "--disable-dns", *(f"--subnet={subnets[each]}" for each in families), "net")
+    options = [{"4": "--ip=10.0.1.2", "6": "--ip6=fd00:1::2"}[each] for each in families]
+    if families == "4":
+        # As on Docker's default network, the interface does not even have a link-local address.
+        options.append("--sysctl=net.ipv6.conf.eth0.disable_ipv6=1")
+    podman("run", "--detach", "--name=node", "--network=net", *options, "warren")
+    podman.await_ready("node")
+    podman("healthcheck", "run", "node")
+    assert ("eth0" in podman("exec", "node", "cat", "/proc/net/if_inet6").stdout) == ("6" in families)
+    assert ("eth0" in podman("exec", "node", "cat", "/proc/net/route").stdout) == ("4" in families)
+    for host in map(hosts.get, families):
+        publish(b"hello", host)
+        assert take_all(host) == [b"hello"]
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{host}:15672/") as console:
+            assert b"Warren" in console.read()
+
+
+def test_the_compose_cluster_survives_the_loss_of_each_container(podman, tmp_path):
+    file = tmp_path / "compose.yaml"
+    file.write_text((ROOT / "Cluster/monitoring/compose.yaml").read_text().replace("65536", str(FILE_LIMIT)))
+    podman.compose(file, "up", "--detach", "--no-build", "warren-1", "warren-2", "warren-3")
+    nodes = [f"test_warren-{number}_1" for number in (1, 2, 3)]
+    for node in nodes:
+        podman.await_ready(node)
+    publish(b"first")
+    for index, node in enumerate(nodes):
+        podman("exec", node, "warren", "await-online-quorum-plus-one")
+        podman("kill", node)
+        publish(node.encode(), f"127.0.0.1:{5672 + (index + 1) % 3}")
+        podman("start", node)
+        podman.await_ready(node)
+    assert take_all() == [b"first", *(node.encode() for node in nodes)]
+
+
+def test_a_compose_file_for_rabbitmq_works(podman, tmp_path):
+    file = tmp_path / "compose.yaml"
+    file.write_text(RABBITMQ_COMPOSE)
+    (tmp_path / "rabbitmq.conf").write_text("listeners.tcp.default = 5673\nmanagement.tcp.port = 8080\n")
+    (tmp_path / "enabled_plugins").write_text("[rabbitmq_management,rabbitmq_stomp].\n")
+
+    def up():
+        podman.compose(file, "up", "--detach")
+        podman("exec", "rabbitmq", "rabbitmqctl", "await_startup", "--timeout", "60")
+        podman("healthcheck", "run", "rabbitmq")
+
+    up()
+    publish(b"kept", "shop:secret@127.0.0.1")
+    with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+        publish(b"from guest")
+    podman("exec", "rabbitmq", "rabbitmq-diagnostics", "check_protocol_listener", "stomp")
+    podman("exec", "rabbitmq", "sh", "-c", "rabbitmq-upgrade await_online_quorum_plus_one && rabbitmq-upgrade drain")
+    podman.compose(file, "down")
+    assert podman("ps", "--all", "--quiet").stdout == ""
+    up()
+    assert take_all("shop:secret@127.0.0.1") == [b"kept"]
+
+
+def test_the_health_check_finds_another_management_port(podman):
+    podman("run", "--detach", "--name=node", "--env=WARREN_MANAGEMENT_TCP_PORT=8080", "warren")
+    until(lambda: podman("healthcheck", "run", "node", check=False).returncode == 0, seconds=30)
+
+
+@pytest.mark.parametrize("path", ["/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia", "/bitnami/rabbitmq/mnesia"])
+def test_messages_are_kept_in_a_volume_for_rabbitmq(podman, path):
+    start(podman, f"--volume=data:{path}")
+    publish(b"kept")
+    start(podman, f"--volume=data:{path}")
+    assert take_all() == [b"kept"]
+
+
+def test_a_volume_for_warren_comes_first(podman):
+    own, other = "--volume=own:/var/lib/warren", "--volume=other:/var/lib/rabbitmq"
+    start(podman, own, other)
+    publish(b"kept")
+    start(podman, own)
+    assert take_all() == [b"kept"]
+    start(podman, other)
+    done = podman("run", "--timeout=30", own, other, "warren", check=False)
+    assert done.returncode == 1 and "both /var/lib/warren and /var/lib/rabbitmq/warren" in done.stderr
+
+
+def test_a_directory_with_the_data_of_rabbitmq_is_reported_and_kept(podman, tmp_path):
+    store = tmp_path / "mnesia/rabbit@host/msg_stores"
+    store.mkdir(parents=True)
+    (store / "0.rdq").write_text("messages")
+    volume = f"--volume={tmp_path}:/var/lib/rabbitmq"
+    done = podman("run", "--timeout=30", volume, "warren", check=False)
+    assert done.returncode == 1 and "chown 999:999" in done.stderr
+    os.chown(tmp_path, 999, 999)
+    start(podman, volume)
+    assert "contains RabbitMQ's data" in podman.log("node")
+    assert (store / "0.rdq").read_text() == "messages"
