@@ -17,9 +17,13 @@ package enum EnabledPlugins {
     /// Returns a warning for a plugin that Warren lacks.
     static func warning(for name: String) -> String? {
         guard !served.contains(name) else { return nil }
-        // RabbitMQ's `rabbitmq_top` is no misspelling of `rabbitmq_stomp`.
-        let nearest = name == "rabbitmq_top" ? nil : name.nearest(of: served)
-        return "the plugin \(name) has no effect" + (nearest.map { "; did you mean \($0)?" } ?? ": Warren lacks it")
+        let hint = meant(by: name).map { "; did you mean \($0)?" }
+        return "the plugin \(name) has no effect\(hint ?? ": Warren lacks it")"
+    }
+
+    /// Returns the plugin that a name is a misspelling of. `rabbitmq_top` exists, and only resembles `rabbitmq_stomp`.
+    static func meant(by name: String) -> String? {
+        served.contains(name) || name == "rabbitmq_top" ? nil : name.nearest(of: served)
     }
 
     /// Returns the names in an Erlang list, or in a list with only commas or spaces.

@@ -58,6 +58,8 @@ extension ServerConfiguration {
             let names = EnabledPlugins.names(in: value)
             configuration.listeners.plugins = Set(names)
             configuration.warnings += names.compactMap(EnabledPlugins.warning)
+            let misspelt = names.filter { EnabledPlugins.meant(by: $0) != nil }
+            configuration.managementOptions.faults.ignored += misspelt.compactMap(EnabledPlugins.warning)
             return nil
         },
         "stomp.listeners.tcp": noListeners(\.listeners.stomp.plain, "stomp.listeners.tcp"),

@@ -1,4 +1,7 @@
 """A configured listener is open, or a health check fails. Misspelt and ignored restrictions are reported too."""
+import contextlib
+import http.client
+import os
 import re
 import socket
 import subprocess
@@ -6,6 +9,7 @@ import urllib.request
 
 import pytest
 from mqtt_wire import MQTT
+from nameserver import private_network
 from peers import wait_for
 from single import BINARY, free_port
 
@@ -71,6 +75,25 @@ def test_a_misspelt_key_refuses_anonymous_clients_and_is_reported(node):
 
 def test_ignored_restrictions_are_reported(node, monkeypatch):
     monkeypatch.setenv("WARREN_AUTH_BACKENDS_1", "ldap")
+    monkeypatch.setenv("WARREN_ENABLED_PLUGINS", "rabbitmq_mqt")
     failing, kinds, status = report(node("mqtt.anonymous=false", "prometheus.ssl.fail_if_no_peer_cert=true"))
     assert (failing, kinds) == (["check config"], ["ignored_setting"])
-    assert all(name in status for name in ("WARREN_AUTH_BACKENDS_1", "mqtt.anonymous", "prometheus.ssl"))
+    assert all(name in status for name in ("WARREN_AUTH_BACKENDS_1", "mqtt.anonymous", "prometheus.ssl", "rabbitmq_mqt"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace needs root")
+@pytest.mark.parametrize("setting, remote", [
+    ("prometheus.tcp.port=15692", 200), ("prometheus.tcp.ip=127.0.0.1", 403),
+    ("prometheus.authentication.enabld=true", 403)])
+def test_metrics_can_be_limited_to_this_machine(node, setting, remote):
+    def status(source, path):
+        client = http.client.HTTPConnection("127.0.0.1", server.http, source_address=(source, 0))
+        with contextlib.closing(client):
+            client.request("GET", path)
+            return client.getresponse().status
+
+    with private_network():
+        subprocess.run(["ip", "address", "add", "192.0.2.1", "dev", "lo"], check=True)
+        server = node(setting)
+        for path in ("/metrics", "/metrics/per-object", "/metrics/detailed"):
+            assert (status("127.0.0.1", path), status("192.0.2.1", path)) == (200, remote)

@@ -47,7 +47,7 @@ ssl_options.keyfile = server.key
 ssl_options.cacertfile = server.pem
 """
 BACKENDS = {
-    "http": each(["auth_http."], *(f"{kind}_path = http://127.0.0.1:1" for kind in ("user", "vhost", "resource", "topic"))),
+    "http": [f"auth_http.{kind}_path = http://127.0.0.1:1" for kind in ("user", "vhost", "resource", "topic")],
     "ldap": ["auth_ldap.servers.1 = 127.0.0.1"],
     "oauth2": ["auth_oauth2.resource_server_id = warren", "auth_oauth2.jwks_uri = https://127.0.0.1:1"]}
 
@@ -58,7 +58,8 @@ def check(tmp_path_factory):
     directory = tmp_path_factory.mktemp("keys")
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj",
-         "/CN=localhost", "-keyout", "server.key", "-out", "server.pem"], cwd=directory, check=True, capture_output=True)
+         "/CN=localhost", "-keyout", "server.key", "-out", "server.pem"],
+        cwd=directory, check=True, capture_output=True)
     (directory / "other.pem").symlink_to("server.pem")
 
     def run(*lines, **variables):
@@ -171,7 +172,8 @@ def test_a_misspelt_key_may_refer_to_a_variable(check):
     (["listeners.ssl.1 = 2", "ssl_options.verify = verify_peer"], {"WARREN_SSL_OPTIONS_CACERTFIL": "missing"}, "AMQPS"),
     (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_CCERTFILE": "other.pem"}, "the AMQPS listener stays closed"),
     (["http_dispatch.auth_backend.1 = http"], {}, "the management API is closed to other machines"),
-    (["listeners.ssl.1 = 2", "enabled_plugins = [rabbitmq_trust_store].", "trust_store.providers.1 = http"], {}, "AMQPS")])
+    (["listeners.ssl.1 = 2", "enabled_plugins = [rabbitmq_trust_store].", "trust_store.providers.1 = http"], {},
+     "AMQPS")])
 def test_a_correction_that_would_stop_the_start_closes_listeners_instead(check, lines, variables, closed):
     settings, warnings = check(*lines, **variables)
     assert settings and closed in warnings
@@ -185,5 +187,6 @@ def test_a_plugin_that_warren_lacks_gets_a_warning(check):
 def test_the_list_of_plugins_may_be_pasted_from_its_file(check):
     # The clash shows that MQTT is enabled. Without its plugin, the directory would get a warning.
     _, warnings = check(
-        "enabled_plugins = [rabbitmq_mqtt,rabbitmq_trust_store].", "trust_store.directory = t", "listeners.tcp.1 = 1883")
+        "enabled_plugins = [rabbitmq_mqtt,rabbitmq_trust_store].", "trust_store.directory = t",
+        "listeners.tcp.1 = 1883")
     assert warnings == "warning: port 1883 is used by another listener; the MQTT listener stays closed\n"
