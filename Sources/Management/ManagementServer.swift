@@ -21,9 +21,11 @@ package struct ManagementServer: Sendable {
     ///   - certificates: all that the node has.
     ///   - trustedOrigins: whose pages may ask for changes besides the node's own.
     ///   - connectionLimit: of all listeners; who comes beyond it waits until another goes.
+    ///   - targetClusterSize: the number of nodes that the health check of the cluster's size expects.
     package init(
         view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
-        logins: ManagementLogins, servesRemoteMetrics: Bool, connectionLimit: Int = .max, logger: Logger
+        logins: ManagementLogins, servesRemoteMetrics: Bool, connectionLimit: Int = .max, targetClusterSize: Int,
+        logger: Logger
     ) {
         self.view = view
         patterns = PatternWatch(view: view, logger: logger)
@@ -36,6 +38,7 @@ package struct ManagementServer: Sendable {
         let checks = HealthChecks(view: view, managementListeners: listeners, certificates: certificates)
         checks.addOpenRoutes(to: api)
         StopObstacles(view: view).addOpenRoutes(to: api)
+        ClusterSizeCheck(view: view, target: targetClusterSize).addRoutes(to: api)
         let origins = TrustedOrigins(trustedOrigins)
         LoginRoutes(logins: logins, origins: origins).addRoutes(to: router)
         let restricted = api.add(
@@ -58,6 +61,7 @@ package struct ManagementServer: Sendable {
         VirtualHosts(view: view).addRoutes(to: restricted)
         Users(view: view).addRoutes(to: restricted)
         LoginTests(view: view).addRoutes(to: restricted)
+        AuthAttempts(view: view).addRoutes(to: restricted)
         AccessRights(view: view).addRoutes(to: restricted)
         Policies(view: view, kind: .user).addRoutes(to: restricted)
         Policies(view: view, kind: .operator).addRoutes(to: restricted)

@@ -4,6 +4,8 @@ package import Authentication
 package struct ManagementOptions: Hashable, Sendable {
     /// `management.trusted_origins`: whose pages may ask for changes besides the node's own.
     package var trustedOrigins: [String] = []
+    /// `cluster_formation.target_cluster_size_hint`, for the health check of the cluster's size.
+    package var targetClusterSize = 1
     /// `management.history_memory`: most bytes of the cluster's history; 0 for none.
     package var historyMemory = 64 << 20
     /// False with `management.disable_basic_auth`: the HTTP API then accepts only tokens.

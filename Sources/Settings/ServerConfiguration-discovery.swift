@@ -70,6 +70,11 @@ extension ServerConfiguration {
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(backend) is not k8s")
             }
             guard let parse = ServerConfiguration.discoveryOptions[setting.key] else { continue }
+            if setting.key == ServerConfiguration.sizeKey, let size = Int(setting.value) {
+                // A health check uses the size with every backend.
+                managementOptions.targetClusterSize = size
+                if discovery == nil { continue }
+            }
             guard var options = discovery else {
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(backend) is not dns")
                 continue

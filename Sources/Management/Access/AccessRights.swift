@@ -15,7 +15,9 @@ struct AccessRights {
             topology.topicPermissions.filter { choice.isMeant($0.user, $0.vhost) }.map { TopicPermissionView($0) }
         }
         addChanges(to: group)
-        addTopicChanges(to: group)
+        // As in RabbitMQ, only DELETE uses the exchange in the path.
+        addTopicChanges(at: "topic-permissions/:vhost/:user", to: group)
+        addTopicChanges(at: "topic-permissions/:vhost/:user/:exchange", to: group)
     }
 
     /// Those of one user, or in one virtual host.
@@ -86,15 +88,15 @@ struct AccessRights {
         }
     }
 
-    private func addTopicChanges(to group: RouterGroup<ManagementContext>) {
-        group.get("topic-permissions/:vhost/:user") { _, context in
+    private func addTopicChanges(at path: RouterPath, to group: RouterGroup<ManagementContext>) {
+        group.get(path) { _, context in
             let place = try Place(context)
             let topology = try await view.look { $0.topology }
             let found = place.topics(topology)
             guard !found.isEmpty else { throw HTTPError(.notFound) }
             return found.map { TopicPermissionView($0) }
         }
-        group.put("topic-permissions/:vhost/:user") { request, context in
+        group.put(path) { request, context in
             let place = try Place(context)
             let body = try await request.json(context)
             let exchange = try body.text(of: "exchange")
@@ -110,10 +112,7 @@ struct AccessRights {
             }.check()
             return Response.changed(isNew: isNew)
         }
-        group.delete("topic-permissions/:vhost/:user") { _, context in try await clear(try Place(context), nil) }
-        group.delete("topic-permissions/:vhost/:user/:exchange") { _, context in
-            try await clear(try Place(context), try context.part("exchange"))
-        }
+        group.delete(path) { _, context in try await clear(try Place(context), try? context.part("exchange")) }
     }
 
     private func clear(_ place: Place, _ exchange: String?) async throws -> Response {

@@ -28,6 +28,11 @@ struct Users {
             for name in names { try await view.propose { _ in .deleteUser(name) }.check() }
             return Response(status: .noContent)
         }
+        group.get("auth/hash_password/:password") { _, context in
+            try context.principal.checkAdministrator()
+            let hash = PasswordHash(password: try context.part("password"), salt: .random(in: .min ... .max))
+            return JSONAnswer(value: ["ok": .string(hash.base64)])
+        }
         group.get("users/:user") { _, context in
             let name = try context.part("user")
             try context.principal.checkAdministrator()

@@ -10,10 +10,13 @@ struct Definitions {
     let view: NodeView
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("definitions") { request, context in
-            try context.principal.checkAdministrator()
-            let (topology, name) = try await view.look { ($0.topology, $0.clusterName) }
-            return try answer(DefinitionsDocument.cluster(topology, name: name), request, context)
+        for path in ["definitions", "all-configuration"] {
+            group.get(RouterPath(path)) { request, context in
+                try context.principal.checkAdministrator()
+                let (topology, name) = try await view.look { ($0.topology, $0.clusterName) }
+                return try answer(DefinitionsDocument.cluster(topology, name: name), request, context)
+            }
+            group.post(RouterPath(path)) { request, context in try await take(request, context, into: nil) }
         }
         group.get("definitions/:vhost") { request, context in
             let vhost = try context.part("vhost")
@@ -23,7 +26,6 @@ struct Definitions {
             let record = try VirtualHosts.find(vhost, principal, topology)
             return try answer(DefinitionsDocument.virtualHost(record, topology), request, context)
         }
-        group.post("definitions") { request, context in try await take(request, context, into: nil) }
         group.post("definitions/:vhost") { request, context in
             try await take(request, context, into: try context.part("vhost"))
         }

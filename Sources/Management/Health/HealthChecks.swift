@@ -116,14 +116,26 @@ struct HealthChecks {
                 expired: certificates.map { HealthVerdict.Certificate($0.file, end: $0.end) }.filter { $0.end <= end })
         }
         let elected = checks.group("quorum-queues-without-elected-leaders")
-        elected.get("all-vhosts") { _, context in
-            let principal = context.principal
-            return try await leaders { principal.sees(vhost: $0.vhost, in: $1.topology) }
+        for suffix in ["", "/pattern/:pattern"] {
+            elected.get(RouterPath("all-vhosts" + suffix)) { _, context in
+                let principal = context.principal
+                return try await leaders(matching: try HealthChecks.pattern(context)) {
+                    principal.sees(vhost: $0.vhost, in: $1.topology)
+                }
+            }
+            elected.get(RouterPath("vhost/:vhost" + suffix)) { _, context in
+                let vhost = try await view.virtualHost(context).name
+                return try await leaders(matching: try HealthChecks.pattern(context)) { queue, _ in
+                    queue.vhost.hasSameBytes(as: vhost)
+                }
+            }
         }
-        elected.get("vhost/:vhost") { _, context in
-            let vhost = try await view.virtualHost(context).name
-            return try await leaders { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
-        }
+    }
+
+    /// The regular expression for queue names, if the path has one.
+    private static func pattern(_ context: ManagementContext) throws -> PermissionPattern? {
+        guard let text = try? context.part("pattern") else { return nil }
+        return PermissionPattern(try JSON.object(["pattern": .string(text)]).pattern("pattern"))
     }
 
     /// The alarms of all nodes that can be reached.
@@ -136,13 +148,15 @@ struct HealthChecks {
     }
 
     private func leaders(
-        _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        matching pattern: PermissionPattern? = nil, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
     ) async throws -> HealthVerdict {
-        let leaderless = try await view.lookAtQueues { queue, broker -> HealthVerdict.Component? in
+        var leaderless = try await view.lookAtQueues { queue, broker -> HealthVerdict.Component? in
             guard !queue.isTransient, isMeant(queue, broker) else { return nil }
             let isLed = broker.leader(of: queue.group).node.map { broker.isUp($0) } ?? false
             return isLed ? nil : HealthVerdict.Component(queue)
         }
+        // A client's pattern may be slow, so it does not run on the event loop.
+        if let pattern { leaderless.removeAll { !pattern.matches($0.name) } }
         guard !leaderless.isEmpty else { return HealthVerdict() }
         var verdict = HealthVerdict("\(leaderless.count) quorum queues have no leader")
         verdict.queues = leaderless
@@ -241,6 +255,9 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
     package var alarms: [Alarm]?
     package var port: Int?
     package var ports: [Int]?
+    /// Numbers of nodes.
+    package var online: Int?
+    package var target: Int?
     package var protocols: [String]?
     /// A port, or a list of protocols.
     package var missing: JSON?

@@ -19,10 +19,15 @@ struct Nodes {
         group.get("nodes/:name") { request, context in
             try await view.sampled(.node, for: request) { _ in try await node(context) }
         }
-        group.get("nodes/:name/memory") { _, context in
-            let node = try await node(context)
-            return JSONAnswer(value: NodeMemory(resident: node.mem_used ?? 0, heap: try await heap(of: node)).json)
+        group.get("nodes/:name/memory") { _, context in JSONAnswer(value: try await memory(context).json) }
+        group.get("nodes/:name/memory/relative") { _, context in
+            JSONAnswer(value: try await memory(context).relativeJSON)
         }
+    }
+
+    private func memory(_ context: ManagementContext) async throws -> NodeMemory {
+        let node = try await node(context)
+        return NodeMemory(resident: node.mem_used ?? 0, heap: try await heap(of: node))
     }
 
     /// Nil for a node that is down, silent or of a release that does not know the question.

@@ -19,6 +19,7 @@ struct ScanAdmission: RouterMiddleware {
         switch (path.first ?? "", path.count) {
         case ("queues", 1...2): return request.query["page"] == nil ? view.lanes.lists : view.lanes.pages
         case ("bindings", 1...2), ("consumers", 1...2), ("definitions", 1...2): return view.lanes.lists
+        case ("all-configuration", 1): return view.lanes.lists
         case ("nodes", 3) where path[2] == "recovery": return view.lanes.lists
         case ("overview", 1), ("vhosts", 1...2): return view.lanes.summaries
         case ("warren", 2) where ["health", "leaders", "protocols"].contains(path[1]): return view.lanes.summaries

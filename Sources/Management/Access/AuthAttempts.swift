@@ -1,0 +1,59 @@
+import Gateway
+import Hummingbird
+import Primitives
+import Topology
+
+/// `/api/auth/attempts/NODE`: a node's logins by protocol.
+struct AuthAttempts {
+    let view: NodeView
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("auth/attempts/:node") { _, context in
+            try context.principal.checkMonitor()
+            return try await ask(try context.part("node"), AuthAttemptsQuestion(resets: false))
+        }
+        group.delete("auth/attempts/:node") { _, context in
+            try context.principal.checkAdministrator()
+            _ = try await ask(try context.part("node"), AuthAttemptsQuestion(resets: true))
+            return Response(status: .noContent)
+        }
+    }
+
+    private func ask(_ name: String, _ question: AuthAttemptsQuestion) async throws -> [AuthAttemptsView] {
+        let (node, own) = try await view.look { broker in
+            (broker.clusterMembers.first { Nodes.name(of: $0, in: broker.topology) == name }, broker.nodeID)
+        }
+        guard let node else { throw HTTPError(.notFound) }
+        if node == own { return try await question.answer(view) }
+        guard let answer = try await view.ask(node, question, within: NodeView.patience) else {
+            throw HTTPError(.serviceUnavailable, message: "node \(name) did not answer, or runs an older release")
+        }
+        return answer
+    }
+}
+
+/// The logins of one protocol in RabbitMQ's JSON.
+struct AuthAttemptsView: ResponseCodable, Sendable {
+    var `protocol`: String
+    var auth_attempts: UInt64
+    var auth_attempts_failed: UInt64
+    var auth_attempts_succeeded: UInt64
+}
+
+/// Asks a node for its counts of logins.
+struct AuthAttemptsQuestion: PeerQuestion {
+    static let name = "auth-attempts"
+
+    /// Whether the node first sets the counts to zero.
+    var resets: Bool
+
+    func answer(_ view: NodeView) async throws -> [AuthAttemptsView] {
+        guard let attempts = try await view.look({ $0.loop?.connectionCount.loginAttempts }) else { return [] }
+        if resets { attempts.reset() }
+        return attempts.counts.map { clientProtocol, counts in
+            AuthAttemptsView(
+                protocol: clientProtocol.rawValue, auth_attempts: counts.succeeded + counts.failed,
+                auth_attempts_failed: counts.failed, auth_attempts_succeeded: counts.succeeded)
+        }.sorted { $0.protocol < $1.protocol }
+    }
+}

@@ -1,0 +1,24 @@
+import Gateway
+import Hummingbird
+import Primitives
+import Topology
+
+/// The startup probe of RabbitMQ's Kubernetes operator, which sends no login.
+struct ClusterSizeCheck {
+    let view: NodeView
+    let target: Int
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("health/checks/reached-target-cluster-size") { _, _ in try await view.look { verdict($0) } }
+    }
+
+    /// Members that are down count too. Otherwise no pod could finish starting while another one is broken.
+    private func verdict(_ broker: NodeBroker) -> HealthVerdict {
+        let joined = Set(broker.topology.nodes.map(\.id) + [broker.nodeID])
+        guard joined.count < target else { return HealthVerdict() }
+        var verdict = HealthVerdict("only \(joined.count) of \(target) nodes have joined the cluster")
+        verdict.online = joined.count { broker.isUp($0) }
+        verdict.target = target
+        return verdict
+    }
+}
