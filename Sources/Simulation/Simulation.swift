@@ -61,6 +61,8 @@ package final class Simulation {
 
     /// Nodes of the cluster.
     var size: Int { plan.nodes }
+    /// Whether this run's faults include putting a disk back to an older copy.
+    package var restoresOlderCopies: Bool { plan.disks.copies != nil }
     private static let start = Instant(nanoseconds: 1_000_000_000)
     /// When everything began, in milliseconds since 1970.
     private static let begin: UInt64 = 1_800_000_000_000

@@ -51,7 +51,11 @@ import Testing
         ]
         var coverage = Coverage()
         for seed in 1...120 as ClosedRange<UInt64> {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(15))).run()
+            let simulation = Simulation(SimulationOptions(seed: seed, duration: .seconds(15)))
+            // Only one seed in ten can reach the two rarest points.
+            let lacksOthers = points.contains { coverage[$0] == 0 && $0 != .olderCopy && $0 != .setAside }
+            guard lacksOthers || simulation.restoresOlderCopies else { continue }
+            let result = simulation.run()
             #expect(result.failure == nil)
             coverage.add(result.coverage)
             if points.allSatisfy({ coverage[$0] > 0 }) { return }
