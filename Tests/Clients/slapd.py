@@ -83,6 +83,15 @@ class Slapd:
 
         wait_for(is_listening)
 
+    def change_password(self, user, secret):
+        """Edits the entry's file, which the server reads for each operation."""
+        path = next(self.configuration.parent.rglob(f"uid={user}.ldif"))
+        lines = [line for line in path.read_text().splitlines() if line and not line.startswith(("#", "userPassword"))]
+        path.write_text("\n".join([*lines, f"userPassword: {secret}", ""]))
+
+    def rejected_binds(self):
+        return self.log.read_text().count("tag=97 err=49")
+
     def close(self):
         self.process.kill()
         self.process.wait()

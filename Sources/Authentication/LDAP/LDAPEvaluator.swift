@@ -38,19 +38,19 @@ package final class LDAPEvaluator {
         case .and(let queries): return try combine(queries, until: false) { try evaluate($0) }
         case .or(let queries): return try combine(queries, until: true) { try evaluate($0) }
         case .equals(let first, let second):
-            let others = Set(try values(second).map { Array($0.utf8) })
-            return try values(first).contains { others.contains(Array($0.utf8)) }
+            guard let left = try values(first), let right = try values(second) else { return nil }
+            let others = Set(right.map { Array($0.utf8) })
+            return left.contains { others.contains(Array($0.utf8)) }
         case .match(let subject, let expression):
-            let subjects = try values(subject)
-            return combine(try values(expression, fill: LDAPText.expression), until: true) { expression in
-                LDAPEvaluator.search(expression, in: subjects)
-            }
+            guard let subjects = try values(subject), let patterns = try values(expression, fill: LDAPText.expression)
+            else { return nil }
+            return combine(patterns, until: true) { LDAPEvaluator.search($0, in: subjects) }
         }
     }
 
-    private func noting(group: String, _ isMember: Bool?) -> Bool? {
-        if isMember == nil && !group.contains("${") { missingGroup = missingGroup ?? group }
-        return isMember
+    private func noting<Answer>(group: String, _ answer: Answer?) -> Answer? {
+        if answer == nil && !group.contains("${") { missingGroup = missingGroup ?? group }
+        return answer
     }
 
     private func combine<Part>(_ parts: [Part], until decisive: Bool, _ test: (Part) throws -> Bool?) rethrows -> Bool?
@@ -68,14 +68,16 @@ package final class LDAPEvaluator {
         try directory.search(LDAPText.dn(pattern, variables), .base, filter: filter, attribute: nil).map { !$0.isEmpty }
     }
 
+    /// Returns nil for an attribute of an entry that does not exist.
     private func values(
         _ value: LDAPQuery.Value, fill: (String, LDAPText.Variables) -> String = { LDAPText.fill($0, $1) }
-    ) throws -> [String] {
+    ) throws -> [String]? {
         switch value {
-        case .string(let pattern): [fill(pattern, variables)]
-        case .attribute(let dn, let name):
-            try directory.search(LDAPText.dn(dn, variables), .base, filter: LDAPEvaluator.anyEntry, attribute: name)
-                ?? []
+        case .string(let pattern): return [fill(pattern, variables)]
+        case .attribute(let pattern, let name):
+            let dn = LDAPText.dn(pattern, variables)
+            let found = try directory.search(dn, .base, filter: LDAPEvaluator.anyEntry, attribute: name)
+            return noting(group: pattern, found)
         }
     }
 

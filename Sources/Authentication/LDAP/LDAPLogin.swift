@@ -77,6 +77,7 @@ package struct LDAPLogin: Sendable {
         (self.name, self.dn, self.identity) = (name, dn, identity)
     }
 
+    /// - Throws: a `LoginRefusal` if the access is denied because a group is missing.
     package func allows(
         _ question: AccessQuestion, client: LoginClient, _ options: LDAPOptions, _ directory: any LDAPDirectory
     ) throws -> Bool {
@@ -97,7 +98,7 @@ package struct LDAPLogin: Sendable {
         let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: options.groupBase ?? "")
         let answer = try evaluator.evaluate(options.rules.query(LDAPRules.Subject(question)))
         if answer == nil, let group = evaluator.missingGroup {
-            throw LDAPFailure(LDAPLogin.describe(missingGroup: group))
+            throw LoginRefusal.refused(LDAPLogin.describe(missingGroup: group))
         }
         return answer == true
     }

@@ -6,6 +6,7 @@ import NIOCore
 final class LDAPBackend: Authenticator {
     fileprivate let options: LDAPOptions
     fileprivate let pool: LDAPPool
+    private let passwords = LDAPPasswords()
     private let logger: Logger
     /// The answers that need no server.
     fileprivate let constants: [LDAPRules.Subject: Bool]
@@ -50,7 +51,10 @@ final class LDAPBackend: Authenticator {
             answer(
                 result.flatMap { $0 }.map { login in
                     if let warning = login.warning { logger.warning("LDAP: \(warning)", metadata: ["user": "\(user)"]) }
-                    let authorization = Authorization(LDAPPolicy(backend: self, login: login), for: client)
+                    let reused = options.otherAccount.identity == nil ? password : nil
+                    let lease = reused.map { passwords.lease(dn: login.dn, password: $0) }
+                    let policy = LDAPPolicy(backend: self, login: login, password: lease)
+                    let authorization = Authorization(policy, for: client)
                     return Principal(name: user, tags: login.tags, grants: .external(authorization))
                 })
         }
@@ -61,6 +65,8 @@ final class LDAPBackend: Authenticator {
 private struct LDAPPolicy: AccessPolicy {
     let backend: LDAPBackend
     let login: LDAPLogin
+    /// Nil if the queries do not run as the user.
+    let password: LDAPPasswords.Lease?
 
     var summary: [String] {
         ["DN: \(login.dn)"] + (login.warning.map { ["warning: \($0)"] } ?? [])
@@ -78,7 +84,15 @@ private struct LDAPPolicy: AccessPolicy {
         _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
-        backend.pool.run(for: login.name) { try login.allows(question, client: client, backend.options, $0) }
-            .answerOnCurrentLoop(answer)
+        if password?.isRejected == true { return answer(.failure(.unavailable(LDAPPasswords.rejection))) }
+        backend.pool.run(for: login.name) { connection -> Result<Bool, LoginRefusal> in
+            let directory = password?.guarding(connection) ?? connection
+            do {
+                return .success(try login.allows(question, client: client, backend.options, directory))
+            } catch let denial as LoginRefusal {
+                return .failure(denial)
+            }
+        }
+        .answerOnCurrentLoop { answer($0.flatMap { $0 }) }
     }
 }

@@ -76,6 +76,14 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
         throw BackendFailure("TLS failed: \(describe(result))\(hint)")
     }
 
+    /// Checks that the server still answers, by reading its root entry. A refusal is an answer too.
+    func probe() throws(BackendFailure) {
+        var unused = 0
+        let result = warren_ldap_search(
+            handle, "", LDAPScope.base.rawValue, "(objectClass=*)", nil, 1, { _, _, _ in }, &unused)
+        guard result >= 0 else { throw BackendFailure("the connection is lost: \(describe(result))") }
+    }
+
     func bind(_ wanted: LDAPIdentity) throws -> String? {
         // Only the anonymous state is reused, because a password may have changed since the last bind.
         if wanted == .anonymous && identity == .anonymous { return nil }

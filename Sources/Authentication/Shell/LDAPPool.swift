@@ -88,6 +88,10 @@ final class LDAPPool: Sendable {
             do {
                 if let connection = reused.take() {
                     do {
+                        // A NAT may have dropped the connection silently. A short deadline for the work itself would
+                        // detect that too, but would repeat a bind that is only slow.
+                        let limit = min(.seconds(1), TimeAmount.nanoseconds((deadline - now).nanoseconds / 4))
+                        try connection.limited(to: now + limit) { try connection.probe() }
                         return try use(connection, to: position, until: deadline, work)
                     } catch let failure as BackendFailure {
                         // The server or a firewall may have closed all idle connections.
