@@ -45,6 +45,13 @@ package struct BackendConfiguration: Sendable {
             where: key.hasPrefix)
     }
 
+    /// Whether a key would be known if its backend were in use.
+    package static func knows(_ key: String, _ value: String) -> Bool {
+        var trial = BackendConfiguration()
+        for (position, name) in knownNames.enumerated() { trial.chain[UInt(position)] = Entry(authentication: name) }
+        return trial.apply(key, value) != .unknown
+    }
+
     /// The order in which keys must be applied: each one decides whether those after it are in use.
     package static func rank(of key: String) -> Int {
         key.hasPrefix(chainPrefixes.all) || key.hasPrefix(chainPrefixes.http) ? 0 : key.hasPrefix(cachePrefix) ? 1 : 2
@@ -118,6 +125,17 @@ package struct BackendConfiguration: Sendable {
         return incomplete.map { "\($0.0).authz needs \($0.0).authn" }.sorted()
             + BackendConfiguration.kinds.filter { namesInUse.contains($0.names[0]) }
             .flatMap { (options[$0.names[0]] ?? $0.init()).problems }
+    }
+
+    /// What is valid, but probably not intended.
+    package var warnings: [String] {
+        let entries = Array(chain.values) + httpChain.values + [cached]
+        let isAuthorizer = entries.contains { $0.authorization ?? $0.authentication == LDAPOptions.names[0] }
+        guard isAuthorizer, options(LDAPOptions.self)?.rules.decidesAccess == false else { return [] }
+        return [
+            "auth_ldap: every user of the directory may use every virtual host and resource; "
+                + "set auth_ldap.groups.* or auth_ldap.queries.*"
+        ]
     }
 
     // MARK: Backends

@@ -3,10 +3,10 @@ package import Gateway
 /// Reads configuration files with all that they refer to: `include PATH`, `$(<FILE)`, `$(KEY)`, `$(VARIABLE)`.
 package struct ConfigurationReader {
     /// The bytes of a file; nil when it cannot be read.
-    private let file: (String) -> [UInt8]?
+    let file: (String) -> [UInt8]?
     /// The names in a directory; nil when there is none.
-    private let names: (String) -> [String]?
-    private let variables: [String: String]
+    let names: (String) -> [String]?
+    let variables: [String: String]
 
     /// Files that include each other, and values that refer to each other, end here.
     private static let depth = 10
@@ -73,7 +73,7 @@ package struct ConfigurationReader {
     }
 
     /// The files of a path whose last part may be a pattern; a path without one is taken as it is.
-    private func files(_ pattern: String, beside file: String) -> [String] {
+    func files(_ pattern: String, beside file: String) -> [String] {
         let path = pattern.hasPrefix("/") ? pattern : ConfigurationReader.directory(of: file) + pattern
         guard path.contains("*") else { return [path] }
         let directory = ConfigurationReader.directory(of: path)
@@ -84,7 +84,7 @@ package struct ConfigurationReader {
     }
 
     /// With the slash at its end; empty for the working directory.
-    private static func directory(of path: String) -> String {
+    static func directory(of path: String) -> String {
         path.lastIndex(of: "/").map { String(path[...$0]) } ?? ""
     }
 
@@ -101,6 +101,7 @@ package struct ConfigurationReader {
         }
         var result = setting
         result.value = try text(setting.value, of: setting, values, beneath: beneath)
+        result.remark = PasswordText.warning(for: result.value).map { "\(setting.origin): \(setting.key): \($0)" }
         if let loose = setting.loose {
             result.loose?.value = try text(loose.value, of: setting, values, beneath: beneath)
         }
@@ -134,10 +135,10 @@ package struct ConfigurationReader {
             let path = name.dropFirst().trimmed
             let source = String(setting.origin[..<(setting.origin.lastIndex(of: ":") ?? setting.origin.endIndex)])
             let file = path.hasPrefix("/") ? path : ConfigurationReader.directory(of: source) + path
-            guard let text = self.file(file).flatMap({ String(validating: $0, as: UTF8.self) }) else {
+            guard let text = self.file(file).flatMap(PasswordText.value) else {
                 throw ConfigurationError("\(place): \(file) cannot be read")
             }
-            return text.last?.isNewline == true ? String(text.dropLast()) : text
+            return text
         }
         if let other = values[name] {
             guard !beneath.contains(name), name != setting.key else {

@@ -20,7 +20,7 @@ extension ServerConfiguration {
 
     static let singleKeys = tables.flatMap { Array($0.keys) }.sorted()
 
-    private static func parser(_ key: String) -> Parser? {
+    static func parser(_ key: String) -> Parser? {
         for table in tables {
             if let parser = table[key] { return parser }
         }
@@ -101,7 +101,7 @@ extension ServerConfiguration {
         func reading(_ value: String, _ remark: String? = nil) -> Setting {
             var result = setting
             result.value = value
-            result.remark = remark.map { "\(setting.origin): \(setting.key): \($0)" }
+            result.remark = remark.map { "\(setting.origin): \(setting.key): \($0)" } ?? setting.remark
             result.loose = nil
             return result
         }

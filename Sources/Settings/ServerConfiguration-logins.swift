@@ -32,6 +32,7 @@ extension ServerConfiguration {
             case .unknown: problems.append(ConfigurationError("\(setting.origin): unknown key '\(setting.key)'"))
             }
         }
+        warnings += loginBackends.warnings
         // An invalid value would also be reported as missing.
         if problems.count == count { problems += loginBackends.problems.map { located($0) } }
         if problems.count == count {

@@ -2,7 +2,10 @@
 import base64
 import contextlib
 import json
+import select
 import socket
+import socketserver
+import threading
 import urllib.error
 import urllib.request
 
@@ -251,3 +254,67 @@ def test_a_misspelled_group_is_named_in_the_log(broker):
     assert not admits(server, "alice")
     for name in ("typo", "other-typo"):
         wait_for(lambda name=name: f"the group 'cn={name},{GROUPS}' does not exist" in server.text())
+
+
+def test_the_queries_of_advanced_config_apply(broker, tmp_path, monkeypatch):
+    (tmp_path / "advanced.config").write_text(f"""
+        [{{rabbitmq_auth_backend_ldap, [
+            {{vhost_access_query, {{'or', [{{in_group, "{dn("admins")}"}}, {{in_group, "{dn("team")}"}}]}}}},
+            {{resource_access_query, {{match, "${{name}}", "^(amq|${{username}})\\\\."}}}},  % A comment.
+            {{topic_access_query, {{equals, "${{routing_key}}", "open"}}}},
+            {{tag_queries, [{{monitoring, {{in_group, "{dn("admins")}"}}}}]}}]}}].""")
+    monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
+    server = broker(PATTERN)
+    assert not admits(server, "carol")
+    assert may(server, "bob", declare("bob.q")) and not may(server, "bob", declare("bob-q"))
+    assert may(server, "bob", publish("open")) and not may(server, "bob", publish("other"))
+    assert (tags(server, "alice"), tags(server, "bob")) == (["monitoring"], None)
+
+
+def test_an_attribute_of_a_missing_entry_denies_under_not(broker):
+    query = f"""{{'not', {{equals, "${{user_dn}}", {{attribute, "{dn("typo")}", "member"}}}}}}"""
+    server = broker(PATTERN, f"queries.vhost_access={query}")
+    assert not admits(server, "alice")
+    wait_for_log(server, f"'{dn('typo')}' does not exist")
+
+
+def test_a_changed_password_causes_one_rejected_bind(broker, slapd):
+    server = broker(PATTERN, f"groups.write={dn('admins')}")
+    channels = [connect(server, name, password("alice")).channel() for name in ["alice", "Alice"] * 4]
+    slapd.change_password("alice", "secret-of-today")
+    for channel in channels:
+        channel.basic_publish("amq.direct", "key", b"")
+    wait_for(lambda: sum("amq.direct" in line for line in server.text().splitlines()) >= 8, 30, server.text)
+    with connect(server, "alice", "secret-of-today") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        publish("key")(channel)
+    assert slapd.rejected_binds() == 1
+    # A login shows that the password is valid again, as after an account was unlocked.
+    slapd.change_password("alice", password("alice"))
+    assert may(server, "alice", publish("key"))
+
+
+def test_a_silently_dropped_connection_is_replaced(broker, slapd):
+    known = set()
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            known.add(self)
+            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", slapd.port)) as upstream:
+                other = {self.request: upstream, upstream: self.request}
+                while data := (source := select.select(list(other), [], [])[0][0]).recv(65536):
+                    if self in known:
+                        other[source].sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        relay.daemon_threads = True
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        try:
+            server = broker(PATTERN, f"port={relay.server_address[1]}")
+            assert admits(server, "alice")
+            known.clear()
+            assert all(admits(server, "alice") for _ in range(5))
+            assert len(known) < 5, "working connections are reused"
+        finally:
+            relay.shutdown()

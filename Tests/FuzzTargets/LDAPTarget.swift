@@ -1,10 +1,14 @@
 import Authentication
+import Settings
 
 extension FuzzTarget {
-    /// The text of an LDAP query, which also serves as a user's name in DNs and filters.
+    /// The text of an LDAP query or of `advanced.config`, which also serves as a user's name in DNs and filters.
     static let ldap = FuzzTarget(
         name: "ldap", maximumLength: 1_024, seeds: { LDAPTarget.seeds.map { Array($0.utf8) } },
-        run: { LDAPTarget.run(String(decoding: $0, as: UTF8.self)) })
+        run: {
+            LDAPTarget.run(String(decoding: $0, as: UTF8.self))
+            LDAPTarget.load(Array($0))
+        })
 }
 
 private struct LDAPTarget: LDAPDirectory {
@@ -14,7 +18,26 @@ private struct LDAPTarget: LDAPDirectory {
         #"{for, [{permission, read, {constant, false}}, {vhost, <<"/"/utf8>>, {'and', []}}]}"#,
         #"{equals, "${user" "name}", {attribute, "${user_dn}", "cn"}}"#, #"{match, {string, "a"}, "^${username}\\."}"#,
         "[{administrator, {constant, true}}]", "*)(uid=*", " #a,b=c+d\\ ", "DOMAIN\\user",
+        #"[{rabbitmq_auth_backend_ldap, [{vhost_access_query, {exists, "\x{e9}\101"}}, {other_bind, {"a", "b"}}]}]."#,
+        #"[{rabbit, [{auth_backends, [a, {b, [c]}]}, {loopback_users, [<<"a">>]}, {disk_free_limit, {a, 1.5}}]}]."#,
+        "[{rabbit, [{tcp_listeners, [1, {{127,0,0,1}, 2}]}, {ssl_options, #{verify_fun => {fun a:b/3, $a, <<1>>}}}]}].",
+        #"+S 2 -rabbit default_permissions '["a", "b", "c"]' heartbeat 1_0"#, "export NODE_PORT='1' # a\nLOGS=$A",
     ]
+
+    /// Reads the bytes as `advanced.config`, as `rabbitmq-env.conf` and as Erlang's command line.
+    static func load(_ bytes: [UInt8]) {
+        if let term = try? ErlangTerm(parsing: bytes) {
+            let copy = try? ErlangTerm(parsing: Array(term.source.utf8), allowsControlEscapes: false)
+            promise(copy == term, "a query reaches its key unchanged")
+        }
+        let files = ["/advanced.config": bytes, "/rabbitmq-env.conf": bytes]
+        let arguments = String(decoding: bytes, as: UTF8.self)
+        let reader = ConfigurationReader(
+            file: { files[$0] }, names: { _ in nil },
+            variables: ["WARREN_RABBITMQ_DIR": "/", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": arguments])
+        let merged = SettingsLoader.load(config: nil, overrides: [], reader: reader) { files[$0] != nil }
+        promise(merged.settings.allSatisfy { !$0.origin.isEmpty }, "each setting names its source")
+    }
 
     func bind(_ identity: LDAPIdentity) -> String? { nil }
 

@@ -1,95 +1,63 @@
-/// Why a query cannot be used. The text completes "expected …".
-package struct LDAPQueryError: Error, Hashable {
-    package let expected: String
-}
-
-/// The part of Erlang's term syntax in which RabbitMQ's LDAP queries are written.
-enum ErlangTerm: Hashable {
+/// A term in Erlang's syntax, in which RabbitMQ's LDAP queries and its `advanced.config` are written.
+package enum ErlangTerm: Hashable, Sendable {
     case atom(String)
+    case number(String)
     case string(String)
     case binary(String)
     case tuple([ErlangTerm])
+    /// A map is read as a list of pairs.
     case list([ErlangTerm])
+    /// A function, a character or a binary of numbers. No setting has such a value.
+    case opaque
 
     /// Parses one term, which a full stop may follow.
-    init(_ text: String) throws(LDAPQueryError) {
-        var parser = Parser(rest: text.utf8[...])
-        self = try parser.term(depth: 0)
-        _ = parser.skip(".")
-        parser.skipBlanks()
-        guard parser.rest.isEmpty else { throw parser.error("the end") }
+    ///
+    /// - Parameter allowsControlEscapes: false to refuse escapes such as `\d`, which Erlang reads as a control
+    ///   character although its author nearly always meant a regular expression.
+    package init(parsing text: [UInt8], allowsControlEscapes: Bool = true) throws(ErlangSyntaxError) {
+        var parser = ErlangParser(text, allowsControlEscapes: allowsControlEscapes)
+        self = try parser.document()
     }
 
-    private struct Parser {
-        static let depthLimit = 64
-
-        var rest: Substring.UTF8View
-
-        func error(_ wanted: String) -> LDAPQueryError {
-            let place = rest.isEmpty ? "at the end" : "before '\(String(decoding: rest.prefix(20), as: UTF8.self))'"
-            return LDAPQueryError(expected: "an Erlang term, with \(wanted) \(place)")
+    /// The content of an atom, a number, a string or a binary.
+    package var text: String? {
+        switch self {
+        case .atom(let text), .number(let text), .string(let text), .binary(let text): text
+        case .tuple, .list, .opaque: nil
         }
+    }
 
-        mutating func skipBlanks() {
-            rest = rest.drop { $0 <= 0x20 }
-            while rest.first == UInt8(ascii: "%") { rest = rest.drop { $0 != 0x0A }.drop { $0 <= 0x20 } }
-        }
+    /// The parts of `{name, Value}`.
+    package var pair: (name: String, value: ErlangTerm)? {
+        guard case .tuple(let parts) = self, parts.count == 2, let name = parts[0].text else { return nil }
+        return (name, parts[1])
+    }
 
-        mutating func skip(_ token: String) -> Bool {
-            skipBlanks()
-            guard rest.starts(with: token.utf8) else { return false }
-            rest = rest.dropFirst(token.utf8.count)
-            return true
-        }
+    package var elements: [ErlangTerm]? {
+        if case .list(let elements) = self { elements } else { nil }
+    }
 
-        mutating func term(depth: Int) throws(LDAPQueryError) -> ErlangTerm {
-            guard depth < Parser.depthLimit else { throw error("at most \(Parser.depthLimit) levels") }
-            if skip("{") { return .tuple(try elements(until: "}", depth: depth)) }
-            if skip("[") { return .list(try elements(until: "]", depth: depth)) }
-            if skip("'") { return .atom(try quoted(until: "'")) }
-            if skip("\"") { return .string(try string()) }
-            if skip("<<") {
-                let text = skip("\"") ? try string() : ""
-                _ = skip("/utf8")
-                guard skip(">>") else { throw error("'>>'") }
-                return .binary(text)
-            }
-            let name = rest.prefix { $0.isASCIIAlphanumeric || $0 == UInt8(ascii: "_") || $0 == UInt8(ascii: "@") }
-            guard let first = name.first, first >= UInt8(ascii: "a") else {
-                throw error("an atom, a string, a tuple or a list")
-            }
-            rest = rest.dropFirst(name.count)
-            return .atom(String(decoding: name, as: UTF8.self))
-        }
+    /// The elements of a list that consists of pairs.
+    package var properties: [(name: String, value: ErlangTerm)]? {
+        let pairs = elements?.compactMap(\.pair)
+        return pairs?.count == elements?.count ? pairs : nil
+    }
 
-        mutating func elements(until end: String, depth: Int) throws(LDAPQueryError) -> [ErlangTerm] {
-            if skip(end) { return [] }
-            var terms: [ErlangTerm] = []
-            repeat { terms.append(try term(depth: depth + 1)) } while skip(",")
-            guard skip(end) else { throw error("',' or '\(end)'") }
-            return terms
+    /// A text that parses as this term.
+    package var source: String {
+        switch self {
+        case .atom(let name): ErlangTerm.quoted(name, with: "'")
+        case .number(let digits): digits
+        case .string(let text): ErlangTerm.quoted(text, with: "\"")
+        case .binary(let text): "<<\(ErlangTerm.quoted(text, with: "\""))>>"
+        case .tuple(let parts): "{\(parts.map(\.source).joined(separator: ", "))}"
+        case .list(let parts): "[\(parts.map(\.source).joined(separator: ", "))]"
+        case .opaque: "<<0>>"
         }
+    }
 
-        /// Adjacent strings are one string.
-        mutating func string() throws(LDAPQueryError) -> String {
-            var text = ""
-            repeat { text += try quoted(until: "\"") } while skip("\"")
-            return text
-        }
-
-        mutating func quoted(until quote: Unicode.Scalar) throws(LDAPQueryError) -> String {
-            var bytes: [UInt8] = []
-            while var byte = rest.popFirst() {
-                if byte == UInt8(ascii: quote) { return String(decoding: bytes, as: UTF8.self) }
-                if byte == UInt8(ascii: "\\"), let escaped = rest.popFirst() {
-                    // Erlang reads these as control characters. Their author nearly always meant a pattern like `\d`.
-                    guard !"bdefvx^01234567".utf8.contains(escaped) else { throw error("a doubled backslash") }
-                    let controls: [Unicode.Scalar: UInt8] = ["n": 0x0A, "r": 0x0D, "s": 0x20, "t": 0x09]
-                    byte = controls[Unicode.Scalar(escaped)] ?? escaped
-                }
-                bytes.append(byte)
-            }
-            throw error("a closing quote")
-        }
+    private static func quoted(_ text: String, with quote: Unicode.Scalar) -> String {
+        let escaped = text.unicodeScalars.map { $0 == quote || $0 == "\\" ? "\\\($0)" : "\($0)" }
+        return "\(quote)\(escaped.joined())\(quote)"
     }
 }

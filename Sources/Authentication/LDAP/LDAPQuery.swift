@@ -1,3 +1,8 @@
+/// Why a query cannot be used. The text completes "expected …".
+package struct LDAPQueryError: Error, Hashable {
+    package let expected: String
+}
+
 /// A condition on a user and on what the user wants to do, in RabbitMQ's query language.
 package indirect enum LDAPQuery: Hashable, Sendable {
     /// An operand of `equals` and `match`.
@@ -51,15 +56,24 @@ extension LDAPQuery {
         .atom("onelevel"): .oneLevel, .atom("one_level"): .oneLevel,
     ]
 
-    package init(parsing text: String) throws(LDAPQueryError) { try self.init(ErlangTerm(text)) }
+    package init(parsing text: String) throws(LDAPQueryError) { try self.init(LDAPQuery.term(text)) }
 
     /// Parses a list of `{tag, Query}`.
     package static func tags(parsing text: String) throws(LDAPQueryError) -> [(tag: String, query: LDAPQuery)] {
         let error = LDAPQueryError(expected: "[{tag, Query}, ...]")
-        guard case .list(let terms) = try ErlangTerm(text) else { throw error }
+        guard case .list(let terms) = try LDAPQuery.term(text) else { throw error }
         return try terms.map { term throws(LDAPQueryError) in
             guard case .tuple(let pair) = term, pair.count == 2, case .atom(let tag) = pair[0] else { throw error }
             return (tag, try LDAPQuery(pair[1]))
+        }
+    }
+
+    private static func term(_ text: String) throws(LDAPQueryError) -> ErlangTerm {
+        do {
+            return try ErlangTerm(parsing: Array(text.utf8), allowsControlEscapes: false)
+        } catch {
+            let place = error.excerpt.isEmpty ? "at the end" : "before '\(error.excerpt)'"
+            throw LDAPQueryError(expected: "an Erlang term, with \(error.expected) \(place)")
         }
     }
 

@@ -73,6 +73,9 @@ struct LDAPRules: Sendable {
         return keys.map { "auth_ldap.queries.\($0) cannot be combined with auth_ldap.groups keys for the same purpose" }
     }
 
+    /// Whether a query or a group decides any permission.
+    var decidesAccess: Bool { !queries.isEmpty || !groups.isEmpty }
+
     var usesNestedGroups: Bool {
         (Subject.allCases.map(query) + tags.map(\.query)).contains { $0.usesNestedGroups }
     }

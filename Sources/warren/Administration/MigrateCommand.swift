@@ -197,7 +197,7 @@ struct MigrationSourceOptions: ParsableArguments {
         guard let content = try? FileHandle(forReadingAtPath: file)?.read(upToCount: 4_096) else {
             throw ValidationError("\(file): cannot be read, or is empty")
         }
-        return String(String(decoding: content, as: UTF8.self).prefix { !$0.isNewline })
+        return PasswordInput.firstLine(of: Array(content), from: file)
     }
 }
 

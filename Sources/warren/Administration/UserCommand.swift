@@ -19,7 +19,7 @@ struct UserCommand: AsyncParsableCommand {
     /// Reads a line from the terminal without showing it, or from standard input.
     static func readSecret(prompt: String) -> String {
         if isatty(STDIN_FILENO) != 0, let typed = getpass(prompt) { return String(cString: typed) }
-        return readLine() ?? ""
+        return PasswordInput.firstLine(of: Array((readLine() ?? "").utf8), from: "standard input")
     }
 
     /// Of another user than the one who asks.

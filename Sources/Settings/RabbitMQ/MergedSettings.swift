@@ -1,0 +1,61 @@
+package import Gateway
+
+/// The settings of all sources, with the warnings and problems that reading them has caused.
+package struct MergedSettings {
+    /// Which one counts if an imported setting competes with a key of a file.
+    enum Precedence {
+        case imported
+        /// The key counts, unless the imported setting is stricter.
+        case keys
+    }
+
+    /// The settings of the files, and the imported ones.
+    var base: [Setting] = []
+    /// The settings of Warren's variables and of the command line, which override all others.
+    var overrides: [Setting] = []
+    package internal(set) var warnings: [String] = []
+    package internal(set) var problems: [ConfigurationError] = []
+
+    /// A later setting overrides an earlier one.
+    package var settings: [Setting] { base + overrides }
+
+    func value(of key: String) -> String? { settings.last { $0.key == key }?.value }
+
+    func has(_ pattern: KeyPattern) -> Bool { settings.contains { pattern.matches($0.key) } }
+
+    /// An unusable setting causes only a warning, unless it restricts access. Then it fails as its key would.
+    mutating func add(_ imports: [ImportedSetting], precedence: Precedence) {
+        let earlier = base
+        for imported in imports {
+            let subject = "\(imported.origin): \(imported.key)"
+            let rivals = earlier.filter(imported.competes)
+            let yields = precedence == .keys && !imported.isStricter(than: rivals)
+            let winners = (yields ? rivals : []) + overrides.filter(imported.competes)
+            if let winner = winners.last {
+                guard winners.map(\.value) != imported.settings.map(\.value) else { continue }
+                warnings.append("\(subject) has no effect: \(winner.key) (\(winner.origin)) takes precedence")
+            } else if let defect = imported.defect, !imported.restrictsAccess {
+                warnings.append("\(subject) has no effect: \(defect)")
+            } else if let failure = imported.failure {
+                problems.append(ConfigurationError("\(subject): \(failure)"))
+            } else {
+                if let rival = rivals.last, rivals.map(\.value) != imported.settings.map(\.value) {
+                    warnings.append("\(subject) overrides \(rival.key) (\(rival.origin))")
+                }
+                base.removeAll(where: imported.competes)
+                base += imported.settings
+            }
+        }
+    }
+
+    /// Reports Erlang text that cannot be parsed. That stops the node only if the text may restrict access.
+    mutating func reject(_ text: String, because complaint: String) {
+        let lines = text.lowercased().split(whereSeparator: \.isNewline).filter { !$0.trimmed.hasPrefix("%") }
+        let words = lines.flatMap { $0.split { !$0.isLetter && $0 != "_" } }
+        if words.contains(where: { ImportedSetting.accessNames.contains(String($0)) || $0.contains("auth_backend") }) {
+            problems.append(ConfigurationError(complaint))
+        } else {
+            warnings.append("\(complaint); its settings have no effect")
+        }
+    }
+}

@@ -1,0 +1,82 @@
+import Gateway
+
+/// The `RABBITMQ_*` variables that have not been used yet, by their names without that prefix.
+struct RabbitMQEnvironment {
+    static let prefix = "RABBITMQ_"
+
+    private var values: [String: String] = [:]
+    private let inherited: Set<String>
+
+    init(_ variables: [String: String]) {
+        for (name, value) in variables where name.hasPrefix(RabbitMQEnvironment.prefix) && !value.isEmpty {
+            guard !RabbitMQEnvironment.describesService(name, value) else { continue }
+            values[String(name.dropFirst(RabbitMQEnvironment.prefix.count))] = value
+        }
+        inherited = Set(values.keys)
+        // `ConfigurationFile.environment` and `Machine` read these.
+        for name in ["DEFAULT_USER", "DEFAULT_PASS", "DEFAULT_VHOST", "NODENAME"] { values[name] = nil }
+    }
+
+    /// Kubernetes sets such variables for each Service whose name begins with `rabbitmq`.
+    private static func describesService(_ name: String, _ value: String) -> Bool {
+        let patterns: [KeyPattern] = ["*_SERVICE_HOST", "*_SERVICE_PORT*", "*_PORT_*_TCP*", "*_PORT_*_UDP*"]
+        return patterns.contains { $0.matches(name) }
+            || name.hasSuffix("_PORT") && (value.hasPrefix("tcp://") || value.hasPrefix("udp://"))
+    }
+
+    func has(_ name: String) -> Bool { values[name] != nil || values[name + "_FILE"] != nil }
+
+    mutating func take(_ name: String) -> String? { values.removeValue(forKey: name) }
+
+    mutating func takeFlag(_ name: String) -> Bool? {
+        take(name).map { ["1", "yes", "true"].contains($0.lowercased()) }
+    }
+
+    /// Adds the assignments of `rabbitmq-env.conf`, a shell script. The process's variables override them.
+    mutating func read(script: [UInt8], path: String, into merged: inout MergedSettings) {
+        let text = String(decoding: ConfigurationText.utf8(script) ?? script, as: UTF8.self)
+        for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
+            let statement = line.trimmed.trimmingPrefix("export ").trimmingPrefix(RabbitMQEnvironment.prefix)
+            if statement.isEmpty || statement.hasPrefix("#") { continue }
+            let name = String(statement.prefix { $0.isLetter || $0.isNumber || $0 == "_" })
+            if inherited.contains(name) { continue }
+            let rest = statement.dropFirst(name.count)
+            if rest.first == "=", let value = RabbitMQEnvironment.literal(rest.dropFirst()) {
+                values[name] = value.isEmpty ? nil : value
+                continue
+            }
+            let complaint = "\(path):\(index + 1): expected NAME=value, because Warren does not run a shell"
+            if ["DEFAULT_USER", "DEFAULT_PASS", "IP_ADDRESS", "CONFIG_FILE"].contains(where: { line.contains($0) }) {
+                merged.problems.append(ConfigurationError(complaint))
+            } else {
+                merged.reject(String(line), because: complaint)
+            }
+        }
+    }
+
+    /// Returns a word without its quotes, or nil if only a shell can tell its value.
+    private static func literal(_ text: Substring) -> String? {
+        let quote = text.first.flatMap { $0 == "'" || $0 == "\"" ? $0 : nil }
+        let value = quote == nil ? text.prefix { !$0.isWhitespace } : text.dropFirst().prefix { $0 != quote }
+        let length = value.count + (quote == nil ? 0 : 2)
+        guard length <= text.count, text.dropFirst(length).trimmed.first ?? "#" == "#" else { return nil }
+        let special = quote == nil ? "$`\\;'\"" : quote == "'" ? "" : "$`\\"
+        return value.contains { special.contains($0) } ? nil : String(value)
+    }
+
+    private static let hints: [(names: KeyPattern, hint: String)] = [
+        ("MNESIA_*", "use data_dir"), ("LOG*", "use the log.* keys"), ("NODE*NAME", "use node.name"),
+        ("*COOKIE*", "it is used only in a cluster without cluster.secret"),
+        ("DIST_PORT", "the peer port is part of cluster_formation.classic_config.nodes"),
+        ("CLUSTER_NODE_NAME", "use cluster_formation.classic_config.nodes"),
+        ("DEFAULT_P*", "did you mean RABBITMQ_DEFAULT_PASS?"), ("DEFAULT_U*", "did you mean RABBITMQ_DEFAULT_USER?"),
+    ]
+
+    /// A warning for each variable that nothing has used.
+    var warnings: [String] {
+        values.keys.sorted().map { name in
+            let hint = RabbitMQEnvironment.hints.first { $0.names.matches(name) }.map { "; \($0.hint)" }
+            return "\(RabbitMQEnvironment.prefix)\(name) has no effect\(hint ?? "")"
+        }
+    }
+}

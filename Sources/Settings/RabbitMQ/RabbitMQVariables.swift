@@ -1,0 +1,177 @@
+/// Translates the variables of RabbitMQ, of its Docker image and of Bitnami's image to keys.
+struct RabbitMQVariables {
+    private static let plainKeys: KeyValuePairs = [
+        "MANAGEMENT_BIND_IP": "management.tcp.ip", "MANAGER_BIND_IP": "management.tcp.ip",
+        "MANAGEMENT_PORT_NUMBER": "management.tcp.port", "MANAGER_PORT_NUMBER": "management.tcp.port",
+        "DISK_FREE_RELATIVE_LIMIT": "disk_free_limit.relative", "DISK_FREE_ABSOLUTE_LIMIT": "disk_free_limit.absolute",
+        "NODE_DEFAULT_QUEUE_TYPE": "default_queue_type", "LDAP_SERVERS_PORT": "auth_ldap.port",
+        "LDAP_USER_DN_PATTERN": "auth_ldap.user_dn_pattern",
+    ]
+
+    private static let tlsKeys: KeyValuePairs = [
+        "CACERTFILE": "cacertfile", "CA_FILE": "cacertfile", "CERTFILE": "certfile", "CERT_FILE": "certfile",
+        "KEYFILE": "keyfile", "KEY_FILE": "keyfile", "PASSWORD": "password", "VERIFY": "verify",
+    ]
+
+    private var environment: RabbitMQEnvironment
+    private var merged: MergedSettings
+    private let file: (String) -> [UInt8]?
+    /// Whether the first user is given in the way of Bitnami's image. Clients use these names too, so they count only
+    /// if nothing else gives that user a password.
+    private var usesBitnamiLogin = false
+
+    private init(environment: RabbitMQEnvironment, merged: MergedSettings, file: @escaping (String) -> [UInt8]?) {
+        self.environment = environment
+        self.merged = merged
+        self.file = file
+    }
+
+    /// Adds the settings of the variables, and a warning for each variable that has none.
+    static func apply(
+        _ environment: RabbitMQEnvironment, to merged: MergedSettings, file: @escaping (String) -> [UInt8]?
+    ) -> MergedSettings {
+        var variables = RabbitMQVariables(environment: environment, merged: merged, file: file)
+        variables.readFirstUser()
+        variables.readTLS()
+        variables.readListener()
+        for (name, key) in plainKeys { variables.read(name, as: key) }
+        variables.readLDAP()
+        variables.readMemoryLimit()
+        variables.readCookie()
+        variables.merged.warnings += variables.environment.warnings
+        return variables.merged
+    }
+
+    /// Reads a variable, or else the file that the variable with the suffix `_FILE` names.
+    private mutating func read(_ name: String, as key: String, precedence: MergedSettings.Precedence = .keys) {
+        if let value = environment.take(name) {
+            return merged.add([ImportedSetting(key, value, origin: origin(name))], precedence: precedence)
+        }
+        guard let path = environment.take(name + "_FILE") else { return }
+        let origin = origin(name + "_FILE")
+        guard let value = file(path).flatMap(PasswordText.value) else {
+            let unreadable = ImportedSetting(key, failure: "\(path) cannot be read as text", origin: origin)
+            return merged.add([unreadable], precedence: precedence)
+        }
+        if let warning = PasswordText.warning(for: value) { merged.warnings.append("\(origin): \(path): \(warning)") }
+        merged.add([ImportedSetting(key, value, origin: origin)], precedence: precedence)
+    }
+
+    private func origin(_ name: String) -> String { RabbitMQEnvironment.prefix + name }
+
+    private mutating func set(_ key: String, _ value: String, by name: String) {
+        merged.add([ImportedSetting(key, value, origin: origin(name))], precedence: .keys)
+    }
+
+    /// Sets a default that comes with a variable.
+    private mutating func imply(_ key: String, _ value: String, by name: String) {
+        if !merged.has(KeyPattern(key)) && !merged.has(KeyPattern(key + ".*")) { set(key, value, by: name) }
+    }
+
+    private mutating func readFirstUser() {
+        for key in ["default_user", "default_pass", "default_vhost"] {
+            read(key.uppercased(), as: key, precedence: .imported)
+        }
+        let hasLogin = ["USERNAME", "PASSWORD", "HASHED_PASSWORD"].contains(where: environment.has)
+        usesBitnamiLogin = hasLogin && !merged.has("default_pass")
+        if usesBitnamiLogin {
+            read("USERNAME", as: "default_user")
+            read("PASSWORD", as: "default_pass")
+            read("VHOST", as: "default_vhost")
+            if merged.value(of: "default_pass") != "guest" { imply("default_user", "user", by: "PASSWORD") }
+            if environment.take("HASHED_PASSWORD") != nil {
+                let hashed = ImportedSetting(
+                    "default_pass", failure: "a hash can be given only in definitions",
+                    origin: origin("HASHED_PASSWORD"))
+                merged.add([hashed], precedence: .keys)
+            }
+        }
+        if let isAllowed = environment.takeFlag("MANAGEMENT_ALLOW_WEB_ACCESS") {
+            let user = merged.value(of: "default_user") ?? FirstUser().name
+            set("loopback_users.\(user)", "\(!isAllowed)", by: "MANAGEMENT_ALLOW_WEB_ACCESS")
+        }
+        if environment.takeFlag("LOAD_DEFINITIONS") == true {
+            let path = environment.take("DEFINITIONS_FILE") ?? "/app/load_definition.json"
+            set("load_definitions", path, by: "LOAD_DEFINITIONS")
+        }
+    }
+
+    private mutating func readTLS() {
+        if readTLSOptions("SSL_", section: "ssl_options"), !merged.has("listeners.ssl*") {
+            let port = environment.take("NODE_SSL_PORT_NUMBER") ?? "5671"
+            set("listeners.ssl.default", port, by: "SSL_CERTFILE")
+            // With a certificate, the Docker image serves only TLS and demands client certificates. Bitnami's does not.
+            if !usesBitnamiLogin {
+                imply("listeners.tcp", "none", by: "SSL_CERTFILE")
+                if merged.has("ssl_options.cacertfile") {
+                    imply("ssl_options.verify", "verify_peer", by: "SSL_CERTFILE")
+                }
+                if merged.value(of: "ssl_options.verify") == "verify_peer" {
+                    imply("ssl_options.fail_if_no_peer_cert", "true", by: "SSL_CERTFILE")
+                }
+            }
+        }
+        if readTLSOptions("MANAGEMENT_SSL_", section: "management.ssl") {
+            let port = environment.take("MANAGEMENT_SSL_PORT_NUMBER") ?? "15671"
+            imply("management.ssl.port", port, by: "MANAGEMENT_SSL_CERTFILE")
+            imply("management.ssl.verify", "verify_none", by: "MANAGEMENT_SSL_CERTFILE")
+        }
+    }
+
+    /// Returns whether the variables have given the section its certificate.
+    private mutating func readTLSOptions(_ prefix: String, section: String) -> Bool {
+        let certificate = KeyPattern("\(section).certfile")
+        let hadCertificate = merged.has(certificate)
+        // Without a certificate, the variables are those of a client that shares this environment.
+        let names = ["CERTFILE", "CERT_FILE"].map { prefix + $0 }
+        guard merged.has("*.certfile") || names.contains(where: environment.has) else { return false }
+        for (name, key) in RabbitMQVariables.tlsKeys { read(prefix + name, as: "\(section).\(key)") }
+        readFlag(prefix + "FAIL_IF_NO_PEER_CERT", as: "\(section).fail_if_no_peer_cert")
+        return !hadCertificate && merged.has(certificate)
+    }
+
+    /// A value that means neither yes nor no is passed on, so that the key refuses it.
+    private mutating func readFlag(_ name: String, as key: String) {
+        guard let value = environment.take(name) else { return }
+        set(key, ["1": "true", "yes": "true", "0": "false", "no": "false"][value.lowercased()] ?? value, by: name)
+    }
+
+    private mutating func readListener() {
+        let name = ["NODE_IP_ADDRESS", "NODE_PORT", "NODE_PORT_NUMBER"].first(where: environment.has)
+        let host = environment.take("NODE_IP_ADDRESS").flatMap { $0 == "auto" ? nil : $0 }
+        let port = environment.take("NODE_PORT") ?? environment.take("NODE_PORT_NUMBER")
+        guard let name, host != nil || port != nil else { return }
+        let address = [host, port ?? "5672"].compactMap(\.self).joined(separator: ":")
+        let listener = ImportedSetting("listeners.tcp", members: [("default", address)], origin: origin(name))
+        merged.add([listener], precedence: .keys)
+    }
+
+    private mutating func readLDAP() {
+        guard environment.takeFlag("ENABLE_LDAP") == true else { return }
+        let servers = (environment.take("LDAP_SERVERS") ?? "").split { ",; ".contains($0) }.map { String($0) }
+        let lists = [
+            ImportedSetting("auth_backends", numbering: ["ldap", "internal"], origin: origin("ENABLE_LDAP")),
+            ImportedSetting("auth_ldap.servers", numbering: servers, origin: origin("LDAP_SERVERS")),
+        ]
+        merged.add(lists, precedence: .keys)
+        readFlag("LDAP_TLS", as: "auth_ldap.use_ssl")
+    }
+
+    /// The value is a fraction, a percentage or a size.
+    private mutating func readMemoryLimit() {
+        let name = "VM_MEMORY_HIGH_WATERMARK"
+        guard var value = environment.take(name) else { return }
+        if value.hasSuffix("%"), let percentage = Double(value.dropLast()) { value = "\(percentage / 100)" }
+        let kind = Double(value) ?? .infinity <= 1 ? "relative" : "absolute"
+        let limit = ImportedSetting(name.lowercased(), members: [(kind, value)], origin: origin(name))
+        merged.add([limit], precedence: .keys)
+    }
+
+    /// A single node does not take the cookie, because a secret would let other nodes connect to it.
+    private mutating func readCookie() {
+        let nodes = Set(merged.settings.map(\.key).filter { $0.hasPrefix(ServerConfiguration.nodePrefix) })
+        let usesDNS = merged.value(of: "cluster_formation.peer_discovery_backend")?.hasSuffix("dns") == true
+        guard nodes.count > 1 || usesDNS, !merged.has("cluster.secret*") else { return }
+        for name in ["ERLANG_COOKIE", "ERL_COOKIE"] { read(name, as: "cluster.secret") }
+    }
+}

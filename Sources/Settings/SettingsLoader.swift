@@ -1,0 +1,131 @@
+import Gateway
+
+/// Finds a node's configuration files, and merges them with the environment and the command line.
+package struct SettingsLoader {
+    /// Names a directory, such as `/etc/rabbitmq`, whose files are read as RabbitMQ would read them.
+    private static let directoryVariable = "WARREN_RABBITMQ_DIR"
+
+    private let reader: ConfigurationReader
+    private let exists: (String) -> Bool
+    /// Ends with a slash.
+    private let rabbitMQDirectory: String?
+    private var environment: RabbitMQEnvironment
+    private var merged = MergedSettings()
+
+    private init(reader: ConfigurationReader, exists: @escaping (String) -> Bool) {
+        self.reader = reader
+        self.exists = exists
+        let directory = reader.variables[SettingsLoader.directoryVariable] ?? ""
+        rabbitMQDirectory = directory.isEmpty ? nil : SettingsLoader.withSlash(directory)
+        environment = RabbitMQEnvironment(reader.variables)
+    }
+
+    /// - Parameters:
+    ///   - config: the file of `--config`.
+    ///   - overrides: the settings of Warren's own variables and of `--set`.
+    ///   - exists: must be true for a file that exists but cannot be read.
+    package static func load(
+        config: String?, overrides: [Setting], reader: ConfigurationReader, exists: @escaping (String) -> Bool
+    ) -> MergedSettings {
+        var loader = SettingsLoader(reader: reader, exists: exists)
+        loader.merged.overrides = overrides
+        loader.readFiles(config: config)
+        loader.readErlangArguments()
+        return RabbitMQVariables.apply(loader.environment, to: loader.merged, file: reader.file)
+    }
+
+    private static func withSlash(_ directory: String) -> String {
+        directory.hasSuffix("/") ? directory : directory + "/"
+    }
+
+    private mutating func readFiles(config: String?) {
+        if let path = locate("CONF_ENV_FILE", or: "rabbitmq-env.conf"), let script = contents(path) {
+            environment.read(script: script, path: path, into: &merged)
+        }
+        let directory = config.map(ConfigurationReader.directory)
+        var files = config.map { [$0] } ?? []
+        if let directory { files += fragments(in: directory + "conf.d") }
+        let ownFiles = files
+        let main = locate("CONFIG_FILE", or: "rabbitmq", suffixes: [".conf", ".config"]) ?? locate("CONF_FILE")
+        let isClassic = main?.hasSuffix(".config") == true && main != config
+        if let main, !isClassic { files.append(main) }
+        files += rabbitMQFragments()
+        files = ownFiles + files.filter { !ownFiles.contains($0) }
+        merged.base = plugins(beside: directory)
+        let settings = reader.settings(of: files, problems: &merged.problems)
+        merged.base += settings
+
+        let advanced = locate("ADVANCED_CONFIG_FILE", or: "advanced", suffixes: [".config"])
+        // The keys beside such a file may have been written to replace it.
+        if let path = directory.map({ $0 + AdvancedConfig.fileName }), path != advanced, path != config, exists(path) {
+            readTerms(path, precedence: .keys)
+        }
+        if let main, isClassic { readTerms(main, precedence: .imported) }
+        if let advanced { readTerms(advanced, precedence: .imported) }
+    }
+
+    private mutating func readErlangArguments() {
+        for name in ["SERVER_START_ARGS", "SERVER_ADDITIONAL_ERL_ARGS", "SERVER_ERL_ARGS"] {
+            guard let text = environment.take(name) else { continue }
+            let arguments = ErlangArguments(text, origin: RabbitMQEnvironment.prefix + name)
+            arguments.read(into: &merged)
+            for path in arguments.files { readTerms(path, precedence: .keys) }
+        }
+    }
+
+    private mutating func readTerms(_ path: String, precedence: MergedSettings.Precedence) {
+        guard let bytes = contents(path) else { return }
+        AdvancedConfig(origin: path).read(bytes, into: &merged, precedence: precedence)
+    }
+
+    private mutating func plugins(beside directory: String?) -> [Setting] {
+        for name in ["ENABLED_PLUGINS", "PLUGINS"] {
+            guard let names = environment.take(name) else { continue }
+            let setting = EnabledPlugins.setting(Array(names.utf8), origin: RabbitMQEnvironment.prefix + name)
+            return setting.map { [$0] } ?? []
+        }
+        let own = directory.map { $0 + EnabledPlugins.fileName }
+        guard let path = locate("ENABLED_PLUGINS_FILE", or: EnabledPlugins.fileName) ?? own, exists(path) else {
+            return []
+        }
+        guard let bytes = reader.file(path) else {
+            merged.warnings.append("\(path) has no effect: it cannot be read")
+            return []
+        }
+        return EnabledPlugins.setting(bytes, origin: path).map { [$0] } ?? []
+    }
+
+    /// Returns the file that a variable names, or else the one in RabbitMQ's directory. As in RabbitMQ, neither has to
+    /// exist.
+    private mutating func locate(_ variable: String, or name: String? = nil, suffixes: [String] = [""]) -> String? {
+        if let path = environment.take(variable) {
+            if let found = (suffixes + [""]).map({ path + $0 }).first(where: exists) { return found }
+            merged.warnings.append("\(RabbitMQEnvironment.prefix)\(variable) has no effect: \(path) does not exist")
+        }
+        guard let rabbitMQDirectory, let name else { return nil }
+        return suffixes.map { rabbitMQDirectory + name + $0 }.first(where: exists)
+    }
+
+    /// `RABBITMQ_CONFIG_FILES` is a directory or a pattern.
+    private mutating func rabbitMQFragments() -> [String] {
+        guard let path = environment.take("CONFIG_FILES") else {
+            return rabbitMQDirectory.map { fragments(in: $0 + "conf.d") } ?? []
+        }
+        let files = reader.names(path) == nil ? reader.files(path, beside: "").filter(exists) : fragments(in: path)
+        if files.isEmpty { merged.warnings.append("RABBITMQ_CONFIG_FILES has no effect: \(path) names no .conf file") }
+        return files
+    }
+
+    private mutating func fragments(in directory: String) -> [String] {
+        if exists(directory) && reader.names(directory) == nil {
+            merged.problems.append(ConfigurationError("\(directory): cannot be read"))
+        }
+        return reader.files(SettingsLoader.withSlash(directory) + "*.conf", beside: "")
+    }
+
+    private mutating func contents(_ path: String) -> [UInt8]? {
+        let bytes = reader.file(path)
+        if bytes == nil { merged.problems.append(ConfigurationError("\(path): cannot be read")) }
+        return bytes
+    }
+}

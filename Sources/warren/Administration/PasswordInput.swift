@@ -1,0 +1,12 @@
+import Settings
+
+/// A password that a command reads from a file or from standard input.
+enum PasswordInput {
+    /// Returns the first line, and warns if white space surrounds it.
+    static func firstLine(of bytes: [UInt8], from source: String) -> String {
+        let text = PasswordText.value(bytes) ?? String(decoding: bytes, as: UTF8.self)
+        let password = String(text.prefix { !["\n", "\r", "\r\n"].contains($0) })
+        if let warning = PasswordText.warning(for: password) { StandardError.write("warning: \(source): \(warning)") }
+        return password
+    }
+}

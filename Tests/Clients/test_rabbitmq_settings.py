@@ -1,0 +1,202 @@
+"""RabbitMQ's advanced.config, its directory and the variables of its images; and files that hold a password."""
+import os
+import subprocess
+
+import pika
+import pytest
+
+from authority import Authority
+from peers import wait_for
+from single import BINARY, free_port
+
+LOGIN = "default_user = app\ndefault_pass = s3cret\n"
+TERMS = '[{rabbit, [{default_user, <<"app">>}, {default_pass, <<"s3cret">>}]}].'
+LDAP = "auth_backends.1 = ldap\nauth_ldap.servers.1 = 127.0.0.1\n"
+QUERY = "[{rabbitmq_auth_backend_ldap, [{vhost_access_query, {constant, false}}]}]."
+
+
+@pytest.fixture
+def prepare(tmp_path):
+    """Writes files as in the image, where `etc` is /etc/rabbitmq, and returns the options of a process."""
+    def write(files, variables):
+        for name, text in {"warren.conf": "loopback_users.guest = false\n", **files}.items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_bytes(text if isinstance(text, bytes) else text.encode())
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("RABBITMQ_")}
+        environment |= {f"RABBITMQ_{name}": str(value) for name, value in variables.items()}
+        environment |= {"WARREN_RABBITMQ_DIR": "etc", "WARREN_DATA_DIR": str(tmp_path / "data")}
+        return {"cwd": tmp_path, "env": environment}
+
+    return write
+
+
+@pytest.fixture
+def check(prepare):
+    """Returns the effective settings, or None if a node would not start, and the warnings and errors."""
+    def run(files, **variables):
+        result = subprocess.run(
+            [BINARY, "config", "check", "--config", "warren.conf"], capture_output=True, text=True, check=False,
+            **prepare(files, variables))
+        assert result.returncode in (0, 1) and "s3cret" not in result.stdout + result.stderr, result.stderr
+        settings = dict(line.rsplit("  # ", 1)[0].split(" = ", 1) for line in result.stdout.splitlines())
+        return None if result.returncode else settings, result.stderr
+
+    return run
+
+
+def admits(port, user, password):
+    try:
+        credentials = pika.PlainCredentials(user, password)
+        pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port, credentials=credentials)).close()
+        return True
+    except pika.exceptions.AMQPConnectionError:
+        return False
+
+
+LOGINS = {
+    "secrets": ({"u": "app\n", "p": "s3cret\r\n"}, {"DEFAULT_USER_FILE": "u", "DEFAULT_PASS_FILE": "p"}),
+    "bitnami": ({"p": "s3cret\r".encode("utf-16")}, {"USERNAME": "app", "PASSWORD_FILE": "p"}),
+    "config file": ({"my.conf": LOGIN}, {"CONFIG_FILE": "my"}),
+    "config directory": ({"more/a.conf": LOGIN}, {"CONFIG_FILES": "more"}),
+    "config pattern": ({"more/a.cfg": LOGIN}, {"CONFIG_FILES": "more/*.cfg"}),
+    "advanced file": ({"my.config": TERMS}, {"ADVANCED_CONFIG_FILE": "my.config"}),
+    "arguments": ({}, {"SERVER_ADDITIONAL_ERL_ARGS": '+S 2 -rabbit default_user <<"app">> default_pass "s3cret"'}),
+    "rabbitmq.conf": ({"warren.conf": "default_user = other", "etc/rabbitmq.conf": LOGIN}, {}),
+    "conf.d": ({"etc/rabbitmq.conf": "default_user = other", "etc/conf.d/a.conf": LOGIN}, {}),
+    "advanced.config": ({"etc/rabbitmq.conf": "default_user = other", "etc/advanced.config": TERMS}, {}),
+    "rabbitmq.config": ({"etc/rabbitmq.config": TERMS}, {}),
+    "rabbitmq-env.conf": ({"etc/rabbitmq-env.conf": "DEFAULT_USER=app\nexport RABBITMQ_DEFAULT_PASS='s3cret' # a"}, {}),
+    "reference": ({"warren.conf": "default_user = app\ndefault_pass = $(<p)", "p": "\ufeffs3cret\r\n\r\n"}, {}),
+}
+
+
+@pytest.mark.parametrize("case", LOGINS)
+def test_a_given_login_replaces_guest(prepare, case):
+    port = free_port()
+    settings = [
+        f"listeners.tcp.default=127.0.0.1:{port}", "management.tcp.ip=127.0.0.1", f"management.tcp.port={free_port()}",
+        f"cluster_formation.classic_config.nodes.1=warren@127.0.0.1:{free_port()}"]
+    command = [BINARY, "server", "--config", "warren.conf", *(f"--set={setting}" for setting in settings)]
+    with subprocess.Popen(command, **prepare(*LOGINS[case])) as server:
+        try:
+            wait_for(lambda: admits(port, "app", "s3cret") or admits(port, "guest", "guest"))
+            assert not admits(port, "guest", "guest")
+        finally:
+            server.kill()
+
+
+def test_advanced_config_becomes_keys(check):
+    settings, complaints = check({"advanced.config": """
+        [{rabbit, [
+            {loopback_users, [<<"guest">>, <<"ops">>]}, {tcp_listeners, [{{127,0,0,1}, 5673}, {"::1", 5673}]},
+            {auth_backends, [{rabbit_auth_backend_ldap, rabbit_auth_backend_internal}, rabbit_auth_backend_oauth2]},
+            {auth_mechanisms, ['PLAIN']}, {default_permissions, [<<"c">>, <<"w">>, <<"r">>]}, {default_user_tags, []},
+            {ssl_options, [{verify, verify_peer}, {versions, ['tlsv1.3']}]}, {consumer_timeout, undefined},
+            {vm_memory_high_watermark, 0.5}, {disk_free_limit, 1_000_000}]},
+         {rabbitmq_mqtt, [{allow_anonymous, false}, {tcp_listeners, []}]},
+         {rabbitmq_management, [{listener, [{port, 15673}, {ip, "127.0.0.1"}]}]},
+         {rabbitmq_auth_backend_oauth2, [
+            {resource_server_id, <<"mq">>}, {scope_aliases, #{<<"a">> => [<<"b">>, <<"c">>]}},
+            {key_config, [{jwks_url, "https://127.0.0.1/keys"}, {algorithms, [<<"RS256">>]}]}]},
+         {rabbitmq_auth_backend_ldap, [{servers, ["127.0.0.1"]}, {other_bind, {"cn=a", "s3cret"}}]}]."""})
+    expected = {
+        "loopback_users.guest": "true", "loopback_users.ops": "true", "listeners.tcp.1": "127.0.0.1:5673",
+        "listeners.tcp.2": "::1:5673", "auth_backends.1.authn": "ldap", "auth_backends.1.authz": "internal",
+        "auth_backends.2": "oauth2", "auth_mechanisms.1": "PLAIN", "default_permissions.write": "w",
+        "default_user_tags.administrator": "false", "ssl_options.verify": "verify_peer",
+        "ssl_options.versions.1": "tlsv1.3", "consumer_timeout": "infinity", "vm_memory_high_watermark.relative": "0.5",
+        "disk_free_limit.absolute": "1000000", "mqtt.allow_anonymous": "false", "mqtt.listeners.tcp": "none",
+        "management.tcp.port": "15673", "management.tcp.ip": "127.0.0.1", "auth_oauth2.scope_aliases.a": "b c",
+        "auth_oauth2.algorithms.1": "RS256", "auth_ldap.other_bind.user_dn": "cn=a"}
+    assert settings and {key: settings.get(key) for key in expected} == expected, complaints
+    assert "no effect" not in complaints
+
+
+def test_ldap_without_a_query_gets_a_warning(check):
+    assert "every user of the directory" in check({"warren.conf": LDAP})[1]
+    settings, complaints = check({"warren.conf": LDAP, "advanced.config": QUERY})
+    assert (settings["auth_ldap.queries.vhost_access"], complaints) == ("{'constant', 'false'}", "")
+
+
+def test_keys_that_replace_advanced_config_keep_their_effect(check):
+    settings, complaints = check({"warren.conf": LDAP + "auth_ldap.groups.vhost = cn=a", "advanced.config": QUERY})
+    assert "auth_ldap.queries.vhost_access" not in settings
+    assert "auth_ldap.groups.vhost (warren.conf:3) takes precedence" in complaints
+
+
+@pytest.mark.parametrize("terms", [
+    QUERY.replace("access", "acess"), QUERY.replace("rabbitmq_", "rabbit_"), QUERY.replace("constant", "const"),
+    QUERY[:-3], TERMS.replace('<<"s3', '<"s3'), TERMS.replace('<<"s3cret">>', '{encrypted, <<"s3cret">>}'),
+    "[{rabbit, [{ssl_options, [{crl_check, true}]}]}].", "[{rabbit, [{ssl_options, [{verify_fun, {fun a:b/3, []}}]}]}].",
+    "[{rabbit, [{tcp_listener, []}]}].", '[{rabbit, [{loopback_user, [<<"a">>]}]}].'])
+def test_a_restriction_that_cannot_apply_stops_the_start(check, terms):
+    settings, complaints = check({"warren.conf": LDAP, "advanced.config": terms})
+    assert settings is None and "error: advanced.config" in complaints
+
+
+@pytest.mark.parametrize("terms", [
+    "[{rabbit, [{heartbeat, often}]}].", "[{rabbit, [{heartbeat, 1}]", "[{kernel, [{net_ticktime, 9}]}].", QUERY,
+    "[{rabbit, [{credit_flow_default_credit, {400, 200}}]}].", "[{rabbitmq_shovel, [{shovels, []}]}]."])
+def test_other_unusable_terms_get_a_warning(check, terms):
+    settings, complaints = check({"advanced.config": terms})
+    assert settings and "warning: advanced.config" in complaints and "no effect" in complaints
+
+
+@pytest.mark.parametrize(("variables", "key", "value"), [
+    ({"SERVER_ADDITIONAL_ERL_ARGS": "-rabbit consumer_timeout 86400000"}, "consumer_timeout", "86400000"),
+    ({"SERVER_START_ARGS": """-rabbit loopback_users '[ <<"guest">> ]'"""}, "loopback_users.guest", "true"),
+    ({"NODE_IP_ADDRESS": "127.0.0.1", "NODE_PORT": 5673}, "listeners.tcp.default", "127.0.0.1:5673"),
+    ({}, "enabled_plugins", "rabbitmq_stomp"),
+    ({"ENABLED_PLUGINS_FILE": "plugins"}, "enabled_plugins", "rabbitmq_mqtt"),
+    ({"PLUGINS": "rabbitmq_stream"}, "enabled_plugins", "rabbitmq_stream"),
+    ({"VM_MEMORY_HIGH_WATERMARK": "50%"}, "vm_memory_high_watermark.relative", "0.5"),
+    ({"PASSWORD": "s3cret", "MANAGEMENT_ALLOW_WEB_ACCESS": "no"}, "loopback_users.user", "true"),
+    ({"DEFAULT_PASS": "s3cret", "USERNAME": "client"}, "default_user", None),
+    ({"ENABLE_LDAP": "yes", "LDAP_SERVERS": "127.0.0.1,127.0.0.2"}, "auth_ldap.servers.2", "127.0.0.2")])
+def test_variables_become_keys(check, variables, key, value):
+    files = {"plugins": "[rabbitmq_mqtt].", "etc/enabled_plugins": "[rabbitmq_stomp]."}
+    settings, complaints = check(files, **variables)
+    assert settings and settings.get(key) == value, complaints
+
+
+def test_a_certificate_in_variables_closes_the_plain_listener(check, tmp_path):
+    certificate, key = Authority(tmp_path).sign("server", "/CN=localhost")
+    settings, _ = check({}, SSL_CERTFILE=certificate, SSL_KEYFILE=key, SSL_CACERTFILE="ca.pem")
+    keys = ["listeners.tcp", "listeners.ssl.default", "ssl_options.fail_if_no_peer_cert"]
+    assert [settings.get(key) for key in keys] == ["none", "5671", "true"]
+
+
+def test_the_cookie_is_the_secret_of_a_cluster(check):
+    nodes = "".join(f"cluster_formation.classic_config.nodes.{n} = n{n}@127.0.0.{n}\n" for n in (1, 2, 3))
+    settings, complaints = check({"warren.conf": nodes + "node.name = n1"}, ERLANG_COOKIE="s3cret")
+    assert settings and "cluster.secret" in settings, complaints
+
+
+@pytest.mark.parametrize("variables", [
+    {"DEFAULT_PASS_FILE": "missing"}, {"DEFAULT_PASS_FILE": "empty"}, {"HASHED_PASSWORD": "s3cret"},
+    {"SERVER_ADDITIONAL_ERL_ARGS": "-rabbit default_pass <s3cret"}, {"CONF_ENV_FILE": "script"}])
+def test_a_login_that_cannot_be_read_stops_the_start(check, variables):
+    assert check({"empty": "\n", "script": "DEFAULT_PASS=$(cat p)"}, **variables)[0] is None
+
+
+def test_other_variables_get_a_warning_unless_they_describe_a_service(check):
+    unused = ["CONFIG_FILE", "DIST_PORT", "ERLANG_COOKIE", "LOGS", "MNESIA_BASE", "USE_LONGNAME"]
+    settings, complaints = check(
+        {}, **dict.fromkeys(unused, "1"), SERVICE_HOST="127.0.0.1", SERVICE_PORT_AMQP=5672, PORT_5672_TCP_PROTO="tcp",
+        PORT="tcp://127.0.0.1:5672", NODE_PORT="tcp://127.0.0.1:5672")
+    assert settings and [line.split()[1] for line in complaints.splitlines()] == [f"RABBITMQ_{name}" for name in unused]
+
+
+def test_spaces_in_a_password_file_get_a_warning(check):
+    assert "white space" in check({"p": "s3cret \n", "warren.conf": "default_pass = $(<p)"})[1]
+    assert "white space" in check({}, DEFAULT_PASS_FILE="p")[1]
+
+
+def test_a_password_from_standard_input_ends_at_any_line_break(node):
+    server = node()
+    for user, text, password in (("a", b"s3cret\r", "s3cret"), ("b", b"s3cret \n", "s3cret ")):
+        command = [BINARY, "user", "add", user, "--node", f"http://127.0.0.1:{server.http}"]
+        result = subprocess.run(command, input=text, capture_output=True, check=True)
+        server.put(f"permissions/%2F/{user}", {"configure": "", "write": "", "read": ""})
+        assert admits(server.amqp, user, password)
+        assert (b"white space" in result.stderr) == password.endswith(" ")
