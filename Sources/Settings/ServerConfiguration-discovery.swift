@@ -57,6 +57,11 @@ extension ServerConfiguration {
             return isClassic || configuration.discovery != nil || StatefulSet.backendNames.contains(name)
                 ? nil : "classic_config, dns or k8s; use dns for Consul"
         }
+        // A health check uses the size with every backend.
+        keys[sizeKey] = { configuration, value in
+            configuration.managementOptions.targetClusterSize = Int(value) ?? 1
+            return nil
+        }
         return keys
     }()
 
@@ -70,11 +75,7 @@ extension ServerConfiguration {
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(backend) is not k8s")
             }
             guard let parse = ServerConfiguration.discoveryOptions[setting.key] else { continue }
-            if setting.key == ServerConfiguration.sizeKey, let size = Int(setting.value) {
-                // A health check uses the size with every backend.
-                managementOptions.targetClusterSize = size
-                if discovery == nil { continue }
-            }
+            if discovery == nil, setting.key == ServerConfiguration.sizeKey, Int(setting.value) != nil { continue }
             guard var options = discovery else {
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(backend) is not dns")
                 continue
