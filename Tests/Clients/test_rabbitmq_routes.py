@@ -40,11 +40,15 @@ NEED_PERMISSIONS = {"aliveness-test/:vhost", "stream/:vhost/:queue/tracking"}
 EVERYTHING = {"configure": ".*", "write": ".*", "read": ".*"}
 DEFINITIONS = {
     "vhosts": [{"name": "shop"}],
-    "permissions": [{"vhost": "shop", "user": user, **EVERYTHING} for user in INSIDERS | {"unrelated"}],
+    "permissions": [{"vhost": "shop", "user": user, **EVERYTHING} for user in INSIDERS | {"unrelated", "guest"}],
     "users": [{"name": user, "password": "secret", "tags": [user.split("-")[0]]} for user in TAGGED | {"unrelated"}],
     "exchanges": [{"vhost": "shop", "name": "thing", "type": "direct", "durable": True}],
     "queues": [{"vhost": "shop", "name": name, "durable": True, "arguments": {"x-queue-type": kind}}
                for name, kind in [("thing", "quorum"), ("log", "stream")]],
+    "bindings": [{"vhost": "shop", "source": "thing", "destination": "thing", "destination_type": "queue",
+                  "routing_key": "thing"}],
+    "parameters": [{"vhost": "shop", "component": "federation-upstream", "name": "thing",
+                    "value": {"uri": "amqp:///shop"}}],
 }
 # Some handlers validate the body before they check the user.
 BODY = {"node": "missing", "partitions": 1, "type": "direct", "routing_key": "", "properties": {}, "payload": "",
@@ -108,10 +112,16 @@ def owned_connection(broker, stream_port=None):
 
 
 def example(path, **names):
-    names = {"vhost": "shop", "user": OWNER, "username": OWNER, "dtype": "q", "component": "shovel", **names}
+    names = {"vhost": "shop", "user": OWNER, "username": OWNER, "dtype": "q", "component": "federation-upstream",
+             **names}
     if path.startswith("stream/"):
         names |= {"queue": "log", "name": "partitioned"}
     return re.sub(r":(\w+)", lambda part: quote(names.get(part[1], "thing")), path)
+
+
+def is_filtered(method, path):
+    """Whether the answer omits what the user may not see, so that the status alone says nothing."""
+    return method == "GET" and path.startswith("parameters")
 
 
 def is_admitted(broker, stream_port, method, path, user):
@@ -120,10 +130,12 @@ def is_admitted(broker, stream_port, method, path, user):
             response, answer = ask(broker, method, example(path, connection=name, channel=f"{name} (1)"), user)
         # The connections of other users appear not to exist.
         return response.status < 300 and not (path.endswith(":username") and answer == [])
-    response, _ = ask(broker, method, example(path), user, None if method == "GET" else BODY)
+    response, answer = ask(broker, method, example(path), user, None if method == "GET" else BODY)
     if method == "DELETE" and response.status < 300:
         broker.require("POST", "definitions", DEFINITIONS)
     assert response.status != 500
+    if is_filtered(method, path):
+        return response.status == 200 and answer != []
     return response.status != 401
 
 
@@ -140,6 +152,8 @@ def test_a_route_admits_the_same_users(broker, stream_port, method, path):
     # For "vhost", this is the manual's difference that the tag `monitoring` shows the contents of all virtual hosts.
     if method == "GET" and access in ("owner", "vhost") and path not in NEED_PERMISSIONS:
         expected = expected | MONITORS
+    if is_filtered(method, path):
+        expected = expected & INSIDERS
     if words := OTHER_ACCESS.get((method, path)):
         assert ACCESS[MANUAL_WORDS[words]] != expected, "the manual lists a difference that is none"
         expected = ACCESS[MANUAL_WORDS[words]]
