@@ -74,12 +74,14 @@ def test_probes_follow_the_state_of_the_node(container):
     container.expect(1, "rabbitmq-upgrade drain")
 
 
-def test_probes_report_an_alarm_of_a_node_that_has_only_https(container, tmp_path):
+def test_probes_report_the_faults_of_a_node_that_has_only_https(container, tmp_path):
     certificate, key = Authority(tmp_path).sign("node", "/CN=localhost")
     container.start(
         WARREN_MANAGEMENT_SSL_PORT=container.variables.pop("WARREN_MANAGEMENT_TCP_PORT"),
         WARREN_MANAGEMENT_SSL_CERTFILE=str(certificate), WARREN_MANAGEMENT_SSL_KEYFILE=str(key),
-        WARREN_DISK_FREE_LIMIT_ABSOLUTE="1000000GB")
+        WARREN_DISK_FREE_LIMIT_ABSOLUTE="1000000GB", WARREN_MQTT_LISTENERS_TCP_1=str(free_port()),
+        WARREN_MQTT_ALLOW_ANONYMOUS="perhaps")
+    container.expect(69, "rabbitmq-diagnostics check_port_connectivity")
     assert container.expect(69, *ALARMS).count("alarms in effect") == 2
 
 

@@ -45,6 +45,9 @@ enum RabbitMQProbe: Equatable {
                 guard try await client.check(["is-in-service"]).isOk else { return nil }
                 return try await closedPort(of: configuration.clientListeners.filter(\.isRequired), client)
             case .ports:
+                // A listener that an invalid setting has closed is not in the configuration.
+                let verdict = try await client.check(["listeners"])
+                guard verdict.isOk else { return verdict.reason }
                 return try await closedPort(of: configuration.clientListeners, client)
             case .route(let path):
                 let verdict = try await client.check(path)
