@@ -44,10 +44,12 @@ use_volume() {
             "To take over its users, queues and messages, start RabbitMQ on it and run 'warren migrate'."
     fi
     export WARREN_DATA_DIR=$data
+    # The node would report these as ignored.
+    unset RABBITMQ_MNESIA_DIR RABBITMQ_MNESIA_BASE
 }
 
 if [ "${2:-}" = server ] && [ "${1##*/}" = warren ] && ! has_own_data_dir "$@"; then
-    volume=$(rabbitmq_volume)
+    volume=${RABBITMQ_MNESIA_DIR:-${RABBITMQ_MNESIA_BASE:-$(rabbitmq_volume)}}
     [ -z "$volume" ] || use_volume "$volume"
 fi
 exec "$@"

@@ -11,12 +11,13 @@ from single import BINARY, ROOT
 
 BASE = ROOT / ".build/base-image.tar"
 CLEAN_ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("WARREN_", "RABBITMQ_"))}
-# Where the tests themselves run in a container, they cannot raise their limits.
+# Where the tests themselves run in a container, they cannot raise their limits to Podman's defaults.
 FILE_LIMIT = min(65536, resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+PROCESS_LIMIT = 4096
 
 ENGINE = """
 [containers]
-default_ulimits = ["nofile={files}:{files}", "nproc=4096:4096"]
+default_ulimits = ["nofile={files}:{files}", "nproc={processes}:{processes}"]
 log_driver = "k8s-file"
 http_proxy = false
 [engine]
@@ -52,8 +53,9 @@ class Podman:
     def __init__(self, directory):
         self.directory = directory
         self.environment = dict(CLEAN_ENVIRONMENT)
-        for variable, text in {"CONTAINERS_CONF": ENGINE, "CONTAINERS_STORAGE_CONF": STORAGE}.items():
-            (directory / variable).write_text(text.format(directory=directory, files=FILE_LIMIT))
+        for variable, template in {"CONTAINERS_CONF": ENGINE, "CONTAINERS_STORAGE_CONF": STORAGE}.items():
+            text = template.format(directory=directory, files=FILE_LIMIT, processes=PROCESS_LIMIT)
+            (directory / variable).write_text(text)
             self.environment[variable] = str(directory / variable)
 
     def __call__(self, *arguments, check=True, program="podman"):

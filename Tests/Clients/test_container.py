@@ -12,7 +12,7 @@ import pika
 import pytest
 
 import manual
-from containers import BASE, FILE_LIMIT, Podman, until
+from containers import BASE, FILE_LIMIT, PROCESS_LIMIT, Podman, until
 from nameserver import private_network
 from single import ROOT
 
@@ -94,7 +94,7 @@ def start(podman, *options):
 def test_the_command_in_the_manual_keeps_messages_in_its_volume(podman):
     script = manual.blocks(manual.sections("installation")["Docker"], "sh")[0].replace("\\\n", "")
     line = next(line for line in script.splitlines() if line.startswith("docker run"))
-    command = shlex.split(line.replace("65536", str(FILE_LIMIT)))[1:]
+    command = shlex.split(line.replace("65536", f"{FILE_LIMIT} --ulimit nproc={PROCESS_LIMIT}"))[1:]
     podman(*command)
     podman.await_ready("warren")
     podman("healthcheck", "run", "warren")
@@ -123,6 +123,8 @@ def test_clients_connect_over_each_address_family(podman, families):
     assert ("eth0" in podman("exec", "node", "cat", "/proc/net/if_inet6").stdout) == ("6" in families)
     assert ("eth0" in podman("exec", "node", "cat", "/proc/net/route").stdout) == ("4" in families)
     for host in map(hosts.get, families):
+        # The bridge cannot use a new IPv6 address until it has checked for duplicates.
+        until(lambda: not subprocess.check_output(["ip", "-6", "address", "show", "tentative"]))
         publish(b"hello", host)
         assert take_all(host) == [b"hello"]
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{host}:15672/") as console:
@@ -131,7 +133,8 @@ def test_clients_connect_over_each_address_family(podman, families):
 
 def test_the_compose_cluster_survives_the_loss_of_each_container(podman, tmp_path):
     file = tmp_path / "compose.yaml"
-    file.write_text((ROOT / "Cluster/monitoring/compose.yaml").read_text().replace("65536", str(FILE_LIMIT)))
+    limits = f"{FILE_LIMIT}\n    nproc: {PROCESS_LIMIT}"
+    file.write_text((ROOT / "Cluster/monitoring/compose.yaml").read_text().replace("65536", limits))
     podman.compose(file, "up", "--detach", "--no-build", "warren-1", "warren-2", "warren-3")
     nodes = [f"test_warren-{number}_1" for number in (1, 2, 3)]
     for node in nodes:
@@ -179,6 +182,15 @@ def test_messages_are_kept_in_a_volume_for_rabbitmq(podman, path):
     start(podman, f"--volume=data:{path}")
     publish(b"kept")
     start(podman, f"--volume=data:{path}")
+    assert take_all() == [b"kept"]
+
+
+def test_messages_are_kept_where_the_variable_of_rabbitmq_says(podman, tmp_path):
+    os.chown(tmp_path, 999, 999)
+    options = [f"--volume={tmp_path}:/data", "--env=RABBITMQ_MNESIA_BASE=/data/mnesia"]
+    start(podman, *options)
+    publish(b"kept")
+    start(podman, *options)
     assert take_all() == [b"kept"]
 
 
