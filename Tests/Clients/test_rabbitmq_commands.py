@@ -64,7 +64,7 @@ def test_probes_follow_the_state_of_the_node(container):
     container.start()
     assert container.expect(0, *LIVENESS, *ALARMS, *READINESS) == ""
     assert "warren" in container.expect(0, "rabbitmqctl cluster_status")
-    container.expect(69, "rabbitmq-diagnostics check_protocol_listener mqtt")
+    assert "mqtt" in container.expect(69, "rabbitmq-diagnostics check_protocol_listener mqtt")
     container.expect(0, "rabbitmq-queues check_if_node_is_quorum_critical", STOP_HOOK, *LIVENESS)
     container.expect(69, *READINESS)
     container.expect(0, "rabbitmq-upgrade revive", "rabbitmqctl await_startup", *READINESS)
@@ -100,6 +100,7 @@ def test_other_commands_fail_with_advice(container, line, advice):
     assert advice in output and "sesame" not in output
 
 
+@pytest.mark.long
 def test_every_recommended_command_exists():
     table = (ROOT / "Sources/warren/Deployment/RabbitMQEquivalents.swift").read_text()
     commands = set(re.findall(r'^ +"\w+": "(\w[\w-]*(?: \w[\w-]*)?)', table, re.MULTILINE))

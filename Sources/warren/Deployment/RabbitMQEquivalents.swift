@@ -7,6 +7,8 @@ enum RabbitMQEquivalents {
         if let command = commands[subcommand] { return "Use 'warren \(command)' instead." }
         return switch subcommand {
         case "stop", "stop_app", "shutdown": "Send SIGTERM to stop the node, or use 'warren drain' instead."
+        case "listeners": "GET /api/overview lists the listeners, and 'warren check ports' checks them."
+        case "await_online_nodes": "Use 'warren cluster join NODE', which waits until that node is up."
         case "start_app": "Use 'warren revive' instead."
         case "join_cluster": "A node joins a cluster through its cluster_formation settings."
         case "set_parameter": "Use 'warren shovel create' or 'warren federation set' instead."
@@ -21,7 +23,6 @@ enum RabbitMQEquivalents {
         "cluster_status": "cluster status",
         "observer": "top",
         "alarms": "check alarms",
-        "listeners": "check ports",
         "check_port_listener": "check ports",
         "check_port_connectivity": "check ports",
         "environment": "config check",
@@ -74,7 +75,6 @@ enum RabbitMQEquivalents {
         "export_definitions": "definitions export",
         "import_definitions": "definitions import",
         "forget_cluster_node": "cluster forget",
-        "await_online_nodes": "cluster join",
         "shovel_status": "shovel list",
         "restart_shovel": "shovel restart",
         "delete_shovel": "shovel delete",

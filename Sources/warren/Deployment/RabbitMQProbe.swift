@@ -51,7 +51,7 @@ enum RabbitMQProbe: Equatable {
                 return try await closedPort(of: configuration.clientListeners, client)
             case .route(let path):
                 let verdict = try await client.check(path)
-                return verdict.isOk ? nil : verdict.reason
+                return verdict.isOk ? nil : ([verdict.reason] + path.dropFirst()).joined(separator: ": ")
             }
         } catch {
             return error.description

@@ -64,7 +64,8 @@ struct RabbitMQTool: AsyncParsableCommand {
             } else if let arguments = try warrenArguments() {
                 try await runWarren(arguments, on: local)
             } else {
-                complain("'\(Self.name) \(subcommand)' is not supported\(words.count > 1 ? " in this form" : "").")
+                let isKnown = RabbitMQProbe([subcommand]) != nil || RabbitMQProbe([subcommand, ""]) != nil
+                complain("'\(Self.name) \(subcommand)' is not supported\(isKnown ? " in this form" : "").")
                 complain(RabbitMQEquivalents.advice(for: subcommand, of: Self.name))
                 throw ExitCode(EX_USAGE)
             }
