@@ -4,7 +4,8 @@
 set -eu
 
 say() { echo "warren: $*" >&2; }
-has_files() { [ -n "$(find "$1" -type f -print -quit 2>/dev/null)" ]; }
+# Hidden files, such as a shell's history, are not data.
+has_files() { [ -n "$(find -H "$1"/* -type f -print -quit 2>/dev/null)" ]; }
 
 # Prints the innermost volume in which RabbitMQ would keep its data.
 rabbitmq_volume() {
@@ -17,21 +18,32 @@ has_own_volume() {
     cut -d' ' -f4,5 /proc/self/mountinfo | grep -E ' /var/lib/warren(/data)?$' | grep -qvE '/[0-9a-f]{64}[/ ]'
 }
 
-has_own_data_dir() {
-    [ -n "${WARREN_DATA_DIR:-}" ] || [[ $* == *data_dir=* ]] ||
-        grep -hsE '^\s*data_dir\s*=' /etc/{warren/warren,rabbitmq/rabbitmq}.conf /etc/{warren,rabbitmq}/conf.d/*.conf |
-        grep -qvxF 'data_dir = /var/lib/warren/data'
+# Prints the data directory that RabbitMQ's variables or its rabbitmq-env.conf name.
+rabbitmq_directory() (
+    set +eu
+    # shellcheck disable=SC1090 # The file belongs to the container, and RabbitMQ runs it too.
+    source "${RABBITMQ_CONF_ENV_FILE:-/etc/rabbitmq/rabbitmq-env.conf}" >/dev/null 2>&1
+    echo "${RABBITMQ_MNESIA_DIR:-${MNESIA_DIR:-${RABBITMQ_MNESIA_BASE:-$MNESIA_BASE}}}"
+)
+
+# RabbitMQ's image admits guest from other machines by a file that these mounts hide.
+hides_guest_setting() {
+    cut -d' ' -f5 /proc/self/mountinfo | grep -qE '^/etc/rabbitmq(/conf\.d(/10-defaults\.conf)?)?$'
 }
 
+# is_from_image LINE: whether this line of the image's configuration file is in effect.
+is_from_image() { grep -qF "$1  # /etc/warren/warren.conf:" <<<"$settings"; }
+
+# use_volume VOLUME DEFAULT_DIRECTORY
 use_volume() {
     local data=$1/warren
-    if has_files /var/lib/warren; then
+    if has_files "$2"; then
         if has_files "$data"; then
             say "both /var/lib/warren and $data contain data. Choose a data directory with WARREN_DATA_DIR."
             exit 1
         fi
         has_own_volume || say "warning: the data is in an anonymous volume, and not in the volume at $1." \
-            "To keep it, stop the node and move /var/lib/warren/data to $data."
+            "To keep it, stop the node and move the contents of $2 to $data."
         return
     fi
     if ! has_files "$data" && has_own_volume; then return; fi
@@ -48,8 +60,21 @@ use_volume() {
     unset RABBITMQ_MNESIA_DIR RABBITMQ_MNESIA_BASE
 }
 
-if [ "${2:-}" = server ] && [ "${1##*/}" = warren ] && ! has_own_data_dir "$@"; then
-    volume=${RABBITMQ_MNESIA_DIR:-${RABBITMQ_MNESIA_BASE:-$(rabbitmq_volume)}}
-    [ -z "$volume" ] || use_volume "$volume"
+[ "${2:-}" = server ] && [ "${1##*/}" = warren ] || exec "$@"
+volume=$(rabbitmq_directory)
+volume=${volume:-$(rabbitmq_volume)}
+[ -n "$volume" ] || hides_guest_setting || exec "$@"
+
+settings=$("$1" config check "${@:3}" 2>&1 </dev/null) || { echo "$settings" >&2; exit 1; }
+if hides_guest_setting && is_from_image 'loopback_users.guest = false' &&
+    ! grep -q '^default_user = ' <<<"$settings"; then
+    say "warning: guest can log in from other machines. To prevent that, set loopback_users.guest = true."
+fi
+if [ -n "$volume" ]; then
+    if is_from_image 'data_dir = /var/lib/warren/data'; then
+        use_volume "$volume" /var/lib/warren/data
+    elif ! grep -q '^data_dir = ' <<<"$settings"; then
+        use_volume "$volume" /var/lib/warren
+    fi
 fi
 exec "$@"

@@ -194,6 +194,27 @@ def test_messages_are_kept_where_the_variable_of_rabbitmq_says(podman, tmp_path)
     assert take_all() == [b"kept"]
 
 
+def test_a_mounted_configuration_directory_names_the_volume(podman, tmp_path):
+    os.chown(tmp_path, 999, 999)
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc/rabbitmq-env.conf").write_text("MNESIA_BASE=/data\n")
+    start(podman, f"--volume={tmp_path}:/data", f"--volume={tmp_path}/etc:/etc/rabbitmq")
+    assert list((tmp_path / "warren").iterdir())
+    assert "guest can log in from other machines" in podman.log("node")
+    # A shell's history in the home directory is not taken for data.
+    podman("exec", "node", "touch", "/var/lib/warren/.bash_history")
+    podman("restart", "node")
+    podman.await_ready("node")
+
+
+def test_a_configured_data_directory_is_kept(podman, tmp_path):
+    (tmp_path / "own.conf").write_text("data_dir = /var/lib/rabbitmq/own\n")
+    podman("run", "--detach", "--name=node", "--volume=data:/var/lib/rabbitmq",
+           f"--volume={tmp_path}/own.conf:/own.conf", "warren", "warren", "server", "--config=/own.conf")
+    podman.await_ready("node")
+    assert podman("exec", "node", "ls", "/var/lib/rabbitmq").stdout.split() == ["mnesia", "own"]
+
+
 def test_a_volume_for_warren_comes_first(podman):
     own, other = "--volume=own:/var/lib/warren", "--volume=other:/var/lib/rabbitmq"
     start(podman, own, other)
