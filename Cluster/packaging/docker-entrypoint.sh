@@ -60,7 +60,7 @@ use_volume() {
     unset RABBITMQ_MNESIA_DIR RABBITMQ_MNESIA_BASE
 }
 
-[ "${2:-}" = server ] && [ "${1##*/}" = warren ] || exec "$@"
+[[ ${2:-} == server && ${1##*/} == warren ]] || exec "$@"
 volume=$(rabbitmq_directory)
 volume=${volume:-$(rabbitmq_volume)}
 [ -n "$volume" ] || hides_guest_setting || exec "$@"

@@ -87,7 +87,7 @@ class Podman:
         archive = self.directory / "warren.tar.gz"
         subprocess.run([ROOT / "Cluster/package", archive], env=os.environ | {"WARREN_BINARY": BINARY}, check=True)
         shutil.unpack_archive(archive, context)
-        self("build", "--pull-never", "--format=docker", "--tag=warren", "--build-arg=FILES=ready",
+        self("build", "--pull-never", "--layers=false", "--format=docker", "--tag=warren", "--build-arg=FILES=ready",
              "--build-arg=BASE=localhost/base", "--file", context / "Cluster/packaging/Dockerfile", context)
 
     def build_base(self):
