@@ -48,7 +48,10 @@ package struct CheckedConfiguration {
     }
 
     private mutating func correct(_ lines: [Line], on machine: Machine, inspect: Inspection) {
-        let corrections = lines.enumerated().compactMap { place, line in line.correction.map { (place, $0) } }
+        let all = lines.enumerated().compactMap { place, line in line.correction.map { (place, $0) } }
+        let keys = all.map { $0.1.setting.key }
+        let objections = lines.map { $0.correction?.objection(among: settings, corrected: keys) }
+        let corrections = all.filter { objections[$0.0] == nil && !$0.1.namesAnonymousUser }
         let enabled = Set(configuration.clientListeners.map(\.kind))
         var applied: Set<Int> = []
         var failures: [Int: String] = [:]
@@ -69,13 +72,18 @@ package struct CheckedConfiguration {
         configuration.closeListeners(because: "it depends on a misspelt key or an unknown variable") {
             !enabled.contains($0.kind)
         }
-        for (place, correction) in corrections { report(correction, failure: failures[place]) }
+        for (place, correction) in all { report(correction, objection: objections[place], failure: failures[place]) }
     }
 
-    private mutating func report(_ correction: Correction, failure: String?) {
+    private mutating func report(_ correction: Correction, objection: String?, failure: String?) {
         let setting = correction.setting
         let subject = setting.origin == correction.written ? setting.origin : "\(setting.origin): \(correction.written)"
-        if let failure {
+        if let objection {
+            configuration.report(misspelling: "\(subject) resembles \(setting.key) and has no effect: \(objection)")
+        } else if correction.namesAnonymousUser {
+            configuration.refuseAnonymousClients(of: setting.key)
+            configuration.report(misspelling: "\(subject) resembles \(setting.key), so anonymous clients are refused")
+        } else if let failure {
             let reason = "\(subject) cannot be applied as \(setting.key) (\(failure))"
             configuration.report(misspelling: reason)
             configuration.close(protectedBy: setting.key, because: "\(subject) cannot be applied")

@@ -48,6 +48,28 @@ struct Correction {
         Correction(Setting(key: setting.key, value: "", origin: setting.origin))?.setting.key ?? setting.key
     }
 
+    /// Whether it gives clients without a password an identity, which may have more rights than their present one.
+    var namesAnonymousUser: Bool {
+        let prefixes = ["anonymous_login_", "mqtt.default_", "stomp.default_", "amqp1_0.default_"]
+        let meansNobody =
+            ["anonymous_login_user", "amqp1_0.default_user"].contains(setting.key) && setting.word == "none"
+        return prefixes.contains(where: setting.key.hasPrefix) && !meansNobody
+    }
+
+    /// Returns why the configuration is safer without this correction, if it is.
+    ///
+    /// - Parameter corrected: the keys of all corrections.
+    func objection(among settings: [Setting], corrected: [String]) -> String? {
+        if setting.key == "default_user" && !(settings.map(\.key) + corrected).contains("default_pass") {
+            return "default_pass is not set"
+        }
+        guard isMisspelt, !["none", "false"].contains(setting.word), setting.key != EnabledPlugins.fileName,
+            let rival = settings.last(where: { $0.key == setting.key }),
+            AccessKey.all.contains(where: { rival.key.hasPrefix($0.name) && $0.restricts(rival.word) })
+        else { return nil }
+        return "\(rival.origin) sets that key"
+    }
+
     /// A chain of backends ignores an unknown role if it names the internal backend, which only `authz` restricts to.
     private static func authorizationKey(_ setting: Setting) -> String? {
         let lists = ["auth_backends.", "http_dispatch.auth_backends."]

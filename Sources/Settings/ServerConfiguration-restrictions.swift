@@ -38,6 +38,15 @@ extension ServerConfiguration {
         }
     }
 
+    /// Refuses the clients without credentials that a key would give a user or a password.
+    mutating func refuseAnonymousClients(of key: String) {
+        let isShared = key.hasPrefix("anonymous_login_")
+        if isShared || key.hasPrefix("mqtt.") { broker.mqtt.anonymousUser = nil }
+        if isShared || key.hasPrefix("amqp1_0.") { broker.amqp10.anonymousUser = nil }
+        // No user has an empty name.
+        if key.hasPrefix("stomp.") { broker.stomp.defaultUser = "" }
+    }
+
     private mutating func confineManagement(because reason: String) {
         if !management.isLoopback { management.host = "127.0.0.1" }
         if secureManagement?.isLoopback == false { secureManagement?.host = "127.0.0.1" }

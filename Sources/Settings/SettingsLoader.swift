@@ -31,6 +31,7 @@ package struct SettingsLoader {
         loader.merged.overrides = overrides
         loader.readFiles(config: config)
         loader.readErlangArguments()
+        loader.readFirstUserFiles()
         return RabbitMQVariables.apply(loader.environment, to: loader.merged, file: reader.file)
     }
 
@@ -70,6 +71,16 @@ package struct SettingsLoader {
             let arguments = ErlangArguments(text, origin: RabbitMQEnvironment.prefix + name)
             arguments.read(into: &merged)
             for path in arguments.files { readTerms(path, precedence: .keys) }
+        }
+    }
+
+    /// A variable whose file cannot be read stays unused, which the health checks report.
+    private mutating func readFirstUserFiles() {
+        for key in ["default_user", "default_pass"] {
+            let name = "WARREN_\(key.uppercased())_FILE"
+            guard let value = reader.variables[name].flatMap(reader.file).flatMap(PasswordText.value), !value.isEmpty
+            else { continue }
+            merged.base.append(Setting(key: key, value: value, origin: name))
         }
     }
 

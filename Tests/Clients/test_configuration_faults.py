@@ -73,12 +73,27 @@ def test_a_misspelt_key_refuses_anonymous_clients_and_is_reported(node):
     assert "mqtt.allow_anonymus is read as mqtt.allow_anonymous" in status
 
 
+def test_a_misspelt_identity_of_anonymous_clients_refuses_them(node):
+    mqtt, stomp = free_port(), free_port()
+    server = node(
+        f"mqtt.listeners.tcp.1=127.0.0.1:{mqtt}", f"stomp.listeners.tcp.1=127.0.0.1:{stomp}",
+        "mqtt.default_usr=admin", "stomp.default_usr=admin")
+    server.put("users/admin", {"password": "guest", "tags": ""})
+    server.put("permissions/%2F/admin", {"configure": ".*", "write": ".*", "read": ".*"})
+    assert [MQTT.open(mqtt).try_connect("c", user=user).code for user in (None, "admin")] == [0x86, 0]
+    for login, answer in [(b"", b"ERROR\n"), (b"login:admin\npasscode:guest\n", b"CONNECTED\n")]:
+        with socket.create_connection(("127.0.0.1", stomp), timeout=20) as client:
+            client.sendall(b"CONNECT\n" + login + b"\n\0")
+            assert client.makefile("rb").readline() == answer
+
+
 def test_ignored_restrictions_are_reported(node, monkeypatch):
     monkeypatch.setenv("WARREN_AUTH_BACKENDS_1", "ldap")
     monkeypatch.setenv("WARREN_ENABLED_PLUGINS", "rabbitmq_mqt")
     failing, kinds, status = report(node("mqtt.anonymous=false", "prometheus.ssl.fail_if_no_peer_cert=true"))
     assert (failing, kinds) == (["check config"], ["ignored_setting"])
-    assert all(name in status for name in ("WARREN_AUTH_BACKENDS_1", "mqtt.anonymous", "prometheus.ssl", "rabbitmq_mqt"))
+    for name in ("WARREN_AUTH_BACKENDS_1", "mqtt.anonymous", "prometheus.ssl", "rabbitmq_mqt"):
+        assert name in status
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace needs root")

@@ -44,7 +44,6 @@ BASE = """
 enabled_plugins = rabbitmq_web_mqtt, rabbitmq_web_stomp, rabbitmq_web_amqp, rabbitmq_stream
 ssl_options.certfile = server.pem
 ssl_options.keyfile = server.key
-ssl_options.cacertfile = server.pem
 """
 BACKENDS = {
     "http": [f"auth_http.{kind}_path = http://127.0.0.1:1" for kind in ("user", "vhost", "resource", "topic")],
@@ -76,7 +75,9 @@ def check(tmp_path_factory):
 
 def context(line):
     """Returns the other settings without which a setting has no effect."""
-    lines = []
+    lines = [] if line.startswith("ssl_options.cacertfile") else ["ssl_options.cacertfile = server.pem"]
+    if line.startswith("default_user ="):
+        lines.append("default_pass = secret")
     if "fail_if_no_peer_cert" in line or "crl_check" in line:
         lines.append("ssl_options.verify = verify_peer")
     if "crl_check" in line:
@@ -120,6 +121,8 @@ def test_one_wrong_letter_admits_no_more(check, line, thorough):
     def assert_no_more(settings, warnings):
         if "another key is as similar" in warnings:
             assert "cannot be applied; " in warnings or key.startswith("ssl_options"), warnings
+        elif key.startswith(("mqtt.default_", "stomp.default_", "anonymous_login_pass")):
+            assert settings < correct and f"resembles {key}, so anonymous clients are refused" in warnings
         else:
             assert settings == correct and closures(warnings) >= closures(remarks), warnings
             assert f"is read as {key}" in warnings
@@ -137,13 +140,27 @@ def test_one_wrong_letter_admits_no_more(check, line, thorough):
 
 @pytest.mark.parametrize("variable, value, setting", [
     ("WARREN_DEFAULT_PASSWORD", "secret", "default_pass = ********"),
-    ("WARREN_DEFAULT_USERNAME", "ann", "default_user = ann"),
     ("WARREN_LOOPBACK_USERS_ADMIN", "true", "loopback_users.admin = true"),
     ("WARREN_LOOPBACK_USERS_GUST", "true", "loopback_users.guest = true"),
     ("WARREN_MQTT_LISTENERS_TCP_DEFAULT", "127.0.0.1:1", "mqtt.listeners.tcp.default = 127.0.0.1:1"),
     ("WARREN_ENABLED_PLUGINS", "rabbitmq_truststore", "enabled_plugins = rabbitmq_trust_store")])
 def test_a_variable_is_read_as_it_was_meant(check, variable, value, setting):
     assert setting in check(**{variable: value})[0]
+
+
+def test_the_first_user_may_come_from_files(check, tmp_path):
+    file = tmp_path / "secret"
+    file.write_text("ann\n")
+    settings, warnings = check(WARREN_DEFAULT_USER_FILE=file, WARREN_DEFAULT_PASS_FILE=file)
+    assert {"default_user = ann", "default_pass = ********"} <= settings and not warnings
+
+
+def test_a_guess_creates_no_unintended_administrator(check):
+    assert check(WARREN_DEFAULT_USERNAME="bob")[0] == check()[0]
+    assert "default_user = bob" in check(WARREN_DEFAULT_USERNAME="bob", WARREN_DEFAULT_PASSWORD="other")[0]
+    settings, warnings = check(
+        "default_user = ann", "default_pass = right", WARREN_DEFAULT_USER2="bob", WARREN_DEFAULT_PASS2="other")
+    assert "default_user = ann" in settings and warnings.count("sets that key") == 2
 
 
 def test_what_restricts_nothing_is_not_corrected(check):
@@ -161,15 +178,16 @@ def test_a_misspelt_key_turns_no_protocol_on(check):
 
 
 def test_a_misspelt_key_may_refer_to_a_variable(check):
-    assert "stomp.default_user = ann" in check("stomp.default_usr = $(NAME)", NAME="ann")[0]
-    settings, warnings = check("stomp.default_usr = $(NAME)")
+    assert "stomp.proxy_protocol = true" in check("stomp.proxy_protocl = $(NAME)", NAME="true")[0]
+    settings, warnings = check("stomp.proxy_protocl = $(NAME)")
     assert settings and "STOMP stays off" in warnings
     assert check("default_pass = $(WARREN_DEFAULT_PASSWORD)", WARREN_DEFAULT_PASSWORD="secret")[1] == ""
 
 
 @pytest.mark.parametrize("lines, variables, closed", [
     (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_FAIL_IF_NO_PEER_CRT": "true"}, "the AMQPS listener stays closed"),
-    (["listeners.ssl.1 = 2", "ssl_options.verify = verify_peer"], {"WARREN_SSL_OPTIONS_CACERTFIL": "missing"}, "AMQPS"),
+    (["listeners.ssl.1 = 2", "enabled_plugins = rabbitmq_trust_store"], {"WARREN_SSL_OPTIONS_CACERTFIL": "missing"},
+     "AMQPS"),
     (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_CCERTFILE": "other.pem"}, "the AMQPS listener stays closed"),
     (["http_dispatch.auth_backend.1 = http"], {}, "the management API is closed to other machines"),
     (["listeners.ssl.1 = 2", "enabled_plugins = [rabbitmq_trust_store].", "trust_store.providers.1 = http"], {},
