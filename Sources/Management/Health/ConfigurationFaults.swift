@@ -62,7 +62,7 @@ package struct ConfigurationFaults: Sendable {
         checks.get("configuration") { _, _ in
             let faults = try await view.look { view.faults.list($0) }
             return HealthVerdict(
-                faults.isEmpty ? nil : "a setting is misspelt or not in effect; 'warren status' shows which")
+                faults.isEmpty ? nil : "a listener is closed, or a setting is misspelt or ignored; see 'warren status'")
         }
     }
 }

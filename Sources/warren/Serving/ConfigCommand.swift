@@ -28,7 +28,10 @@ struct ConfigCommand: AsyncParsableCommand {
                 throw ExitCode.failure
             }
             for setting in ServerConfiguration.effective(settings) { print(setting.line) }
-            if strict && !configuration.warnings.isEmpty { throw ExitCode.failure }
+            if strict && !configuration.warnings.isEmpty {
+                complain("error", "--strict allows no warnings")
+                throw ExitCode.failure
+            }
         }
 
         private func complain(_ kind: String, _ line: String) {
