@@ -81,10 +81,6 @@ def ask(node, method, path, user=NO_LOGIN, body=None):
         return response, json.loads(response.read() or b"null")
 
 
-def name_of(node):
-    return node.name.split("@")[0]
-
-
 @pytest.fixture(scope="module")
 def stream_port():
     return free_port()
@@ -161,31 +157,25 @@ def test_a_route_admits_the_same_users(broker, stream_port, method, path):
     assert {user for user in users if is_admitted(broker, stream_port, method, path, user)} == expected
 
 
-def test_the_target_size_counts_the_nodes_that_have_joined(broker, tmp_path):
+def test_the_target_size_counts_the_nodes_that_have_joined(broker, warren_cluster):
     def check(node):
         response, answer = ask(node, "GET", "health/checks/reached-target-cluster-size")
         return response.status, answer.get("online"), answer.get("target")
 
     assert check(broker) == (200, None, None)
-    cluster = WarrenCluster(tmp_path, 3, "cluster_formation.target_cluster_size_hint=3")
-    first, second, third = cluster.nodes
-    try:
-        first.launch()
-        second.start()
-        wait_for(lambda: check(second) == (503, 2, 3))
-        third.start()
-        wait_for(lambda: all(check(node)[0] == 200 for node in cluster.nodes))
-        third.kill()
-        wait_for(lambda: not all(node["running"] for node in first.get("nodes")))
-        assert check(first)[0] == 200
-        assert "target_cluster_size_hint has no effect" not in first.log()
-    finally:
-        cluster.stop()
+    incomplete = warren_cluster(2, "cluster_formation.target_cluster_size_hint=3")
+    wait_for(lambda: check(incomplete[0]) == (503, 2, 3))
+    first, second = warren_cluster(2, "cluster_formation.target_cluster_size_hint=2").nodes
+    wait_for(lambda: check(first)[0] == check(second)[0] == 200)
+    second.kill()
+    wait_for(lambda: not all(node["running"] for node in first.get("nodes")))
+    assert check(first)[0] == 200
+    assert "target_cluster_size_hint has no effect" not in first.log()
 
 
 def test_any_node_reports_and_resets_the_logins_of_another(warren_cluster):
     asked, used = warren_cluster(2).nodes
-    path = f"auth/attempts/{name_of(used)}"
+    path = f"auth/attempts/{quote(used.name)}"
     wait_for(lambda: asked.ask("DELETE", path)[0] == 204)
     assert asked.get(path) == []
     for _ in range(3):
@@ -217,7 +207,7 @@ def test_a_pattern_selects_the_queues_without_a_leader(warren_cluster):
 def test_the_memory_has_all_of_rabbitmqs_members(broker):
     record = pathlib.Path(__file__).parents[1] / "Conformance/management-answers-rabbitmq.json"
     members = json.loads(record.read_text())["GET nodes/NODE/memory"]
-    path = f"nodes/{name_of(broker)}/memory"
+    path = f"nodes/{quote(broker.name)}/memory"
     memory = broker.get(path)["memory"]
     assert memory.keys() == {name.split(".")[2] for name in members if name.startswith("body.memory.")}
     total = memory.pop("total")
