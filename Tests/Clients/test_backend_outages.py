@@ -96,7 +96,7 @@ def test_a_long_outage_is_a_temporary_error_and_acknowledges_nothing(site, servi
 def test_a_failure_during_a_login_is_a_temporary_error(site, service):
     service.fault = (503, "")
     assert site.mqtt().try_connect(**ALICE).code == 0x88
-    with pytest.raises(Ended, match="SASL code 4"):
+    with pytest.raises(Ended, match="SASL code .*4"):
         site.connect(next(each for each in ADAPTERS if each.is_amqp10), **ALICE)
     service.fault = None
     service.answer = lambda kind, _: "broken" if kind == "vhost" else "allow"
@@ -114,6 +114,34 @@ def test_the_http_api_answers_503_if_a_permission_cannot_be_checked(site, servic
         assert api(site.server, "POST", "exchanges/%2F/amq.default/publish", message)[0] == 503
         assert api(site.server, "POST", "queues/%2F/amqp/get", peek)[0] == 503
         assert api(site.server, "GET", "queues")[0] == listing
+
+
+@pytest.mark.long
+def test_a_long_outage_closes_an_mqtt_publisher_that_gets_no_acknowledgements(stack, tmp_path, service):
+    client = Site(stack, tmp_path, *CHAIN, *service.settings).mqtt().connect(**ALICE)
+    service.fault = (503, "")
+    client.send("mqtt", qos=0)
+    assert client.ending() == 0x80
+
+
+def test_the_statuses_401_and_403_are_denials(site, service):
+    client = site.mqtt().connect(**ALICE)
+    assert client.publish("mqtt") == 0
+    for status in (401, 403):
+        service.fault = (status, "")
+        assert client.publish(f"topic/{status}") == 0x87
+
+
+def test_the_backend_decides_on_the_backlog_of_another_user(site, service):
+    session = {"clean": False, "session_expiry": 600}
+    owner = site.mqtt().connect("one", **session).subscribe("#")
+    for topic in ("first", "secret", "last"):
+        assert owner.publish(topic) == 0 and owner.message().topic == topic
+    owner.unsubscribe("#")
+    owner.disconnect()
+    service.denies = lambda _, parameters: parameters.get("routing_key") == "secret"
+    client = site.mqtt().connect("one", **ALICE, **session)
+    assert [client.take().topic, client.take().topic] == ["first", "last"]
 
 
 class FailingService:

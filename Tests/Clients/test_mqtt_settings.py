@@ -138,7 +138,7 @@ def test_topic_permissions_apply_without_a_topic_exchange(own_site, exchange):
     assert site.open().try_connect("two", user=user, will=Will("devices/one/state")).code == 0x87
 
 
-def test_another_user_gets_only_the_backlog_of_the_remaining_subscriptions(site):
+def test_another_user_gets_only_the_backlog_that_it_may_read(site):
     user, topics = confine(site), ["devices/one/first", "secret", "devices/one/last"]
     session = {"clean": False, "session_expiry": 600}
     owner, publisher = site.connect(0, "one", **session).subscribe("devices/one/#", "secret"), site.connect()

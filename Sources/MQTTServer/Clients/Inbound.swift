@@ -70,9 +70,8 @@ final class Inbound {
             route = try self.route(message, targets)
         } catch {
             guard !session.awaitsDecisions() else { return false }
-            guard !error.isUnavailable else { return refuse(packet, .unspecifiedError, error.text) }
             guard !host.broker.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
-            return refuse(packet, .notAuthorized, error.text)
+            return refuse(packet, error.isUnavailable ? .unspecifiedError : .notAuthorized, error.text)
         }
         let isUnroutable = targets.isEmpty && route.queueCount == 0
         // A message can go to the store without having a subscriber there, and must then not miss a new queue.

@@ -1,4 +1,5 @@
 import Gateway
+import Logging
 import MQTT
 import MQTTStore
 import Primitives
@@ -56,6 +57,7 @@ final class Outbox {
     private var unfetched = Ring<(message: UInt64, qos: QoS, subscriptionID: UInt32)>()
     private var isFetching = false
     private var awaitsTurn = false
+    private var awaitsBackend = false
     /// The bytes that the socket had been given when it last had room.
     private var hadRoomAt: UInt64?
     private var lastProgress: Instant
@@ -182,14 +184,48 @@ final class Outbox {
             while let delivery = held.popFirst() { waiting.append(delivery) }
         }
         while let first = waiting.first, canSend(first) {
+            guard let isAllowed = session.hasForeignBacklog ? mayRead(first) : true else { return }
             waiting.popFirst()
             bytes -= first.size
             lastProgress = host.broker.now
-            send(first)
+            if isAllowed { send(first) } else { discard(first) }
         }
         guard waiting.isEmpty else { return }
         if !unfetched.isEmpty && !isFetching { fetchRetained() }
         if bytes == 0 && held.capacity + waiting.capacity > 16 { (waiting, held) = (Ring(), Ring()) }
+    }
+
+    /// Checks a message that may have been queued for another user, under a subscription that no longer exists.
+    ///
+    /// - Returns: nil if the login backend has not decided. `drain` is then called again, or the connection closes.
+    private func mayRead(_ delivery: Delivery) -> Bool? {
+        guard !awaitsBackend else { return nil }
+        guard delivery.number != 0, let message = delivery.message, !session.isSubscribed(to: message) else {
+            return true
+        }
+        do {
+            try session.checkPermissions(for: MQTTSubscription(message.topic, SubscriptionOptions(qos: .atLeastOnce)))
+            return true
+        } catch {
+            awaitsBackend = session.connection.gateway.access.awaitDecisions { [self] in
+                awaitsBackend = false
+                drain()
+            }
+            guard !awaitsBackend else { return nil }
+            guard error.isUnavailable else { return false }
+            session.connection.fail(MQTTError(error))
+            return nil
+        }
+    }
+
+    private func discard(_ delivery: Delivery) {
+        if dropped == 0 {
+            session.connection.gateway.log(
+                "discarding messages that the session's new user may not read", level: .warning)
+        }
+        dropped += 1
+        sentThrough = max(sentThrough, delivery.number)
+        finish(delivery.number)
     }
 
     /// If it returns false, `drain` is called once the obstacle is gone.
@@ -223,8 +259,6 @@ final class Outbox {
             return release(header.packetID)
         }
         host.router.turns.charge(bytes: message.bytes.count)
-        // The user's permissions were checked only for the subscriptions that the session still has.
-        if session.hasForeignBacklog && !session.isSubscribed(to: message) { return finish(delivery.number) }
         if let expiry = message.expiry {
             let age = delivery.age + (host.broker.now - delivery.arrival).nanoseconds / 1_000_000
             // A delivery that has begun no longer expires (MQTT-3.3.2-5).
