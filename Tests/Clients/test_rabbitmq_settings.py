@@ -127,7 +127,8 @@ def test_keys_that_replace_advanced_config_keep_their_effect(check):
 @pytest.mark.parametrize("terms", [
     QUERY.replace("access", "acess"), QUERY.replace("rabbitmq_", "rabbit_"), QUERY.replace("constant", "const"),
     QUERY[:-3], TERMS.replace('<<"s3', '<"s3'), TERMS.replace('<<"s3cret">>', '{encrypted, <<"s3cret">>}'),
-    "[{rabbit, [{ssl_options, [{crl_check, true}]}]}].", "[{rabbit, [{ssl_options, [{verify_fun, {fun a:b/3, []}}]}]}].",
+    "[{rabbit, [{ssl_options, [{crl_check, true}]}]}].",
+    "[{rabbit, [{ssl_options, [{verify_fun, {fun a:b/3, []}}]}]}].",
     "[{rabbit, [{tcp_listener, []}]}].", '[{rabbit, [{loopback_user, [<<"a">>]}]}].'])
 def test_a_restriction_that_cannot_apply_stops_the_start(check, terms):
     settings, complaints = check({"warren.conf": LDAP, "advanced.config": terms})
