@@ -32,7 +32,8 @@ package struct SettingsLoader {
         loader.readFiles(config: config)
         loader.readErlangArguments()
         loader.readFirstUserFiles()
-        return RabbitMQVariables.apply(loader.environment, to: loader.merged, file: reader.file)
+        return RabbitMQVariables.apply(
+            loader.environment, to: loader.merged, precedence: loader.variablePrecedence, file: reader.file)
     }
 
     private static func withSlash(_ directory: String) -> String {
@@ -57,20 +58,38 @@ package struct SettingsLoader {
         merged.base += settings
 
         let advanced = locate("ADVANCED_CONFIG_FILE", or: "advanced", suffixes: [".config"])
-        // The keys beside such a file may have been written to replace it.
         if let path = directory.map({ $0 + AdvancedConfig.fileName }), path != advanced, path != config, exists(path) {
-            readTerms(path, precedence: .keys)
+            readLeftover(path)
         }
         if let main, isClassic { readTerms(main, precedence: .imported) }
         if let advanced { readTerms(advanced, precedence: .imported) }
+    }
+
+    /// Outside the image, a variable may be meant for another program.
+    private var variablePrecedence: MergedSettings.Precedence { rabbitMQDirectory == nil ? .leftover : .keys }
+
+    /// Reads the `advanced.config` beside the file of `--config`, whose keys may have been written to replace it.
+    private mutating func readLeftover(_ path: String) {
+        let mayHaveQueries =
+            merged.has("auth_ldap.*") && !merged.has("auth_ldap.queries.*_access") && !merged.has("auth_ldap.groups.*")
+        guard mayHaveQueries || reader.file(path) != nil else {
+            return merged.warnings.append("\(path) has no effect: it cannot be read")
+        }
+        readTerms(path, precedence: .leftover)
+        let own = merged.base.filter { $0.origin == path }
+        let missing = own.first { KeyPattern("ssl_options.*file").matches($0.key) && reader.file($0.value) == nil }
+        let listeners = own.filter { $0.key.hasPrefix("listeners.ssl.") }
+        guard let missing, !listeners.isEmpty else { return }
+        merged.base.removeAll { listeners.contains($0) }
+        merged.warnings.append("\(path): listeners.ssl has no effect: \(missing.value) cannot be read")
     }
 
     private mutating func readErlangArguments() {
         for name in ["SERVER_START_ARGS", "SERVER_ADDITIONAL_ERL_ARGS", "SERVER_ERL_ARGS"] {
             guard let text = environment.take(name) else { continue }
             let arguments = ErlangArguments(text, origin: RabbitMQEnvironment.prefix + name)
-            arguments.read(into: &merged)
-            for path in arguments.files { readTerms(path, precedence: .keys) }
+            arguments.read(into: &merged, precedence: variablePrecedence)
+            for path in arguments.files { readTerms(path, precedence: variablePrecedence) }
         }
     }
 

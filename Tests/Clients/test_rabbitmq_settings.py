@@ -143,6 +143,24 @@ def test_other_unusable_terms_get_a_warning(check, terms):
     assert settings and "warning: advanced.config" in complaints and "no effect" in complaints
 
 
+@pytest.mark.parametrize(("terms", "key"), [
+    ("rabbit, [{loopback_users, []}]", "loopback_users.guest"),
+    ('rabbit, [{load_definitions, "gone.json"}]', "load_definitions"),
+    ('rabbit, [{ssl_listeners, [5671]}, {ssl_options, [{certfile, "gone"}, {keyfile, "gone"}]}]', "listeners.ssl"),
+    ("rabbit, [{cluster_formation, [{peer_discovery_backend, rabbit_peer_discovery_k8s}]}]", "cluster_formation"),
+    ("rabbitmq_mqtt, [{tcp_listeners, [1883]}]", "mqtt.listeners.tcp"),
+    ('rabbitmq_mqtt, [{default_user, <<"admin">>}]', "mqtt.default_user")])
+def test_a_leftover_file_neither_opens_nor_stops_a_node(check, terms, key):
+    settings, complaints = check({"warren.conf": "", "advanced.config": f"[{{{terms}}}]."})
+    assert settings and not any(name.startswith(key) for name in settings), complaints
+    assert f"warning: advanced.config: {key}" in complaints
+
+
+def test_an_address_in_a_variable_keeps_the_configured_ports(check):
+    settings, _ = check({"warren.conf": "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673"}, NODE_IP_ADDRESS="127.0.0.1")
+    assert [settings.get(f"listeners.tcp.{n}") for n in (1, 2)] == ["127.0.0.1:5672", "127.0.0.1:5673"]
+
+
 @pytest.mark.parametrize(("variables", "key", "value"), [
     ({"SERVER_ADDITIONAL_ERL_ARGS": "-rabbit consumer_timeout 86400000"}, "consumer_timeout", "86400000"),
     ({"SERVER_START_ARGS": """-rabbit loopback_users '[ <<"guest">> ]'"""}, "loopback_users.guest", "true"),
@@ -153,6 +171,7 @@ def test_other_unusable_terms_get_a_warning(check, terms):
     ({"VM_MEMORY_HIGH_WATERMARK": "50%"}, "vm_memory_high_watermark.relative", "0.5"),
     ({"PASSWORD": "s3cret", "MANAGEMENT_ALLOW_WEB_ACCESS": "no"}, "loopback_users.user", "true"),
     ({"DEFAULT_PASS": "s3cret", "USERNAME": "client"}, "default_user", None),
+    ({"USERNAME": "client"}, "default_user", None),
     ({"ENABLE_LDAP": "yes", "LDAP_SERVERS": "127.0.0.1,127.0.0.2"}, "auth_ldap.servers.2", "127.0.0.2")])
 def test_variables_become_keys(check, variables, key, value):
     files = {"plugins": "[rabbitmq_mqtt].", "etc/enabled_plugins": "[rabbitmq_stomp]."}

@@ -20,7 +20,7 @@ struct ErlangArguments {
         flags.filter { $0.name == "-config" }.flatMap(\.words).map { $0.hasSuffix(".config") ? $0 : $0 + ".config" }
     }
 
-    func read(into merged: inout MergedSettings) {
+    func read(into merged: inout MergedSettings, precedence: MergedSettings.Precedence) {
         var imports: [ImportedSetting] = []
         for flag in flags where flag.name != "-config" {
             guard flag.name.hasPrefix("-rabbit") else {
@@ -39,7 +39,7 @@ struct ErlangArguments {
                     application: String(flag.name.dropFirst()), name: name, term)
             }
         }
-        merged.add(imports, precedence: .keys)
+        merged.add(imports, precedence: precedence)
     }
 
     /// Quotes around a list, a tuple or a binary were meant for a shell.

@@ -67,8 +67,11 @@ struct ImportedSetting {
             return !values.isEmpty && values.isStrictSubset(of: others.map(\.value))
         }
         if key.contains("listeners."), values != ["none"] {
-            // The same ports, on one address instead of all.
-            return values.allSatisfy { address in others.contains { address.hasSuffix(":" + $0.value) } }
+            // Only ports that are open anyway, and on no further address.
+            return !values.isEmpty
+                && values.allSatisfy { address in
+                    others.contains { address == $0.value || address.hasSuffix(":" + $0.value) }
+                }
         }
         return ImportedSetting.strictValues[name].map { values == [$0] } ?? false
     }

@@ -7,6 +7,8 @@ package struct MergedSettings {
         case imported
         /// The key counts, unless the imported setting is stricter.
         case keys
+        /// The same, and `LeftoverRules` apply.
+        case leftover
     }
 
     /// The settings of the files, and the imported ones.
@@ -26,14 +28,20 @@ package struct MergedSettings {
     /// An unusable setting causes only a warning, unless it restricts access. Then it fails as its key would.
     mutating func add(_ imports: [ImportedSetting], precedence: Precedence) {
         let earlier = base
+        let plugins = value(of: EnabledPlugins.fileName) ?? ""
         for imported in imports {
             let subject = "\(imported.origin): \(imported.key)"
             let rivals = earlier.filter(imported.competes)
-            let yields = precedence == .keys && !imported.isStricter(than: rivals)
+            let yields = precedence != .imported && !imported.isStricter(than: rivals)
+            let isSkipped =
+                precedence == .leftover && yields
+                && imported.settings.contains { LeftoverRules.skips($0, plugins: plugins) }
             let winners = (yields ? rivals : []) + overrides.filter(imported.competes)
             if let winner = winners.last {
                 guard winners.map(\.value) != imported.settings.map(\.value) else { continue }
                 warnings.append("\(subject) has no effect: \(winner.key) (\(winner.origin)) takes precedence")
+            } else if isSkipped {
+                warnings.append("\(subject) has no effect here; if it is still wanted, set it in rabbitmq.conf")
             } else if let defect = imported.defect, !imported.restrictsAccess {
                 warnings.append("\(subject) has no effect: \(defect)")
             } else if let failure = imported.failure {

@@ -15,22 +15,28 @@ struct RabbitMQVariables {
 
     private var environment: RabbitMQEnvironment
     private var merged: MergedSettings
+    private let defaultPrecedence: MergedSettings.Precedence
     private let file: (String) -> [UInt8]?
     /// Whether the first user is given in the way of Bitnami's image. Clients use these names too, so they count only
-    /// if nothing else gives that user a password.
+    /// in a container, and if nothing else gives that user a password.
     private var usesBitnamiLogin = false
 
-    private init(environment: RabbitMQEnvironment, merged: MergedSettings, file: @escaping (String) -> [UInt8]?) {
+    private init(
+        environment: RabbitMQEnvironment, merged: MergedSettings, precedence: MergedSettings.Precedence,
+        file: @escaping (String) -> [UInt8]?
+    ) {
         self.environment = environment
         self.merged = merged
         self.file = file
+        defaultPrecedence = precedence
     }
 
     /// Adds the settings of the variables, and a warning for each variable that has none.
     static func apply(
-        _ environment: RabbitMQEnvironment, to merged: MergedSettings, file: @escaping (String) -> [UInt8]?
+        _ environment: RabbitMQEnvironment, to merged: MergedSettings, precedence: MergedSettings.Precedence,
+        file: @escaping (String) -> [UInt8]?
     ) -> MergedSettings {
-        var variables = RabbitMQVariables(environment: environment, merged: merged, file: file)
+        var variables = RabbitMQVariables(environment: environment, merged: merged, precedence: precedence, file: file)
         variables.readFirstUser()
         variables.readTLS()
         variables.readListener()
@@ -51,7 +57,7 @@ struct RabbitMQVariables {
         let origin = origin(name + "_FILE")
         guard let value = file(path).flatMap(PasswordText.value) else {
             let unreadable = ImportedSetting(key, failure: "\(path) cannot be read as text", origin: origin)
-            return merged.add([unreadable], precedence: precedence)
+            return merged.add([unreadable], precedence: .keys)
         }
         if let warning = PasswordText.warning(for: value) { merged.warnings.append("\(origin): \(path): \(warning)") }
         merged.add([ImportedSetting(key, value, origin: origin)], precedence: precedence)
@@ -60,7 +66,7 @@ struct RabbitMQVariables {
     private func origin(_ name: String) -> String { RabbitMQEnvironment.prefix + name }
 
     private mutating func set(_ key: String, _ value: String, by name: String) {
-        merged.add([ImportedSetting(key, value, origin: origin(name))], precedence: .keys)
+        merged.add([ImportedSetting(key, value, origin: origin(name))], precedence: defaultPrecedence)
     }
 
     /// Sets a default that comes with a variable.
@@ -72,8 +78,9 @@ struct RabbitMQVariables {
         for key in ["default_user", "default_pass", "default_vhost"] {
             read(key.uppercased(), as: key, precedence: .imported)
         }
-        let hasLogin = ["USERNAME", "PASSWORD", "HASHED_PASSWORD"].contains(where: environment.has)
-        usesBitnamiLogin = hasLogin && !merged.has("default_pass")
+        let hasLogin = ["PASSWORD", "HASHED_PASSWORD"].contains(where: environment.has)
+        let isContainer = defaultPrecedence == .keys || merged.value(of: "loopback_users.guest") == "false"
+        usesBitnamiLogin = hasLogin && isContainer && !merged.has("default_pass")
         if usesBitnamiLogin {
             read("USERNAME", as: "default_user")
             read("PASSWORD", as: "default_pass")
@@ -141,8 +148,15 @@ struct RabbitMQVariables {
         let host = environment.take("NODE_IP_ADDRESS").flatMap { $0 == "auto" ? nil : $0 }
         let port = environment.take("NODE_PORT") ?? environment.take("NODE_PORT_NUMBER")
         guard let name, host != nil || port != nil else { return }
-        let address = [host, port ?? "5672"].compactMap(\.self).joined(separator: ":")
-        let listener = ImportedSetting("listeners.tcp", members: [("default", address)], origin: origin(name))
+        var members = [("default", [host, port ?? "5672"].compactMap(\.self).joined(separator: ":"))]
+        let prefix = "listeners.tcp."
+        let configured = merged.base.filter { $0.key.hasPrefix(prefix) }
+        if let host, !configured.isEmpty {
+            members = configured.map {
+                (String($0.key.dropFirst(prefix.count)), $0.value.contains(":") ? $0.value : "\(host):\($0.value)")
+            }
+        }
+        let listener = ImportedSetting("listeners.tcp", members: members, origin: origin(name))
         merged.add([listener], precedence: .keys)
     }
 
