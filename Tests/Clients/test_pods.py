@@ -125,6 +125,7 @@ def test_a_pod_with_a_wrong_secret_can_be_rolled_back(pods):
     assert_is_whole(pods[2])
 
 
+@pytest.mark.long
 def test_a_pod_can_be_deleted_before_the_cluster_has_formed(any_pods):
     pods = any_pods
     pods.create(0)
