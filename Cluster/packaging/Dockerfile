@@ -16,6 +16,8 @@ FROM scratch AS ready
 COPY Cluster/packaging/warren.conf warre[n] /warren/
 
 FROM ${FILES} AS build
+# Podman fails to clean up after an empty stage when it builds without layers.
+WORKDIR /warren
 
 FROM ${BASE}
 # The LDAP backend loads libldap at run time, and login backends verify their servers with the system's authorities.
