@@ -111,8 +111,10 @@ def test_the_command_in_the_manual_keeps_messages_in_its_volume(podman):
 def test_clients_connect_over_each_address_family(podman, families):
     subnets = {"4": "10.0.1.0/24", "6": "fd00:1::/64"}
     hosts = {"4": "10.0.1.2", "6": "[fd00:1::2]"}
-    podman(
-        "network", "create", "--internal", "--disable-dns", *(f"--subnet={subnets[each]}" for each in families), "net")
+    # The bridge of an internal network gets an address, from which the test connects, only if a gateway is named.
+    gateways = {"4": "10.0.1.1", "6": "fd00:1::1"}
+    podman("network", "create", "--internal", "--disable-dns", *(f"--subnet={subnets[each]}" for each in families),
+           *(f"--gateway={gateways[each]}" for each in families), "net")
     options = [{"4": "--ip=10.0.1.2", "6": "--ip6=fd00:1::2"}[each] for each in families]
     if families == "4":
         # As on Docker's default network, the interface does not even have a link-local address.
