@@ -9,8 +9,18 @@ has_files() { [ -n "$(find -H "$1"/* -type f -print -quit 2>/dev/null)" ]; }
 
 # Prints the innermost volume in which RabbitMQ would keep its data.
 rabbitmq_volume() {
-    cut -d' ' -f5 /proc/self/mountinfo | grep -E '^/(var/lib|bitnami)/rabbitmq(/mnesia(/[^/]+@[^/]+)?)?$' |
-        sort | tail -n 1
+    cut -d' ' -f5 /proc/self/mountinfo | sed 's|^/bitnami$|/bitnami/rabbitmq|' |
+        grep -E '^/(var/lib|bitnami)/rabbitmq(/mnesia(/[^/]+@[^/]+)?)?$' | sort | tail -n 1
+}
+
+# is_in_volume DIRECTORY: whether it is on any mount but the container's root. It does not have to exist.
+is_in_volume() {
+    local directory mount
+    directory=$(realpath -m -- "$1")
+    while read -r _ _ _ _ mount _; do
+        if [[ $directory/ == "${mount//\\040/ }"/* ]]; then return 0; fi
+    done </proc/self/mountinfo
+    return 1
 }
 
 # The container's runtime mounts an anonymous volume, named by 64 hexadecimal digits, unless the user provides one.
@@ -62,7 +72,7 @@ use_volume() {
 
 [[ ${2:-} == server && ${1##*/} == warren ]] || exec "$@"
 volume=$(rabbitmq_directory)
-volume=${volume:-$(rabbitmq_volume)}
+if [ -z "$volume" ] || ! is_in_volume "$volume"; then volume=$(rabbitmq_volume); fi
 [ -n "$volume" ] || hides_guest_setting || exec "$@"
 
 settings=$("$1" config check "${@:3}" 2>&1 </dev/null) || { echo "$settings" >&2; exit 1; }

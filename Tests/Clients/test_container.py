@@ -179,7 +179,8 @@ def test_the_health_check_finds_another_management_port(podman):
     until(lambda: podman("healthcheck", "run", "node", check=False).returncode == 0, seconds=30)
 
 
-@pytest.mark.parametrize("path", ["/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia", "/bitnami/rabbitmq/mnesia"])
+@pytest.mark.parametrize(
+    "path", ["/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia", "/bitnami", "/bitnami/rabbitmq/mnesia"])
 def test_messages_are_kept_in_a_volume_for_rabbitmq(podman, path):
     start(podman, f"--volume=data:{path}")
     publish(b"kept")
@@ -194,6 +195,12 @@ def test_messages_are_kept_where_the_variable_of_rabbitmq_says(podman, tmp_path)
     publish(b"kept")
     start(podman, *options)
     assert take_all() == [b"kept"]
+
+
+def test_a_variable_does_not_move_the_data_out_of_every_volume(podman):
+    start(podman, "--env=RABBITMQ_MNESIA_BASE=/var/lib/rabbitmq/mnesia")
+    assert podman("exec", "node", "ls", "/var/lib/rabbitmq/mnesia").stdout == ""
+    assert podman("exec", "node", "ls", "/var/lib/warren/data").stdout != ""
 
 
 def test_a_mounted_configuration_directory_names_the_volume(podman, tmp_path):
