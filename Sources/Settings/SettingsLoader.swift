@@ -36,6 +36,15 @@ package struct SettingsLoader {
             loader.environment, to: loader.merged, precedence: loader.variablePrecedence, file: reader.file)
     }
 
+    /// Reads only the file of `--config` and the `conf.d` beside it.
+    package static func loadOwnFiles(config: String?, reader: ConfigurationReader) -> MergedSettings {
+        var own = MergedSettings()
+        guard let config else { return own }
+        let fragments = reader.files(ConfigurationReader.directory(of: config) + "conf.d/*.conf", beside: "")
+        own.base = reader.settings(of: [config] + fragments, problems: &own.problems)
+        return own
+    }
+
     private static func withSlash(_ directory: String) -> String {
         directory.hasSuffix("/") ? directory : directory + "/"
     }

@@ -1,5 +1,7 @@
 """RabbitMQ's advanced.config, its directory and the variables of its images; and files that hold a password."""
+import contextlib
 import os
+import socket
 import subprocess
 
 import pika
@@ -56,6 +58,7 @@ def admits(port, user, password):
 LOGINS = {
     "secrets": ({"u": "app\n", "p": "s3cret\r\n"}, {"DEFAULT_USER_FILE": "u", "DEFAULT_PASS_FILE": "p"}),
     "bitnami": ({"p": "s3cret\r".encode("utf-16")}, {"USERNAME": "app", "PASSWORD_FILE": "p"}),
+    "misspelt": ({}, {"DEFAULT_USER": "app", "DEFAULT_PASSWORD": "s3cret"}),
     "config file": ({"my.conf": LOGIN}, {"CONFIG_FILE": "my"}),
     "config directory": ({"more/a.conf": LOGIN}, {"CONFIG_FILES": "more"}),
     "config pattern": ({"more/a.cfg": LOGIN}, {"CONFIG_FILES": "more/*.cfg"}),
@@ -83,6 +86,55 @@ def test_a_given_login_replaces_guest(prepare, case):
             assert not admits(port, "guest", "guest")
         finally:
             server.kill()
+
+
+UNUSABLE = {
+    "crl_check": ({"advanced.config": "[{rabbit, [{ssl_options, [{crl_check, true}]}]}]."}, {}, [True, False]),
+    "verify_fun": (
+        {"etc/advanced.config": "[{rabbit, [{ssl_options, [{verify_fun, {fun a:b/3, []}}]}]}]."}, {}, [True, False]),
+    "advanced.config": ({"advanced.config": QUERY[:-3]}, {}, [False, False]),
+    "DEFAULT_PASS_FILE": ({}, {"DEFAULT_PASS_FILE": "gone"}, [True, True]),
+    "closed to other machines": ({}, {"MANAGEMENT_SSL_CERTFILE": "gone"}, [True, True]),
+}
+
+
+@pytest.mark.parametrize("reason", UNUSABLE)
+def test_a_node_with_data_starts_and_closes_what_an_unusable_setting_protects(prepare, check, tmp_path, reason):
+    files, variables, expected = UNUSABLE[reason]
+    plain, secure, http = free_port(), free_port(), free_port()
+    certificate, key = Authority(tmp_path).sign("server", "/CN=localhost")
+    own = "\n".join([
+        f"listeners.tcp.1 = 127.0.0.1:{plain}", f"listeners.ssl.1 = 127.0.0.1:{secure}",
+        f"ssl_options.certfile = {certificate}", f"ssl_options.keyfile = {key}",
+        "management.tcp.ip = 127.0.0.1", f"management.tcp.port = {http}",
+        f"cluster_formation.classic_config.nodes.1 = warren@127.0.0.1:{free_port()}"])
+
+    def ask(*words):
+        command = [BINARY, *words, "--node", f"http://127.0.0.1:{http}"]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def is_open(port):
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", port)) == 0
+
+    @contextlib.contextmanager
+    def running(files, variables):
+        options = prepare({"warren.conf": own, **files}, variables)
+        with subprocess.Popen([BINARY, "server", "--config", "warren.conf"], **options) as server:
+            try:
+                yield
+            finally:
+                server.kill()
+
+    with running({}, {}):
+        wait_for(lambda: admits(plain, "guest", "guest"))
+    with running(files, variables):
+        wait_for(lambda: ask("vhost", "add", "written").returncode == 0)
+        wait_for(lambda: [is_open(plain), is_open(secure)] == expected)
+        assert reason in " ".join(ask("status").stdout.split())
+        assert ask("check", "config").returncode != 0
+        assert [admits(plain, "guest", "guest"), is_open(secure)] == expected
+    assert check({"warren.conf": own + "\nheartbeat = often"}, **variables)[0] is None
 
 
 def test_advanced_config_becomes_keys(check):
@@ -172,6 +224,7 @@ def test_an_address_in_a_variable_keeps_the_configured_ports(check):
     ({"PASSWORD": "s3cret", "MANAGEMENT_ALLOW_WEB_ACCESS": "no"}, "loopback_users.user", "true"),
     ({"DEFAULT_PASS": "s3cret", "USERNAME": "client"}, "default_user", None),
     ({"USERNAME": "client"}, "default_user", None),
+    ({"DEFAULT_PASSWORD": "s3cret"}, "default_pass", None),
     ({"ENABLE_LDAP": "yes", "LDAP_SERVERS": "127.0.0.1,127.0.0.2"}, "auth_ldap.servers.2", "127.0.0.2")])
 def test_variables_become_keys(check, variables, key, value):
     files = {"plugins": "[rabbitmq_mqtt].", "etc/enabled_plugins": "[rabbitmq_stomp]."}

@@ -17,6 +17,8 @@ package struct MergedSettings {
     var overrides: [Setting] = []
     package internal(set) var warnings: [String] = []
     package internal(set) var problems: [ConfigurationError] = []
+    /// The key that each problem is about, if that is known.
+    private(set) var problemKeys: [ConfigurationError: String] = [:]
 
     /// A later setting overrides an earlier one.
     package var settings: [Setting] { base + overrides }
@@ -45,7 +47,9 @@ package struct MergedSettings {
             } else if let defect = imported.defect, !imported.restrictsAccess {
                 warnings.append("\(subject) has no effect: \(defect)")
             } else if let failure = imported.failure {
-                problems.append(ConfigurationError("\(subject): \(failure)"))
+                let problem = ConfigurationError("\(subject): \(failure)")
+                problems.append(problem)
+                problemKeys[problem] = imported.key
             } else {
                 if let rival = rivals.last, rivals.map(\.value) != imported.settings.map(\.value) {
                     warnings.append("\(subject) overrides \(rival.key) (\(rival.origin))")

@@ -93,6 +93,7 @@ struct RabbitMQVariables {
                 merged.add([hashed], precedence: .keys)
             }
         }
+        readMisspeltPassword()
         if let isAllowed = environment.takeFlag("MANAGEMENT_ALLOW_WEB_ACCESS") {
             let user = merged.value(of: "default_user") ?? FirstUser().name
             set("loopback_users.\(user)", "\(!isAllowed)", by: "MANAGEMENT_ALLOW_WEB_ACCESS")
@@ -101,6 +102,16 @@ struct RabbitMQVariables {
             let path = environment.take("DEFINITIONS_FILE") ?? "/app/load_definition.json"
             set("load_definitions", path, by: "LOAD_DEFINITIONS")
         }
+    }
+
+    /// Otherwise, an administrator who is not limited to loopback would get the password `guest`.
+    private mutating func readMisspeltPassword() {
+        let name = "DEFAULT_PASSWORD"
+        guard let user = merged.value(of: "default_user"), user != FirstUser().name, !merged.has("default_pass"),
+            let password = environment.take(name)
+        else { return }
+        set("default_pass", password, by: name)
+        merged.warnings.append("\(origin(name)) is read as RABBITMQ_DEFAULT_PASS; correct its spelling")
     }
 
     private mutating func readTLS() {

@@ -29,37 +29,59 @@ struct ConfigurationSources: ParsableArguments {
         return settings
     }
 
-    /// What the settings make, with everything that is wrong, and all that has no effect as warnings.
+    /// Returns the configuration, with all of its problems. Settings without effect are among its warnings.
     ///
-    /// - Parameter readsDefinitions: whether those of `load_definitions` are looked at, too.
+    /// - Parameters:
+    ///   - readsDefinitions: whether the definitions of `load_definitions` are checked too.
+    ///   - onFallback: amends a configuration that `UpgradeFallback` has made.
     func checked(
-        readsDefinitions: Bool
+        readsDefinitions: Bool, onFallback: (inout ServerConfiguration) -> Void = { _ in }
     ) -> (settings: [Setting], configuration: ServerConfiguration, problems: [ConfigurationError]) {
         let variables = ProcessInfo.processInfo.environment
+        // A file may be a pipe, which can be read only once.
+        var contents: [String: [UInt8]] = [:]
         let reader = ConfigurationReader(
-            file: { FileManager.default.contents(atPath: $0).map { Array($0) } },
+            file: { path in
+                let bytes = contents[path] ?? FileManager.default.contents(atPath: path).map { Array($0) }
+                contents[path] = bytes
+                return bytes
+            },
             names: { try? FileManager.default.contentsOfDirectory(atPath: $0) }, variables: variables)
-        var problems: [ConfigurationError] = []
-        let own = ConfigurationFile.environment(variables, keys: ServerConfiguration.keys) + arguments(&problems)
+        var argumentProblems: [ConfigurationError] = []
+        let own =
+            ConfigurationFile.environment(variables, keys: ServerConfiguration.keys) + arguments(&argumentProblems)
         let merged = SettingsLoader.load(config: config, overrides: own, reader: reader) {
             access($0, F_OK) == 0 || errno == EACCES
         }
-        let settings = merged.settings
-        let checked = CheckedConfiguration(settings, variables: variables, on: .this) { configuration, known in
-            configuration.warnings += merged.warnings
-            // A service has a directory for its logs. Without one, a log file is in the working directory.
-            configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
-            configuration.closeListenersWithoutCertificates()
-            return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
+        func check(_ settings: [Setting]) -> CheckedConfiguration {
+            CheckedConfiguration(settings, variables: variables, on: .this) { configuration, known in
+                configuration.warnings += merged.warnings
+                // A service has a directory for its logs. Without one, a log file is in the working directory.
+                configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
+                configuration.closeListenersWithoutCertificates()
+                return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
+            }
         }
-        return (checked.settings, checked.configuration, merged.problems + problems + checked.problems)
+        let checked = check(merged.settings)
+        let problems = merged.problems + argumentProblems + checked.problems
+        if !problems.isEmpty, argumentProblems.isEmpty, checked.configuration.hasData {
+            let ownFiles = SettingsLoader.loadOwnFiles(config: config, reader: reader)
+            if var fallback = UpgradeFallback(all: merged, own: ownFiles).resolve(check: check) {
+                onFallback(&fallback.configuration)
+                return (fallback.settings, fallback.configuration, [])
+            }
+        }
+        return (checked.settings, checked.configuration, problems)
     }
 
     /// What the server goes by.
     ///
     /// - Throws: everything that is wrong, each in a line.
     func load() throws(ConfigurationError) -> ServerConfiguration {
-        let (_, configuration, problems) = checked(readsDefinitions: false)
+        let (_, configuration, problems) = checked(readsDefinitions: false) { fallback in
+            // The cluster may not have formed yet, and the intended password may be what could not be read.
+            if fallback.firstUser.password == FirstUser().password { fallback.firstUser.password = UUID().uuidString }
+        }
         guard problems.isEmpty else {
             // The command line's own word stands before the first.
             throw ConfigurationError(problems.map(\.description).joined(separator: "\nError: "))

@@ -30,6 +30,9 @@ extension ServerConfiguration {
         return secrets
     }
 
+    /// Whether a node has run in the data directory, and left the file with its store's identity.
+    var hasData: Bool { FileManager.default.fileExists(atPath: dataDirectory + "/store") }
+
     /// Closes the optional TLS listeners whose certificates cannot be read.
     mutating func closeListenersWithoutCertificates() {
         for listener in clientListeners where !listener.isRequired {

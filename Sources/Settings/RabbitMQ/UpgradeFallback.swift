@@ -1,0 +1,82 @@
+import Gateway
+
+/// Starts a node that has data although RabbitMQ's files or variables have errors, because released versions run
+/// without reading those sources.
+///
+/// Each group of keys that fails is taken from Warren's own sources alone, and what it protects stays closed.
+package struct UpgradeFallback {
+    /// A node must not run with a guess at these.
+    private static let essentialKeys: [KeyPattern] = [
+        "cluster*", "node*", "data_dir", "*load_definitions", "definitions.*", "enabled_plugins",
+    ]
+
+    /// The keys that depend on each other across sections. Any other section is a group of its own.
+    private static let groups: [(name: String, keys: [KeyPattern])] = [
+        ("ssl_options", ["listeners.ssl*", "trust_store.*"]),
+        ("auth_backends", ["auth_*", "http_dispatch.*"]),
+        ("management.tcp", ["management.tcp.*"]),
+        (firstUserGroup, ["default_pass", "default_permissions*", "default_user_tags*"]),
+    ]
+
+    private static let firstUserGroup = "default_user"
+
+    private let all: MergedSettings
+    private let own: MergedSettings
+
+    /// - Parameter own: the result of `SettingsLoader.loadOwnFiles`.
+    package init(all: MergedSettings, own: MergedSettings) {
+        self.all = all
+        self.own = own
+    }
+
+    /// Returns nil if the errors are in Warren's own sources, or in an essential key.
+    package func resolve(
+        check: ([Setting]) -> CheckedConfiguration
+    ) -> (settings: [Setting], configuration: ServerConfiguration)? {
+        var omitted = Set(all.base.filter { !own.base.contains($0) }.compactMap { UpgradeFallback.group(of: $0.key) })
+        var accepted = check(settings(omitting: omitted))
+        guard own.problems.isEmpty, accepted.problems.isEmpty else { return nil }
+        var failures: [String: ConfigurationError] = [:]
+        let names = omitted.sorted()
+        // The second round is for a group that depends on a later one.
+        for group in names + names where omitted.contains(group) {
+            let trial = check(settings(omitting: omitted.subtracting([group])))
+            failures[group] = trial.problems.first
+            guard trial.problems.isEmpty else { continue }
+            omitted.remove(group)
+            accepted = trial
+        }
+        var configuration = accepted.configuration
+        for (group, problem) in failures.sorted(by: { $0.key < $1.key }) {
+            report(problem, of: group, in: &configuration)
+        }
+        for problem in all.problems {
+            report(problem, of: all.problemKeys[problem].flatMap(UpgradeFallback.group), in: &configuration)
+        }
+        return (accepted.settings, configuration)
+    }
+
+    /// Returns nil for an essential key.
+    private static func group(of key: String) -> String? {
+        guard !essentialKeys.contains(where: { $0.matches(key) }) else { return nil }
+        return groups.first { $0.keys.contains { $0.matches(key) } }?.name ?? String(key.prefix { $0 != "." })
+    }
+
+    private func settings(omitting groups: Set<String>) -> [Setting] {
+        func isOmitted(_ setting: Setting) -> Bool {
+            UpgradeFallback.group(of: setting.key).map { groups.contains($0) } ?? false
+        }
+        return own.base.filter(isOmitted) + all.base.filter { !isOmitted($0) } + all.overrides
+    }
+
+    /// - Parameter group: nil for a source that cannot be read, and so may protect anything.
+    private func report(_ problem: ConfigurationError, of group: String?, in configuration: inout ServerConfiguration) {
+        let line = "\(problem); the node starts only because it has data"
+        // These protect no listener. The first user matters only to a new cluster.
+        if let group, [UpgradeFallback.firstUserGroup, "credential_validator", "log"].contains(group) {
+            return configuration.report(ignored: line)
+        }
+        configuration.report(closure: line)
+        configuration.close(protectedBy: group ?? "", because: "\(group ?? "a source of settings") cannot be applied")
+    }
+}
