@@ -54,24 +54,25 @@ package struct SettingsLoader {
             environment.read(script: script, path: path, into: &merged)
         }
         let directory = config.map(ConfigurationReader.directory)
-        var files = config.map { [$0] } ?? []
-        if let directory { files += fragments(in: directory + "conf.d") }
-        let ownFiles = files
+        let ownMain = config.map { [$0] } ?? []
+        let ownFragments = directory.map { fragments(in: $0 + "conf.d") } ?? []
         let main = locate("CONFIG_FILE", or: "rabbitmq", suffixes: [".conf", ".config"]) ?? locate("CONF_FILE")
         let isClassic = main?.hasSuffix(".config") == true && main != config
-        if let main, !isClassic { files.append(main) }
-        files += rabbitMQFragments()
-        files = ownFiles + files.filter { !ownFiles.contains($0) }
+        var others = rabbitMQFragments()
+        if let main, !isClassic { others.insert(main, at: 0) }
+        others.removeAll { $0 == config || ownFragments.contains($0) }
+        // In the image, the file of `--config` holds defaults, which RabbitMQ's files override.
+        var files = rabbitMQDirectory == nil ? others + ownMain : ownMain + others
+        files += ownFragments
         merged.base = plugins(beside: directory)
         let settings = reader.settings(of: files, problems: &merged.problems)
         merged.base += settings
 
         let advanced = locate("ADVANCED_CONFIG_FILE", or: "advanced", suffixes: [".config"])
-        if let path = directory.map({ $0 + AdvancedConfig.fileName }), path != advanced, path != config, exists(path) {
-            readLeftover(path)
-        }
+        let leftover = directory.map { $0 + AdvancedConfig.fileName }
+        if let leftover, leftover != config, exists(leftover) { readLeftover(leftover) }
         if let main, isClassic { readTerms(main, precedence: .imported) }
-        if let advanced { readTerms(advanced, precedence: .imported) }
+        if let advanced, advanced != leftover { readTerms(advanced, precedence: .imported) }
     }
 
     /// Outside the image, a variable may be meant for another program.
@@ -118,7 +119,7 @@ package struct SettingsLoader {
     }
 
     private mutating func plugins(beside directory: String?) -> [Setting] {
-        for name in ["ENABLED_PLUGINS", "PLUGINS"] {
+        for name in ["ENABLED_PLUGINS", "PLUGINS"] where rabbitMQDirectory != nil {
             guard let names = environment.take(name) else { continue }
             let setting = EnabledPlugins.setting(Array(names.utf8), origin: RabbitMQEnvironment.prefix + name)
             return setting.map { [$0] } ?? []

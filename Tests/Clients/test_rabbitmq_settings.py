@@ -20,13 +20,13 @@ QUERY = "[{rabbitmq_auth_backend_ldap, [{vhost_access_query, {constant, false}}]
 @pytest.fixture
 def prepare(tmp_path):
     """Writes files as in the image, where `etc` is /etc/rabbitmq, and returns the options of a process."""
-    def write(files, variables):
+    def write(files, variables, directory="etc"):
         for name, text in {"warren.conf": "loopback_users.guest = false\n", **files}.items():
             (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / name).write_bytes(text if isinstance(text, bytes) else text.encode())
         environment = {name: value for name, value in os.environ.items() if not name.startswith("RABBITMQ_")}
         environment |= {f"RABBITMQ_{name}": str(value) for name, value in variables.items()}
-        environment |= {"WARREN_RABBITMQ_DIR": "etc", "WARREN_DATA_DIR": str(tmp_path / "data")}
+        environment |= {"WARREN_RABBITMQ_DIR": directory, "WARREN_DATA_DIR": str(tmp_path / "data")}
         return {"cwd": tmp_path, "env": environment}
 
     return write
@@ -35,10 +35,10 @@ def prepare(tmp_path):
 @pytest.fixture
 def check(prepare):
     """Returns the effective settings, or None if a node would not start, and the warnings and errors."""
-    def run(files, **variables):
+    def run(files, directory="etc", **variables):
         result = subprocess.run(
             [BINARY, "config", "check", "--config", "warren.conf"], capture_output=True, text=True, check=False,
-            **prepare(files, variables))
+            **prepare(files, variables, directory))
         assert result.returncode in (0, 1) and "s3cret" not in result.stdout + result.stderr, result.stderr
         settings = dict(line.rsplit("  # ", 1)[0].split(" = ", 1) for line in result.stdout.splitlines())
         return None if result.returncode else settings, result.stderr
@@ -208,6 +208,27 @@ def test_a_leftover_file_neither_opens_nor_stops_a_node(check, terms, key):
     assert f"warning: advanced.config: {key}" in complaints
 
 
+def test_a_leftover_file_keeps_the_configured_backends(check):
+    keys = LDAP.replace("1 = ldap", "1.authn = ldap\nauth_backends.1.authz = internal")
+    terms = "[{rabbit, [{auth_backends, [rabbit_auth_backend_ldap]}]}]."
+    assert check({"warren.conf": keys, "advanced.config": terms})[0]["auth_backends.1.authz"] == "internal"
+
+
+@pytest.mark.parametrize(("own", "directory", "variables"), [
+    ("warren.conf", "", {"ADVANCED_CONFIG_FILE": "advanced.config"}),
+    ("warren.conf", "", {"CONFIG_FILE": "etc/rabbitmq.conf"}), ("conf.d/a.conf", "etc", {})])
+def test_a_leftover_file_does_not_lift_a_restriction(check, own, directory, variables):
+    files = {
+        own: "loopback_users.guest = true", "etc/rabbitmq.conf": "loopback_users.guest = false",
+        "advanced.config": "[{rabbit, [{loopback_users, []}]}]."}
+    assert check(files, directory, **variables)[0]["loopback_users.guest"] == "true"
+
+
+def test_variables_for_tls_and_plugins_count_only_in_the_image(check):
+    settings, complaints = check({}, "", SSL_CERT_FILE="gone", PLUGINS="rabbitmq_mqtt")
+    assert settings == check({}, "")[0] and complaints.count("has no effect") == 2
+
+
 def test_an_address_in_a_variable_keeps_the_configured_ports(check):
     settings, _ = check({"warren.conf": "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673"}, NODE_IP_ADDRESS="127.0.0.1")
     assert [settings.get(f"listeners.tcp.{n}") for n in (1, 2)] == ["127.0.0.1:5672", "127.0.0.1:5673"]
@@ -253,10 +274,10 @@ def test_a_login_that_cannot_be_read_stops_the_start(check, variables):
 
 
 def test_other_variables_get_a_warning_unless_they_describe_a_service(check):
-    unused = ["CONFIG_FILE", "DIST_PORT", "ERLANG_COOKIE", "LOGS", "MNESIA_BASE", "USE_LONGNAME"]
+    unused = ["CONFIG_FILE", "DIST_PORT", "ERLANG_COOKIE", "LOGS", "USE_LONGNAME"]
     settings, complaints = check(
         {}, **dict.fromkeys(unused, "1"), SERVICE_HOST="127.0.0.1", SERVICE_PORT_AMQP=5672, PORT_5672_TCP_PROTO="tcp",
-        PORT="tcp://127.0.0.1:5672", NODE_PORT="tcp://127.0.0.1:5672")
+        PORT="tcp://127.0.0.1:5672", NODE_PORT="tcp://127.0.0.1:5672", MNESIA_BASE="volume")
     assert settings and [line.split()[1] for line in complaints.splitlines()] == [f"RABBITMQ_{name}" for name in unused]
 
 

@@ -63,7 +63,7 @@ struct ImportedSetting {
         let values = Set(settings.map(\.value))
         let name = key.split(separator: ".").last ?? ""
         if key.hasPrefix("loopback_users.") { return values == ["true"] }
-        if ["auth_backends", "auth_mechanisms", "versions", "algorithms", "allow_origins"].contains(name) {
+        if ["auth_mechanisms", "versions", "algorithms", "allow_origins"].contains(name) {
             return !values.isEmpty && values.isStrictSubset(of: others.map(\.value))
         }
         if key.contains("listeners."), values != ["none"] {

@@ -38,12 +38,15 @@ struct RabbitMQVariables {
     ) -> MergedSettings {
         var variables = RabbitMQVariables(environment: environment, merged: merged, precedence: precedence, file: file)
         variables.readFirstUser()
-        variables.readTLS()
+        // Outside the image, these variables may name a client's certificate.
+        if precedence != .leftover { variables.readTLS() }
         variables.readListener()
         for (name, key) in plainKeys { variables.read(name, as: key) }
         variables.readLDAP()
         variables.readMemoryLimit()
         variables.readCookie()
+        // The image's entry point chooses the data directory by these.
+        for name in ["MNESIA_DIR", "MNESIA_BASE"] where precedence != .leftover { _ = variables.environment.take(name) }
         variables.merged.warnings += variables.environment.warnings
         return variables.merged
     }
