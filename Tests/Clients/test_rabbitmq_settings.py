@@ -131,6 +131,7 @@ def test_a_node_with_data_starts_and_closes_what_an_unusable_setting_protects(pr
     with running(files, variables):
         wait_for(lambda: ask("vhost", "add", "written").returncode == 0)
         wait_for(lambda: [is_open(plain), is_open(secure)] == expected)
+        wait_for(lambda: (ask("check", "ready").returncode == 0) == any(expected))
         assert reason in " ".join(ask("status").stdout.split())
         assert ask("check", "config").returncode != 0
         assert [admits(plain, "guest", "guest"), is_open(secure)] == expected

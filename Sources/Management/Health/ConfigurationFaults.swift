@@ -30,6 +30,9 @@ package struct ConfigurationFaults: Sendable {
         known = [.closedListener: closed, .misspeltSetting: misspelt, .ignoredSetting: ignored]
     }
 
+    /// Whether faults have left the node without any listener for clients.
+    var closesAllListeners: Bool { listeners.isEmpty && !known[.closedListener, default: []].isEmpty }
+
     func list(_ broker: NodeBroker) -> [ConfigurationFault] {
         let node = Nodes.name(of: broker.nodeID, in: broker.topology)
         return ConfigurationFault.Kind.allCases.flatMap { kind in

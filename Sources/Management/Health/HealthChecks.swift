@@ -21,6 +21,10 @@ struct HealthChecks {
             try await view.look { HealthVerdict($0.isDrained ? "the node is out of service for maintenance" : nil) }
         }
         checks.get("ready-to-serve-clients") { _, _ in
+            // This stops a rolling upgrade before it closes the other nodes too.
+            if view.faults.closesAllListeners {
+                return HealthVerdict("all client listeners are closed; 'warren status' shows why")
+            }
             // Elections are no reason to send clients elsewhere.
             let limit = Instant.now + HealthChecks.electionLimit
             while Instant.now < limit, try await view.look({ Unreadiness($0)?.obstacle.mayPass ?? false }) {
