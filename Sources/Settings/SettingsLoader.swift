@@ -67,12 +67,24 @@ package struct SettingsLoader {
         merged.base = plugins(beside: directory)
         let settings = reader.settings(of: files, problems: &merged.problems)
         merged.base += settings
+        if !others.isEmpty { keepLoopbackUsers(of: SettingsLoader.loadOwnFiles(config: config, reader: reader).base) }
 
         let advanced = locate("ADVANCED_CONFIG_FILE", or: "advanced", suffixes: [".config"])
         let leftover = directory.map { $0 + AdvancedConfig.fileName }
         if let leftover, leftover != config, exists(leftover) { readLeftover(leftover) }
         if let main, isClassic { readTerms(main, precedence: .imported) }
         if let advanced, advanced != leftover { readTerms(advanced, precedence: .imported) }
+    }
+
+    /// `loopback_users = none` wins in any order, so in RabbitMQ's files it would lift the limits of Warren's own.
+    private mutating func keepLoopbackUsers(of own: [Setting]) {
+        guard let limit = own.last(where: { $0.key.hasPrefix("loopback_users.") && $0.word != "false" }) else { return }
+        let origins = Set(own.map(\.origin))
+        let lifting = merged.base.filter { $0.key == "loopback_users" && !origins.contains($0.origin) }
+        merged.base.removeAll { lifting.contains($0) }
+        merged.warnings += lifting.map {
+            "\($0.origin): \($0.key) has no effect: \(limit.key) (\(limit.origin)) takes precedence"
+        }
     }
 
     /// Outside the image, a variable may be meant for another program.

@@ -218,9 +218,10 @@ def test_a_leftover_file_keeps_the_configured_backends(check):
 @pytest.mark.parametrize(("own", "directory", "variables"), [
     ("warren.conf", "", {"ADVANCED_CONFIG_FILE": "advanced.config"}),
     ("warren.conf", "", {"CONFIG_FILE": "etc/rabbitmq.conf"}), ("conf.d/a.conf", "etc", {})])
-def test_a_leftover_file_does_not_lift_a_restriction(check, own, directory, variables):
+@pytest.mark.parametrize("line", ["loopback_users.guest = false", "loopback_users = none"])
+def test_a_leftover_file_does_not_lift_a_restriction(check, own, directory, variables, line):
     files = {
-        own: "loopback_users.guest = true", "etc/rabbitmq.conf": "loopback_users.guest = false",
+        own: "loopback_users.guest = true", "etc/rabbitmq.conf": line,
         "advanced.config": "[{rabbit, [{loopback_users, []}]}]."}
     assert check(files, directory, **variables)[0]["loopback_users.guest"] == "true"
 
