@@ -94,17 +94,13 @@ extension BrokerLoop {
         // Rounding up lets any number of answers share a few timers.
         let step = Authorization.recheckInterval.nanoseconds
         let time = Instant(nanoseconds: (expiry.nanoseconds / step + 1) * step)
-        if flushing.routeRefreshes.insert(time).inserted { refreshRoutesWhenDue(time) }
-    }
-
-    /// Checks use `now`, which can lag behind a timer. Too early a refresh would cache the route again, for good.
-    private func refreshRoutesWhenDue(_ time: Instant) {
-        guard now >= time else {
-            let delay = max(time - now, .milliseconds(100))
-            return node.schedule(after: delay) { [weak self] in self?.refreshRoutesWhenDue(time) }
+        guard flushing.routeRefreshes.insert(time).inserted else { return }
+        node.schedule(after: max(max(time, now) - now, .milliseconds(100))) { [weak self] in
+            guard let self else { return }
+            flushing.routeRefreshes.remove(time)
+            // Checks use `now`, which can lag behind a timer. Too early a refresh would cache the route for good.
+            if now >= time { invalidateRoutes() } else { refreshRoutes(at: expiry) }
         }
-        flushing.routeRefreshes.remove(time)
-        invalidateRoutes()
     }
 
     /// Routes a message that the broker itself publishes.
