@@ -13,7 +13,8 @@ struct IdleElectionLimit {
 
     init(maximum: Int) {
         self.maximum = maximum
-        minimum = max(maximum / 4, 1)
+        // The metadata group may occupy one place.
+        minimum = min(max(maximum / 4, 2), maximum)
         value = minimum
     }
 
