@@ -55,8 +55,8 @@ def assert_healthy(site, bodies):
 
 def test_every_section_has_a_test():
     assert {int(name.split("_")[2]) for name in globals() if name.startswith("test_runbook_")} == set(RUNBOOKS)
-    # Tests/Clients/test_discovery.py covers the section about DNS, which has no commands.
-    assert len(CLUSTERING.keys() - {"Find the nodes through DNS"}) == 4
+    # test_discovery.py and test_pods.py in Tests/Clients cover the sections about discovery, which have no commands.
+    assert len(CLUSTERING.keys() - {"Find the nodes through DNS", "Find the nodes by their pod names"}) == 4
 
 
 def test_nodes_are_restarted_added_and_removed(site):
