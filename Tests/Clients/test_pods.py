@@ -160,7 +160,8 @@ def test_the_hook_gives_up_on_pods_that_were_scaled_away(pods):
     assert_is_whole(pods[2])
 
 
-@pytest.mark.parametrize("backend", [pytest.param("k8s", marks=pytest.mark.long), "dns"])
+@pytest.mark.long
+@pytest.mark.parametrize("backend", ["k8s", "dns"])
 def test_further_pods_wait_for_the_founders(pods, backend):
     if backend == "dns":
         use_dns(pods)
