@@ -6,7 +6,6 @@ import { clock, complaint, counted, number } from "./format.js"
 import { check, control, field, form } from "./forms.js"
 import { list } from "./lists.js"
 import { column } from "./page.js"
-import { effects, readDocument } from "./preview.js"
 
 const outcomes = { changed: "will be updated", new: "will be added", stays: "differs, but will not be changed" }
 
@@ -37,6 +36,8 @@ const exportForm = () => form("Export", "Export", scope("Scope", "the whole clus
 
 /** @param {File} file @param {string} vhost */
 async function preview(file, vhost) {
+  // Few visits need this module, so the first page does not wait for it.
+  const { effects, readDocument } = await import("./preview.js")
   let document
   try {
     document = readDocument(await file.arrayBuffer())
