@@ -88,6 +88,12 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case untypedQueueDefaults = "classic_defaults_for_untyped_queues"
     /// A deleted queue confirms no more messages, even on nodes that have not learned of the deletion.
     case fencedDeletions = "fenced_queue_deletions"
+    /// An operator can give up a range of a stream that no replica has.
+    case lostStreamRanges = "lost_stream_ranges"
+    /// Streams and histories can be filled with records that keep the offsets of their source.
+    case streamCopies = "stream_copies"
+    /// Shovels can be defined in the configuration, with declarations for their source and destination.
+    case staticShovels = "static_shovels"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -104,7 +110,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
             .virtualHostHistory, .streams, .links, .mqtt, .amqp10:
             FeatureLevel(known: 11)
-        case .orderedRetries, .untypedQueueDefaults, .fencedDeletions: FeatureLevel(known: 12)
+        case .orderedRetries, .untypedQueueDefaults, .fencedDeletions, .lostStreamRanges, .streamCopies, .staticShovels:
+            FeatureLevel(known: 12)
         }
     }
 
@@ -136,6 +143,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .mqtt: "MQTT clients can connect, and their sessions and retained messages are replicated"
         case .amqp10: "AMQP 1.0 clients can connect, and their messages are stored as they arrived"
         case .orderedRetries: "Retries keep their order, and blocked dead letters do not delay other dead letters"
+        case .lostStreamRanges: "Messages of a stream that no replica has can be given up"
+        case .streamCopies: "Migrations copy streams with their offsets, and backups restore queue histories"
+        case .staticShovels: "Shovels can be defined in the configuration file"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
