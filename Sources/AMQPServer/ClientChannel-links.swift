@@ -11,13 +11,8 @@ extension ClientChannel {
         case .origin(let exchange, let key):
             try asking(for: frame.id) { () throws(Refusal) in try publisher.setOrigin(exchange: exchange, key: key) }
         case .forget:
-            let token = begin(frame.id)
-            publisher.forgetRound { [self] in
-                finish(token) { () throws(AMQPError) in
-                    LinkFrame.forgotten.encode(channel: number, into: &output.bytes)
-                    output.didWrite()
-                }
-            }
+            LinkFrame.forgotten.encode(channel: number, into: &output.bytes)
+            output.didWrite()
         case .forgotten: throw AMQPError(.commandInvalid, "unexpected method on a channel", method: frame.id)
         }
     }

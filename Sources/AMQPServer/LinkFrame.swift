@@ -12,9 +12,9 @@ package enum LinkFrame: Hashable, Sendable {
     case mark(UInt64, mayRepeat: Bool)
     /// From the link: the next message is stored with this exchange and routing key, of at most 255 bytes each.
     case origin(exchange: Bytes, key: Bytes)
-    /// From the link: none of the round's messages so far will come again.
+    /// From a link of version 0.2.0, which waits for the answer. It has no other effect.
     case forget
-    /// The answer to `forget`, once the queues have committed it.
+    /// The answer to `forget`.
     case forgotten
 
     package static let capability = "warren.links"

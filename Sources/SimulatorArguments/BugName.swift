@@ -22,7 +22,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "receipt-before-confirm", "ack-across-subscriptions", "snapshot-forgets-sequences",
         "snapshot-before-stream-sync", "install-without-records", "trim-too-much", "read-past-gap",
         "shovel-repeat-stored", "refused-message-overtaken", "old-shovel-consumer-kept", "shovel-ignores-refusal",
-        "shovel-anchor-acknowledged", "puback-before-store", "packet-ids-forgotten", "pubrel-before-store",
+        "shovel-drops-redelivery", "puback-before-store", "packet-ids-forgotten", "pubrel-before-store",
         "deliveries-renumbered", "wills-lost-with-node", "suback-before-mesh", "claim-ignored", "link-credit-ignored",
         "accepted-before-store", "drained-without-queue",
     ]

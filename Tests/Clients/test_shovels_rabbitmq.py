@@ -1,4 +1,5 @@
 """Shovels to and from RabbitMQ, run by either broker."""
+import pika
 import pytest
 
 from peers import WarrenCluster, wait_for
@@ -48,9 +49,9 @@ def test_a_cut_link_loses_nothing(route, name, origin, runner):
     with way.shovel(src_prefetch_count=200):
         received = collect(way.target, name, sent)
     assert way.link.accepted > 2
-    if (origin, runner) == ("from-rabbitmq", "run-by-warren"):
-        # Without deduplication, each cut would repeat up to 200 messages.
-        assert len(received) <= len(sent) + 10
+    if runner == "run-by-warren":
+        # Each of the two cuts repeats at most the prefetch count.
+        assert len(received) <= len(sent) + 2 * 200
 
 
 @both_directions
@@ -76,7 +77,7 @@ def test_a_full_target_loses_nothing(route, name, origin, runner):
 
 
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
-def test_deduplication_loses_no_identical_messages(route, name, queue_type):
+def test_a_cut_link_loses_no_identical_messages(route, name, queue_type):
     way, count = route("from-rabbitmq", "run-by-warren"), 3000
     way.source.declare(name, {"x-queue-type": queue_type})
     way.target.declare(name)
@@ -84,8 +85,29 @@ def test_deduplication_loses_no_identical_messages(route, name, queue_type):
     way.link.cut_at(400_000, 1_200_000, 2_000_000, 2_800_000)
     with way.shovel(src_prefetch_count=200) as shovel:
         wait_for(lambda: way.target.depth(name) >= count, describe=lambda: (way.target.depth(name), shovel.status()))
-        shovel.wait_until(guarantee="deduplicated", pending=0)
+        shovel.wait_until(guarantee="at-least-once", pending=0)
     assert way.link.accepted > 4
+
+
+def test_a_redelivery_is_not_taken_for_an_identical_message(route, name):
+    way = route("from-rabbitmq", "run-by-warren")
+    way.source.declare(name, {"x-max-priority": 5, **CLASSIC})
+    way.target.declare(name)
+    # The key is that of version 0.2.0, which compared the contents of messages.
+    with way.shovel(dest_deduplicate=True) as shovel:
+        shovel.wait_until(state="running")
+        with way.source.channel() as source, way.target.channel() as target:
+            source.confirm_delivery()
+            arrivals = target.consume(name, auto_ack=True, inactivity_timeout=20)
+            for body, priority in ((b"add 1", 5), (b"report", 0)):
+                source.basic_publish("", name, body, pika.BasicProperties(priority=priority))
+                assert next(arrivals)[2] == body
+            way.link.black_hole()
+            source.basic_publish("", name, b"add 1", pika.BasicProperties(priority=5))
+            way.link.cut()
+            way.link.restore()
+            # The first two messages may come again. Only a loss leaves no further "add 1".
+            assert next(body for _, _, body in arrivals if body != b"report") == b"add 1"
 
 
 def test_a_backlog_moves_out_of_rabbitmq_in_order(route, name):

@@ -19,7 +19,7 @@ import Topology
         let definition = try shovel()
         #expect(definition.source == .queue("a") && definition.target == .queue("b"))
         #expect(definition.prefetch == 1_000 && definition.reconnectDelay == .seconds(5))
-        #expect(definition.deleteAfter == .never && definition.deduplicatesByContent && !definition.addsForwardHeaders)
+        #expect(definition.deleteAfter == .never && !definition.addsForwardHeaders)
     }
 
     @Test func readsOptions() throws {
@@ -34,7 +34,7 @@ import Topology
         #expect(definition.consumerArguments["x-priority"] == .int64(3))
         #expect(definition.targetQueueArguments["x-max-length"] == .int64(9))
         #expect(definition.isSourcePredeclared && !definition.isTargetPredeclared && definition.isInternal)
-        #expect(!definition.deduplicatesByContent && definition.deleteAfterDuration == .seconds(60))
+        #expect(definition.deleteAfterDuration == .seconds(60))
         let properties = definition.publishProperties
         #expect(properties.deliveryMode == 2 && properties.expiration == "50" && properties.type == "t")
         #expect(definition.target == .queue("b"))

@@ -1,4 +1,3 @@
-import AMQP
 import Links
 import Primitives
 import Testing
@@ -14,7 +13,6 @@ import Testing
     @Test(arguments: 0..<UInt64(200)) func onlyConfirmedMessagesAreAcknowledged(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var window = TransferWindow()
-        window.keepsAnchor = seed.isMultiple(of: 2)
         var (delivered, acknowledged, published): (UInt64, UInt64, UInt64) = (0, 0, 0)
         var unanswered: [(tag: UInt64, message: UInt64)] = []
         var (sent, confirmed) = (Set<UInt64>(), Set<UInt64>())
@@ -38,8 +36,6 @@ import Testing
                 window.answer(tags: answered.tag...answered.tag, isAck: isAck)
             } else if window.isRefused {
                 window.retry()
-            } else if window.awaitsRelease {
-                window.release(before: window.confirmedEnd)
             }
             if let (tag, count, _) = window.takeAcknowledgement() {
                 #expect(tag == acknowledged + UInt64(count) && confirmed.isSuperset(of: acknowledged + 1...tag))
@@ -48,18 +44,6 @@ import Testing
             #expect(window.inFlight == unanswered.count && window.bytes == 4 * window.count)
         }
         #expect(acknowledged == 100 && window.forwarded == 100 && window.pending == 0)
-    }
-
-    @Test func theAnchorStaysUntilItIsReleased() {
-        var window = TransferWindow()
-        window.keepsAnchor = true
-        for tag in 1...3 as ClosedRange<UInt64> { window.append(message(tag)) }
-        while window.takeNext() != nil {}
-        window.answer(tags: 0...3, isAck: true)
-        #expect(window.takeAcknowledgement()?.tag == 2)
-        #expect(window.awaitsRelease)
-        window.release(before: window.confirmedEnd)
-        #expect(window.takeAcknowledgement()?.tag == 3)
     }
 
     @Test func aLateConfirmDoesNotAcknowledgeTheMessagesOfANewSourceConnection() {
@@ -94,28 +78,6 @@ import Testing
         #expect([true, true, false, false].map { limit.admit(isRedelivered: $0) } == [true, true, true, false])
         limit.acknowledged(3, fresh: 1)
         #expect(limit.remaining == 0 && limit.isReached)
-    }
-}
-
-@Suite struct FingerprintTests {
-    private func fingerprint(_ headers: FieldTable?, key: String = "key", body: String = "body") -> UInt64 {
-        var (properties, message) = (BasicProperties(), LinkMessage())
-        (properties.headers, properties.messageID) = (headers, "id")
-        (message.properties, message.routingKey, message.body) = (properties.encoded(), Bytes(key), Bytes(body))
-        return Fingerprint.ofContent(message)
-    }
-
-    @Test func aRedeliveryHasTheSameFingerprint() {
-        #expect(fingerprint(nil) == fingerprint(["x-delivery-count": .int64(2), "x-acquired-count": .int64(3)]))
-        #expect(fingerprint(["a": .int64(1), "b": .int64(2)]) == fingerprint(["b": .int64(2), "a": .int64(1)]))
-    }
-
-    @Test func otherMessagesHaveOtherFingerprints() {
-        let all = [
-            fingerprint(nil), fingerprint(nil, key: "keyb", body: "ody"), fingerprint(nil, body: "bodY"),
-            fingerprint(["a": .int64(1), "b": .int64(2)]), fingerprint(["a": .int64(2), "b": .int64(1)]),
-        ]
-        #expect(Set(all).count == all.count)
     }
 }
 

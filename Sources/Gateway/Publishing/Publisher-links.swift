@@ -16,7 +16,11 @@ extension Publisher {
     /// Marks the message whose properties `describe` has just taken as one of the round.
     package func mark(fingerprint: UInt64, mayRepeat: Bool) throws(Refusal) {
         guard let linkRound else { throw .invalid("a link must begin a round before it publishes") }
-        publish.options.setLink(linkRound.link, fingerprint: fingerprint, mayRepeat: mayRepeat)
+        // A link of version 0.2.0 may send hashes of content, which two different messages can share. The queue
+        // neither matches nor remembers the fingerprint 0.
+        let isIdentified = !linkRound.matchesContent
+        publish.options.setLink(
+            linkRound.link, fingerprint: isIdentified ? fingerprint : 0, mayRepeat: mayRepeat && isIdentified)
     }
 
     /// Has the link's next message stored as if it had been published with this exchange and routing key.
@@ -34,13 +38,5 @@ extension Publisher {
         let properties = head.withParts { _, _, properties in Bytes(copying: properties) }
         exchange.withUnsafeBytes { exchange in key.withUnsafeBytes { head.begin(exchange: exchange, routingKey: $0) } }
         properties.withUnsafeBytes { head.finish(properties: $0) }
-    }
-
-    /// Has the target queues forget the round's fingerprints, and calls `done` when they have committed that.
-    package func forgetRound(_ done: @escaping () -> Void) {
-        guard !channel.sessions.values.sorted(by: { $0.id < $1.id }).filter({ $0.forgetRound() }).isEmpty else {
-            return channel.adapter?.fail(.unavailable("the link's target queue was deleted, or lost its session")) ?? ()
-        }
-        channel.whenCommitted(done)
     }
 }

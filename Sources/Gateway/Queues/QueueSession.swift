@@ -103,15 +103,6 @@ final class QueueSession: QueueUser {
         if let next { handle.client.begin(next, in: id) }
     }
 
-    /// Has the queue forget the fingerprints of the link's round. Returns false if the session has begun no round.
-    func forgetRound() -> Bool {
-        guard var forgetting = round else { return false }
-        forgetting.forgets = true
-        handle.client.begin(forgetting, in: id)
-        handle.markDirty()
-        return true
-    }
-
     func beginGroup(commands: Int, bytes: Int) { handle.client.beginGroup(id, commands: commands, bytes: bytes) }
 
     func endGroup() { handle.client.endGroup(id) }

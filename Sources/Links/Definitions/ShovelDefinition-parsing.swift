@@ -102,7 +102,8 @@ extension ShovelDefinition {
         isTargetPredeclared = try fields.flag("dest-predeclared") ?? false
         addsForwardHeaders = try fields.flag(key("add-forward-headers")) ?? false
         addsTimestampHeader = try fields.flag(key("add-timestamp-header")) ?? false
-        deduplicatesByContent = try fields.flag("dest-deduplicate") ?? true
+        // Definitions of version 0.2.0 may have this key, which has no effect.
+        _ = try fields.flag("dest-deduplicate")
         keepsRouting = try fields.flag("dest-keep-routing") ?? false
         if keepsRouting {
             guard case .queue = target, targetURIs.allSatisfy({ $0.host == nil && $0.user == nil }) else {

@@ -73,8 +73,6 @@ package struct ShovelDefinition: Hashable, Sendable {
     package var publishProperties = BasicProperties()
     /// What is set in each message for an AMQP 1.0 target.
     package var sectionChanges = SectionChanges()
-    /// Whether a Warren target recognizes redeliveries of another broker by their content (`dest-deduplicate`).
-    package var deduplicatesByContent = true
     /// Whether messages enter the target queue with their own exchange and routing key (`dest-keep-routing`).
     package var keepsRouting = false
     /// Whether the shovel is protected from `DELETE /api/shovels`.

@@ -44,7 +44,7 @@ package struct LinkStatus: Hashable, Sendable, Codable {
     /// What the link can promise, given the brokers at its ends.
     package enum Guarantee: String, Hashable, Sendable, Codable {
         case exactlyOnce = "exactly-once"
-        /// The target recognizes redelivered messages by their content.
+        /// Only a node of version 0.2.0 reports this, for a link from another broker.
         case deduplicated
         case atLeastOnce = "at-least-once"
     }

@@ -23,7 +23,7 @@ package final class Link {
 
     /// The link stops reading from its source while it holds this many bytes.
     private static let byteLimit = 64 << 20
-    /// How long the source must be silent before the link tidies up, or checks whether it is finished.
+    /// How long the source must be silent before the link checks whether it is finished.
     private static let idleTime = Interval.milliseconds(200)
     private static let confirmTimeout = Interval.seconds(60)
     private static let stopTimeout = Interval.seconds(2)
@@ -39,7 +39,6 @@ package final class Link {
     private var queue: SourceQueue?
     private var consumer = Consumer.none
     private var stream = StreamPosition()
-    private var sharing = SourceSharing()
     /// Lower than that of the options while the messages are too large for it.
     private var prefetch: UInt16
     private var window = TransferWindow()
@@ -47,14 +46,12 @@ package final class Link {
     private var phase = Phase.running
     /// The next message needs a new round at the target.
     private var needsRound = true
-    /// Whether the fingerprints of the present source connection are hashes of content.
-    private var hashesContent = false
     /// The fingerprint of the last message that nothing but this link can identify.
     private var lastFingerprint: UInt64
     /// The wait before the next round after a refusal; zero after any progress.
     private var backoff = Interval.zero
     private var isRetryScheduled = false
-    /// A question to the source or the target about an idle link is unanswered.
+    /// The link has asked for its source's length, and has no answer yet.
     private var isAsking = false
     private var (startedAt, lastDelivery): (Instant, Instant)
     /// When the target last answered, or was given a message while it owed no answer.
@@ -108,8 +105,7 @@ package final class Link {
         reporter.report(state, reason: source.failure ?? target.failure ?? held)
     }
 
-    /// A confirmed anchor does not count, because releasing it needs an answer from the source.
-    private var isFull: Bool { window.bytes >= Link.byteLimit && window.pending > 0 }
+    private var isFull: Bool { window.bytes >= Link.byteLimit }
 
     private var state: LinkStatus.State {
         if source.failure != nil || target.failure != nil { return .failed }
@@ -126,10 +122,9 @@ package final class Link {
         guard let connection = target.prepared, connection.blockedReason == nil, window.findNext() else { return }
         if window.inFlight == 0 { lastAnswer = context.now }
         if needsRound {
-            var round = LinkRound(
+            let round = LinkRound(
                 link: token, epoch: epoch, number: context.nextNumber(), window: options.prefetch,
-                matchesContent: hashesContent)
-            round.sharesSource = hashesContent && sharing.isShared != false
+                matchesContent: false)
             target.amqp091?.begin(round)
             needsRound = false
         }
@@ -164,20 +159,10 @@ package final class Link {
         }
         // A Warren source would requeue what the link still holds from its previous consumer.
         guard consumer == .none, wantsMessages, window.isEmpty, let queue, let target = target.prepared,
-            target.blockedReason == nil, context.now >= sharing.nextCheck
+            target.blockedReason == nil
         else { return }
         consumer = .changing
-        guard hashesContent, target.supportsLinks, let source = source.amqp091 else {
-            return consume(queue, on: connection)
-        }
-        source.countConsumers(of: queue.name) { [self] count in
-            let wasShared = sharing.isShared
-            guard phase == .running, sharing.found(otherConsumers: count != 0, at: context.now) else {
-                return consumer = .none
-            }
-            needsRound = needsRound || sharing.isShared != wasShared
-            consume(queue, on: connection)
-        }
+        consume(queue, on: connection)
     }
 
     private func consume(_ queue: SourceQueue, on connection: any EndConnection) {
@@ -201,13 +186,16 @@ package final class Link {
         for index in messages.indices { messages[index].fingerprint = fingerprint(of: messages[index]) }
         if let last = messages.last { stream.move(past: last) }
         role.rewrite(&messages, from: connection.uri, to: target.uri)
+        if context.planted(.dropsRedeliveries) && !connection.supportsLinks {
+            for index in messages.indices where messages[index].isRedelivered { messages[index].isDropped = true }
+        }
         for message in messages { window.append(message) }
     }
 
     private func fingerprint(of message: LinkMessage) -> UInt64 {
-        if hashesContent { return Fingerprint.ofContent(message) }
         if let identity = message.identity { return Fingerprint.of(identity: identity, message) }
-        // Neither a stream, which never delivers a message again, nor an AMQP 1.0 source identifies its messages.
+        // Without an identity, the target recognizes only what the link sends again from its window. A redelivery
+        // cannot be told from another message with the same content, so it is stored again.
         reporter.status.guarantee = .atLeastOnce
         lastFingerprint += 1
         return lastFingerprint
@@ -231,27 +219,8 @@ package final class Link {
                 connection.fail("the broker has confirmed nothing for a minute")
             }
         }
-        if now - max(lastDelivery, lastAnswer) >= Link.idleTime || limit.isReached { releaseAnchor() }
         checkLimit(now: now)
         advance()
-    }
-
-    /// Acknowledges the last message of an idle link. The source first proves that it has seen all earlier
-    /// acknowledgements, and the target then forgets the messages' content.
-    private func releaseAnchor() {
-        guard window.awaitsRelease, !isAsking, let source = source.amqp091, let target = target.amqp091 else {
-            return
-        }
-        isAsking = true
-        source.synchronize { [self] in
-            guard window.awaitsRelease, target === self.target.prepared, !needsRound else { return isAsking = false }
-            let end = window.confirmedEnd
-            target.forget { [self] in
-                isAsking = false
-                window.release(before: end)
-                advance()
-            }
-        }
     }
 
     private func checkLimit(now: Instant) {
@@ -288,9 +257,7 @@ package final class Link {
     }
 
     private func drain() {
-        guard window.inFlight == 0, consumer != .changing else { return }
-        releaseAnchor()
-        if !isAsking { close() }
+        if window.inFlight == 0 && consumer != .changing { close() }
     }
 
     private func close() {
@@ -329,11 +296,6 @@ extension Link: LinkConnectionOwner {
             self.queue = queue
             source.notePrepared(at: context.now)
             limit.sourceOpened(length: queue.length)
-            sharing.connected(heartbeat: connection.uri.heartbeat, at: context.now)
-            // With a prefetch count of 1, the anchor would keep the source from delivering.
-            hashesContent =
-                source.amqp091?.supportsLinks == false && options.hasSingleTarget && options.deduplicatesByContent
-                && options.prefetch > 1 && !isStream
             endsChanged()
         }
     }
@@ -343,11 +305,8 @@ extension Link: LinkConnectionOwner {
     private func endsChanged() {
         needsRound = true
         if let source = source.prepared, let target = target.prepared {
-            window.keepsAnchor = hashesContent && target.supportsLinks && !context.planted(.acknowledgesAnchor)
             let isIdentified = source.supportsLinks && !isStream
-            reporter.status.guarantee =
-                !target.supportsLinks
-                ? .atLeastOnce : isIdentified ? .exactlyOnce : hashesContent ? .deduplicated : .atLeastOnce
+            reporter.status.guarantee = isIdentified && target.supportsLinks ? .exactlyOnce : .atLeastOnce
         }
         advance()
     }

@@ -48,8 +48,6 @@ package struct LinkOptions: Hashable, Sendable {
     /// Whether all messages go to one queue through the default exchange. They are then mandatory, so that none is
     /// lost if the queue is deleted.
     package var hasSingleTarget = false
-    /// Whether a single Warren target recognizes the redeliveries of another broker by their content.
-    package var deduplicatesByContent = true
     package var deleteAfter = ShovelDefinition.DeleteAfter.never
     package var deleteAfterDuration: Interval?
 
@@ -106,6 +104,6 @@ package final class LinkContext {
 package enum TransferBug: Sendable {
     /// A refusal by the target is taken for a confirm.
     case ignoresRefusals
-    /// The last stored message is acknowledged while the target still remembers its content.
-    case acknowledgesAnchor
+    /// A redelivery from another broker is taken for a message that the target has stored.
+    case dropsRedeliveries
 }

@@ -23,7 +23,7 @@ final class ShovelRole: LinkRole {
         (options.prefetch, options.reconnectDelay) = (definition.prefetch, definition.reconnectDelay)
         (options.deleteAfter, options.deleteAfterDuration) = (definition.deleteAfter, definition.deleteAfterDuration)
         if case .count(let count) = definition.deleteAfter {
-            options.prefetch = max(2, min(options.prefetch, UInt16(clamping: count)))
+            options.prefetch = max(1, min(options.prefetch, UInt16(clamping: count)))
         }
         if case .queue = definition.target { options.hasSingleTarget = true }
         if case .address(let address) = definition.target { options.amqp10Target = address }
@@ -31,7 +31,6 @@ final class ShovelRole: LinkRole {
             options.amqp10Source = SourceQueue(
                 address, consumerTag: definition.consumerTag, consumerArguments: definition.consumerArguments)
         }
-        options.deduplicatesByContent = definition.deduplicatesByContent
         self.options = options
         if case .exchange(let exchange, let key) = definition.source {
             let suffix = token ^ UInt64(CRC32C.checksum(Bytes("\(exchange)\0\(key)")))

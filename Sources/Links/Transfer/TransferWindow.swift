@@ -10,7 +10,6 @@ package struct TransferWindow {
     private struct Slot {
         var state: State
         var wasSent = false
-        var wasConfirmed = false
     }
 
     private var messages = Ring<LinkMessage>()
@@ -23,19 +22,14 @@ package struct TransferWindow {
     private var publishes = Ring<Int>()
     private var firstTag: UInt64 = 1
     private var sendLimit = Int.max
-    /// The anchor rule does not apply to the messages before this number.
-    private var released = 0
 
-    /// Whether the newest stored message stays unacknowledged until `release`. A target that compares content needs
-    /// it: because that message is certain to be redelivered, a later identical one cannot be mistaken for it.
-    package var keepsAnchor = false
     /// The publishes that the target has not answered.
     package private(set) var inFlight = 0
     package private(set) var isRefused = false
     package private(set) var bytes = 0
-    /// The messages in the window that the target has never confirmed.
+    /// The messages in the window that the target has not confirmed.
     package private(set) var pending = 0
-    /// The messages that the target has confirmed, each counted once.
+    /// The messages that the target has confirmed.
     package private(set) var forwarded: UInt64 = 0
 
     package init() {}
@@ -45,14 +39,10 @@ package struct TransferWindow {
     var oldest: LinkMessage? { messages.first }
     /// The sequence number that the next message gets.
     private var end: Int { base + messages.count }
-    /// The sequence number of the first message that is not confirmed.
-    package var confirmedEnd: Int { base + ((0..<slots.count).first { slots[$0].state != .confirmed } ?? slots.count) }
-    /// Whether only the anchor rule keeps the window from being empty.
-    package var awaitsRelease: Bool { keepsAnchor && inFlight == 0 && slots.first?.state == .confirmed }
 
     package mutating func append(_ message: LinkMessage) {
         messages.append(message)
-        slots.append(Slot(state: message.isDropped ? .confirmed : .waiting, wasConfirmed: message.isDropped))
+        slots.append(Slot(state: message.isDropped ? .confirmed : .waiting))
         bytes += message.size
         if !message.isDropped { pending += 1 }
     }
@@ -98,8 +88,7 @@ package struct TransferWindow {
 
     private mutating func settle(_ index: Int, isAck: Bool) {
         slots[index].state = isAck ? .confirmed : .waiting
-        guard isAck, !slots[index].wasConfirmed else { return }
-        slots[index].wasConfirmed = true
+        guard isAck else { return }
         pending -= 1
         forwarded += 1
     }
@@ -109,9 +98,6 @@ package struct TransferWindow {
     package mutating func takeAcknowledgement() -> (tag: UInt64, count: Int, fresh: Int)? {
         var count = 0
         while count < slots.count && slots[count].state == .confirmed { count += 1 }
-        if keepsAnchor, let anchor = (0..<count).last(where: { slots[$0].wasSent }), base + anchor >= released {
-            count = anchor
-        }
         var (tag, fresh): (UInt64, Int) = (0, 0)
         for _ in 0..<count {
             guard let message = messages.popFirst() else { break }
@@ -123,9 +109,6 @@ package struct TransferWindow {
         cursor = max(cursor, base)
         return count == 0 ? nil : (tag, count, fresh)
     }
-
-    /// The target has forgotten the messages before this sequence number.
-    package mutating func release(before end: Int) { released = max(released, end) }
 
     /// Starts a round after a refusal. No publish may be in flight.
     package mutating func retry() {
@@ -143,8 +126,6 @@ package struct TransferWindow {
     private mutating func rewind() {
         (isRefused, cursor) = (false, base)
         for index in 0..<slots.count where slots[index].state == .sent { slots[index].state = .waiting }
-        // The anchor is sent again too, so that the target finds where the repetition begins.
-        if keepsAnchor, slots.first?.wasSent == true { slots[0].state = .waiting }
     }
 
     /// Drops all messages, because the source has lost the link's connection and will deliver them again.

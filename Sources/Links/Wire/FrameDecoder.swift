@@ -10,7 +10,6 @@ package struct FrameDecoder: ~Copyable {
         case confirm(tag: UInt64, multiple: Bool, isAck: Bool)
         /// A mandatory message had no route.
         case returned
-        case forgotten
     }
 
     /// RabbitMQ's highest `max_message_size`.
@@ -100,8 +99,7 @@ package struct FrameDecoder: ~Copyable {
         case let id? where id.classID == LinkFrame.classID:
             switch try LinkFrame(payload: payload) {
             case .mark(let identity, _): message.identity = identity
-            case .forgotten: return .forgotten
-            case .round, .origin, .forget: throw .commandInvalid("unexpected method of a link")
+            case .round, .origin, .forget, .forgotten: throw .commandInvalid("unexpected method of a link")
             }
         default: return .method(try Method(payload: payload), channel: LinkConnection.dataChannel)
         }

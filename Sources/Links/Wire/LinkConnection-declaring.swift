@@ -18,13 +18,6 @@ extension LinkConnection {
             }
         }
     }
-
-    /// - Parameter next: gets nil if the broker refuses to tell.
-    func countConsumers(of queue: String, then next: @escaping (UInt32?) -> Void) {
-        ask(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { result in
-            if case .success(.queueDeclareOk(let reply)) = result { next(reply.consumerCount) } else { next(nil) }
-        }
-    }
 }
 
 extension Method {

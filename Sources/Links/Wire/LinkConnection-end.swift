@@ -8,7 +8,7 @@ extension LinkConnection: EndConnection {
     }
 
     /// Sets the prefetch count. The reply also shows that the broker has taken all earlier acknowledgements.
-    func synchronize(then next: @escaping () -> Void) {
+    private func synchronize(then next: @escaping () -> Void) {
         call(.basicQos(BasicQos(prefetchCount: prefetch))) { _ in next() }
     }
 

@@ -43,7 +43,6 @@ package final class LinkConnection {
     private var hasReceived = false
     private var (openedAt, lastSent, lastReceived): (Instant, Instant, Instant)
     private var isReading = true
-    private var onForgotten: (() -> Void)?
     private var onClosed: (() -> Void)?
 
     var prefetch: UInt16 = 0
@@ -140,13 +139,6 @@ package final class LinkConnection {
 
     func begin(_ round: LinkRound) { if supportsLinks { write(.round(round)) } }
 
-    /// Asks the target queue to forget the fingerprints of the round.
-    func forget(then done: @escaping () -> Void) {
-        onForgotten = done
-        write(.forget)
-        flush()
-    }
-
     private func write(_ frame: LinkFrame) { frame.encode(channel: LinkConnection.dataChannel, into: &output) }
 
     func acknowledge(through tag: UInt64) {
@@ -207,7 +199,7 @@ package final class LinkConnection {
 
     func abort() {
         socket?.close()
-        (phase, socket, owner, onForgotten) = (.closed, nil, nil, nil)
+        (phase, socket, owner) = (.closed, nil, nil)
         for number in channels.indices { channels[number] = Channel() }
         onClosed.take()?()
     }
@@ -238,7 +230,6 @@ extension LinkConnection: LinkSocketDelegate {
             case .delivery(let message): deliveries.append(message)
             case .confirm(let tag, let multiple, let isAck): confirms.append(((multiple ? 0 : tag)...tag, isAck))
             case .returned: failAfterConfirms("the target queue does not exist")
-            case .forgotten: onForgotten.take()?()
             case .method(let method, channel: 0): take(method)
             case .method(let method, let number): take(method, on: number)
             }

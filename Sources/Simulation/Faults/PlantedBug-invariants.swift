@@ -52,7 +52,7 @@ extension PlantedBug {
         case .readPastGap: "stream offsets"
         case .shovelRepeatStored: "links move once"
         case .refusedMessageOvertaken, .oldShovelConsumerKept, .shovelIgnoresRefusal: "links keep order"
-        case .shovelAnchorAcknowledged: "links lose nothing"
+        case .shovelDropsRedelivery: "links lose nothing"
         case .pubackBeforeStore: "MQTT loses nothing"
         case .packetIDsForgotten: "MQTT QoS 2"
         case .pubrelBeforeStore: "MQTT QoS 2"

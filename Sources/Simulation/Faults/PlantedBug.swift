@@ -153,8 +153,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case oldShovelConsumerKept = "old-shovel-consumer-kept"
     /// A shovel takes a refusal for a confirm.
     case shovelIgnoresRefusal = "shovel-ignores-refusal"
-    /// A shovel acknowledges its last message while the target would still take an identical one for a repetition.
-    case shovelAnchorAcknowledged = "shovel-anchor-acknowledged"
+    /// A shovel takes the redeliveries of another broker for messages that it has moved.
+    case shovelDropsRedelivery = "shovel-drops-redelivery"
     /// PUBACK is sent before the MQTT store has the message.
     case pubackBeforeStore = "puback-before-store"
     /// A session forgets the QoS 2 messages that its client has published when the client reconnects.
@@ -235,7 +235,7 @@ extension PlantedBug {
     var transferBug: TransferBug? {
         switch self {
         case .shovelIgnoresRefusal: .ignoresRefusals
-        case .shovelAnchorAcknowledged: .acknowledgesAnchor
+        case .shovelDropsRedelivery: .dropsRedeliveries
         default: nil
         }
     }

@@ -12,6 +12,11 @@ final class LinkChecker {
         var machine = QueueMachine()
         /// The numbers in the bodies of all messages that it has ever stored, in order.
         var stored: [UInt64] = []
+        /// How many messages with each number it has ever stored.
+        var copies: [UInt64: Int] = [:]
+        /// For a source, the numbers of the messages that it still has, and how many with each number have left it.
+        var live: [MessageID: UInt64] = [:]
+        var acknowledged: [UInt64: Int] = [:]
     }
 
     private unowned let simulation: Simulation
@@ -39,7 +44,12 @@ final class LinkChecker {
         var effects: [QueueEffect] = []
         let (before, published) = (queue.stored.count, queue.machine.traffic.published)
         queue.machine.apply(entry, into: &effects)
-        if queue.machine.traffic.published > published { queue.stored += numbers(of: entry, in: queue.machine) }
+        for (id, number) in queue.machine.traffic.published > published ? messages(of: entry, in: queue.machine) : [] {
+            queue.stored.append(number)
+            queue.copies[number, default: 0] += 1
+            if name == route.source { queue.live[id] = number }
+        }
+        if name == route.source && isComparable { checkAcknowledgements(of: &queue, route) }
         queues[entry.group] = queue
         guard name != route.source, isComparable else { return true }
         simulation.coverage.add(.linkMessage, UInt64(queue.stored.count - before))
@@ -55,14 +65,30 @@ final class LinkChecker {
         return true
     }
 
-    private func numbers(of entry: Entry, in machine: QueueMachine) -> [UInt64] {
+    /// At all times, each target has stored at least as many copies of a content as have left the source.
+    private func checkAcknowledgements(of source: inout Queue, _ route: LinkRoute) {
+        guard Int(source.machine.messagesReady + source.machine.messagesUnacknowledged) < source.live.count else {
+            return
+        }
+        let remaining = Set(source.machine.liveMessages())
+        let gone = source.live.filter { !remaining.contains($0.key) }
+        for id in gone.keys { source.live[id] = nil }
+        for number in gone.values.sorted() {
+            source.acknowledged[number, default: 0] += 1
+            for target in route.targets where queue(target)?.copies[number] ?? 0 < source.acknowledged[number] ?? 0 {
+                simulation.fail("links lose nothing", "message \(number) left \(route.source) before \(target) had it")
+            }
+        }
+    }
+
+    private func messages(of entry: Entry, in machine: QueueMachine) -> [(id: MessageID, number: UInt64)] {
         let table = MessageTable(entry)
         return machine.liveMessages().filter { $0.index == entry.index }.compactMap { id in
             guard let location = table[Int(id.ordinal)] else { return nil }
             return entry.bodies[location.range].withUnsafeBytes {
                 (try? MessageView($0)).flatMap { MessageStamp($0.body) }
-            }?
-            .message
+            }
+            .map { (id, $0.message) }
         }
     }
 

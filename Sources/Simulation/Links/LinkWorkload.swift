@@ -174,8 +174,11 @@ final class LinkWorkload {
             // Identical messages must not be taken for repetitions of each other.
             let number = !route.isExact && random.oneIn(4) ? 1 + random.next(below: 2) : lastMessage
             let stamp = MessageStamp(message: number, publisher: 0, number: 0)
+            // Priorities make the source redeliver in another order than it delivered.
+            var properties = BasicProperties()
+            if !route.isExact && random.oneIn(3) { properties.priority = 9 }
             stamp.body(count: MessageStamp.size + Int(stamp.message % 40)).withUnsafeBytes {
-                channel.publish(BasicPublish(routingKey: route.source), BasicProperties(), $0)
+                channel.publish(BasicPublish(routingKey: route.source), properties, $0)
             }
         }
     }
