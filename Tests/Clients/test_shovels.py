@@ -86,22 +86,6 @@ def test_a_shovel_from_the_end_of_a_stream_misses_nothing_while_it_is_cut_off(he
         assert bodies(here, name, 5) == numbered(0, 5)
 
 
-def test_a_shovel_that_was_cut_off_while_it_was_full_asks_for_fewer_messages(here, there, proxy, name):
-    there.declare(name)
-    here.declare(name, {"x-max-length": 1, "x-overflow": "reject-publish"})
-    for start in range(0, 80, 10):
-        there.publish(name, numbered(start, start + 10, 1 << 20))
-    link = proxy(there.amqp)
-    with Shovel(here, name, there.uri(port=link.port) + "?heartbeat=1", src_queue=name, dest_queue=name) as shovel:
-        wait_for(lambda: shovel.status().get("pending", 0) >= 64, 60, shovel.status)
-        link.cut()
-        link.restore()
-        wait_for(lambda: 0 < sum(one["prefetch_count"] for one in there.get(f"queues/%2F/{name}")["consumer_details"])
-                 < 64, 60, shovel.status)
-    for broker in (here, there):
-        broker.delete(f"queues/%2F/{name}")
-
-
 def test_a_changed_binding_key_keeps_what_the_old_one_collected(here, name):
     def buffers():
         return [one["name"] for one in here.get("queues") if one["name"].startswith(f"shovel: {name}")]

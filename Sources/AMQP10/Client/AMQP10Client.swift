@@ -29,6 +29,8 @@ package final class AMQP10Client {
 
     /// The bytes that wait for `flush`, apart from a pending disposition.
     package var bufferedByteCount: Int { session.output.count }
+    /// The bytes that have arrived of an incomplete frame.
+    package var partialByteCount: Int { splitter.partialByteCount }
 
     /// Passes the buffered output to `write`, if there is any. `write` must not call the client.
     package func flush(_ write: (UnsafeRawBufferPointer) -> Void) {

@@ -30,6 +30,9 @@ package final class AMQP10ClientLink {
     /// The messages that a sender may still send, or that a receiver has asked for and not yet received.
     package var credit: UInt32 { role == .sender ? sendCredit.remaining : receiveCredit.remaining }
 
+    /// The bytes that have arrived of a message with several transfers.
+    package var partialByteCount: Int { assembly.count }
+
     var flowState: Performative.Flow.Link {
         var flow = Performative.Flow.Link(handle: handle)
         flow.deliveryCount = role == .sender ? sendCredit.count : receiveCredit.count

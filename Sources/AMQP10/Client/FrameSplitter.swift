@@ -6,6 +6,9 @@ import Primitives
 struct FrameSplitter: ~Copyable {
     private var buffer = ByteWriter()
 
+    /// The bytes that have arrived of an incomplete frame.
+    var partialByteCount: Int { buffer.count }
+
     mutating func header(from input: inout UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         take(AMQP10ProtocolHeader.size, from: &input)
     }

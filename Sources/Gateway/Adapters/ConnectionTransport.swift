@@ -25,6 +25,9 @@ package protocol ConnectionTransport: AnyObject {
     var certificateSubject: CertificateSubject? { get }
     /// Set for a connection from within this process that needs no login.
     var principal: Principal? { get }
+    /// Set for a connection from within this process that publishes during a memory alarm only what the process holds
+    /// already. Blocking it would keep that memory in use, and with it the alarm.
+    var freesMemoryByPublishing: Bool { get }
 }
 
 extension ConnectionTransport {
@@ -36,6 +39,7 @@ extension ConnectionTransport {
     package func closeAfterClient() { close() }
     package var certificateSubject: CertificateSubject? { nil }
     package var principal: Principal? { nil }
+    package var freesMemoryByPublishing: Bool { false }
     package var waitingBytes: Int { 0 }
 }
 

@@ -163,18 +163,24 @@ package final class GatewayConnection {
     }
 
     /// Whether an alarm or the lack of a majority keeps publishers from going on.
-    package var isPublishingSuspended: Bool { broker.alarms.reason != nil || isInMinority }
+    package var isPublishingSuspended: Bool { alarmReason != nil || isInMinority }
+
+    /// The reason of the alarm that applies to this connection.
+    var alarmReason: String? {
+        guard let reason = broker.alarms.reason else { return nil }
+        return output.transport.freesMemoryByPublishing && reason == ResourceAlarms.memory.reason ? nil : reason
+    }
 
     /// Tells an adapter that limits its publishers by credit that `isPublishingSuspended` may have changed.
     func announceAlarm() {
         guard limitsPublishersByCredit, isOpen else { return }
         publishedDuringAlarm = 0
-        adapter?.alarmChanged(to: isInMinority ? GatewayConnection.minorityReason : broker.alarms.reason)
+        adapter?.alarmChanged(to: isInMinority ? GatewayConnection.minorityReason : alarmReason)
     }
 
     /// Stops reading from a connection that has published during an alarm.
     func blockForAlarm(_ reason: String, size: Int) {
-        guard !isAlarmed else { return }
+        guard !isAlarmed, alarmReason != nil else { return }
         if limitsPublishersByCredit {
             publishedDuringAlarm += size
             guard publishedDuringAlarm > GatewayConnection.alarmAllowance else { return }

@@ -111,12 +111,15 @@ extension BrokerLoop {
         guard alarms.reason != reason else { return }
         let wasRaised = alarms.reason != nil
         alarms.reason = reason
-        guard wasRaised != (reason != nil) else { return }
-        for connection in connections.values.sorted(by: { $0.id < $1.id }) {
-            if reason == nil { connection.alarmCleared() }
+        for connection in connections.values.sorted(by: { $0.id < $1.id })
+        where wasRaised != (reason != nil) || connection.output.transport.freesMemoryByPublishing {
+            if connection.alarmReason == nil { connection.alarmCleared() }
             connection.announceAlarm()
         }
     }
+
+    /// Why the publishers of this cluster have to wait; nil without an alarm.
+    package var alarmReason: String? { alarms.reason }
 
     var clientMemory: ClientMemory { connectionCount.memory }
 

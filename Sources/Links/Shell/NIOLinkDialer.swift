@@ -71,8 +71,10 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
             .channelOption(.socketOption(.so_keepalive), value: 1)
             .channelOption(
                 .recvAllocator,
-                value: AdaptiveRecvByteBufferAllocator(minimum: 4_096, initial: 65_536, maximum: 262_144)
+                value: AdaptiveRecvByteBufferAllocator(minimum: 4_096, initial: 65_536, maximum: 131_072)
             )
+            // A link that has no room for more must be able to stop after each read.
+            .channelOption(.maxMessagesPerRead, value: 1)
             .connect(host: uri.host ?? "", port: uri.port)
             .assumeIsolated().whenComplete { result in
                 switch result {

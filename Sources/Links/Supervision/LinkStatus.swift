@@ -34,7 +34,7 @@ package struct LinkStatus: Hashable, Sendable, Codable {
         case standby
         /// The target refuses messages, and the link is backing off.
         case refused
-        /// An alarm of the target blocks the link's connection.
+        /// The target has an alarm, so the link takes no messages.
         case blocked
         /// One end has failed for `reason`. The link reconnects, unless its definition forbids that.
         case failed

@@ -21,8 +21,6 @@ package final class Link {
         case stopped
     }
 
-    /// The link stops reading from its source while it holds this many bytes.
-    private static let byteLimit = 64 << 20
     /// How long the source must be silent before the link checks whether it is finished.
     private static let idleTime = Interval.milliseconds(200)
     private static let confirmTimeout = Interval.seconds(60)
@@ -39,8 +37,7 @@ package final class Link {
     private var queue: SourceQueue?
     private var consumer = Consumer.none
     private var stream = StreamPosition()
-    /// Lower than that of the options while the messages are too large for it.
-    private var prefetch: UInt16
+    private let intake: LinkIntake
     private var window = TransferWindow()
     private var limit: TransferLimit
     private var phase = Phase.running
@@ -62,7 +59,8 @@ package final class Link {
 
     init(_ id: LinkID, token: UInt64, epoch: UInt64, role: any LinkRole, _ context: LinkContext) {
         (self.token, self.epoch, self.role, self.context) = (max(token, 1), epoch, role, context)
-        (options, prefetch) = (role.options, role.options.prefetch)
+        options = role.options
+        intake = LinkIntake(context.budget, maximum: options.prefetch)
         reporter = LinkReporter(id, context)
         let random = context.broker.randomNumber()
         let delay = options.reconnectDelay
@@ -71,6 +69,7 @@ package final class Link {
         limit = TransferLimit(options.deleteAfter)
         lastFingerprint = context.broker.randomNumber() >> 1
         (startedAt, lastDelivery, lastAnswer) = (context.now, context.now, context.now)
+        intake.onTurn = { [weak self] in self?.advance(after: .zero) }
     }
 
     var status: LinkStatus {
@@ -95,22 +94,39 @@ package final class Link {
                 connection.acknowledge(through: tag)
                 limit.acknowledged(count, fresh: fresh)
             }
-            connection.setReading(!isFull)
-            adjustConsumer(connection)
         }
+        adjustIntake()
+        if let connection = source.prepared { adjustConsumer(connection) }
         if case .draining = phase { drain() }
         guard phase == .running else { return }
         let state = state
-        let held = state == .refused ? target.connection?.refusalReason : target.connection?.blockedReason
+        let held = state == .refused ? target.connection?.refusalReason : blockedReason
         reporter.report(state, reason: source.failure ?? target.failure ?? held)
     }
 
-    private var isFull: Bool { window.bytes >= Link.byteLimit }
+    private func advance(after delay: Interval) {
+        context.broker.node.schedule(after: delay) { [weak self] in self?.advance() }
+    }
+
+    /// An alarm stops a link with a local target before it has published. Any other link may be what ends the alarm.
+    private var alarm: String? { target.uri.host == nil ? context.broker.alarmReason : nil }
+    private var blockedReason: String? { target.connection?.blockedReason ?? alarm }
+    private var isTargetReady: Bool { target.prepared != nil && blockedReason == nil }
+
+    private func adjustIntake() {
+        let connection = source.prepared
+        let load = LinkIntake.Load(count: window.count, bytes: window.bytes, partial: connection?.partialBytes ?? 0)
+        let isOpen = connection != nil && alarm == nil
+        intake.update(load, isOpen: isOpen, mayBorrow: !context.broker.isShortOfMemory, at: context.now)
+        connection?.setPrefetch(intake.prefetch)
+        // A link that is stopping drops what it reads.
+        connection?.setReading(intake.isReading || consumer == .none || phase != .running)
+    }
 
     private var state: LinkStatus.State {
         if source.failure != nil || target.failure != nil { return .failed }
-        guard source.prepared != nil, let target = target.prepared else { return .starting }
-        if target.blockedReason != nil { return .blocked }
+        guard source.prepared != nil, target.prepared != nil else { return .starting }
+        if blockedReason != nil { return .blocked }
         if backoff > .zero && window.pending > 0 { return .refused }
         if consumer == .changing && reporter.status.state != .running {
             return reporter.status.state == .standby ? .standby : .starting
@@ -158,9 +174,9 @@ package final class Link {
             }
         }
         // A Warren source would requeue what the link still holds from its previous consumer.
-        guard consumer == .none, wantsMessages, window.isEmpty, let queue, let target = target.prepared,
-            target.blockedReason == nil
-        else { return }
+        guard consumer == .none, wantsMessages, window.isEmpty, let queue, isTargetReady, intake.prefetch > 0 else {
+            return
+        }
         consumer = .changing
         consume(queue, on: connection)
     }
@@ -179,6 +195,7 @@ package final class Link {
 
     private func take(_ messages: inout [LinkMessage], from connection: any EndConnection) {
         lastDelivery = context.now
+        intake.received(count: messages.count, bytes: messages.reduce(0) { $0 + $1.size }, at: lastDelivery)
         if limit.remaining != nil { messages = messages.filter { limit.admit(isRedelivered: $0.isRedelivered) } }
         guard window.count + messages.count <= 2 * Int(options.prefetch) else {
             return connection.fail("the broker delivers more messages than the prefetch count allows")
@@ -228,7 +245,7 @@ package final class Link {
         guard window.isEmpty, source.prepared != nil, let queue else { return }
         guard !limit.isReached else { return finish() }
         guard limit.isByLength, consumer == .active, now - lastDelivery >= Link.idleTime, !isAsking,
-            let connection = source.amqp091
+            let connection = source.amqp091, intake.isReading, connection.partialBytes == 0
         else { return }
         // Other consumers may have taken some of the messages, or they may have expired.
         isAsking = true
@@ -277,6 +294,7 @@ package final class Link {
         phase = .stopped
         for connection in [source.connection, target.connection] { connection?.abort() }
         window.resetSource()
+        intake.close()
         let waiting = onStopped
         onStopped = []
         for done in waiting { done() }
@@ -292,10 +310,11 @@ extension Link: LinkConnectionOwner {
                 endsChanged()
             }
         }
-        connection.prepareSource(for: role, prefetch: prefetch) { [self] queue in
+        connection.prepareSource(for: role) { [self] queue in
             self.queue = queue
             source.notePrepared(at: context.now)
             limit.sourceOpened(length: queue.length)
+            intake.sourceOpened(connection.control, isEmpty: queue.length == 0)
             endsChanged()
         }
     }
@@ -338,12 +357,7 @@ extension Link: LinkConnectionOwner {
         let delay: Interval?
         if connection === source.connection {
             delay = source.noteFailure(reason, at: context.now)
-            // RabbitMQ closes a connection that is not read, and counts a failed delivery each time.
-            if isFull {
-                prefetch = min(options.prefetch, UInt16(clamping: max(2, window.count / 2)))
-            } else if !window.isEmpty && window.bytes / window.count * Int(options.prefetch) < Link.byteLimit {
-                prefetch = options.prefetch
-            }
+            intake.sourceFailed(whileConsuming: consumer != .none, at: context.now)
             if let oldest = window.oldest { stream.move(to: oldest) }
             window.resetSource()
             consumer = .none
@@ -358,7 +372,7 @@ extension Link: LinkConnectionOwner {
             return stop {}
         }
         // The failure may be reported from within `advance`.
-        context.broker.node.schedule(after: .zero) { [weak self] in self?.advance() }
-        if delay > .zero { context.broker.node.schedule(after: delay) { [weak self] in self?.advance() } }
+        advance(after: .zero)
+        if delay > .zero { advance(after: delay) }
     }
 }

@@ -76,13 +76,17 @@ package struct SourceQueue: Hashable, Sendable {
 package final class LinkContext {
     package unowned let broker: BrokerLoop
     private let dialer: any LinkDialer
+    let budget: LinkBudget
     private var lastNumber: UInt64 = 0
     /// What has changed since the last call of `LinkRole.update`.
     var bindingChanges = BindingChanges()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<TransferBug>()
 
-    init(_ broker: BrokerLoop, dialer: any LinkDialer) { (self.broker, self.dialer) = (broker, dialer) }
+    init(_ broker: BrokerLoop, dialer: any LinkDialer) {
+        (self.broker, self.dialer) = (broker, dialer)
+        budget = LinkBudget(limit: broker.configuration.resourceLimits.links)
+    }
 
     package var now: Instant { broker.node.instant }
     /// The name that clients are told.

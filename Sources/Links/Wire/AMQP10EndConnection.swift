@@ -36,6 +36,7 @@ final class AMQP10EndConnection: EndConnection {
     var deliveries: [LinkMessage] = []
     /// Zero while the link wants no messages.
     private var prefetch = 0
+    private var isCancelled = false
     /// The IDs of the deliveries that are not acknowledged. The last one has the tag `lastTag`.
     private var unsettled = Ring<UInt32>()
     /// The number of messages that were received or sent.
@@ -82,11 +83,20 @@ final class AMQP10EndConnection: EndConnection {
 
     // MARK: As a source
 
+    var partialBytes: Int { client.partialByteCount + (link?.partialByteCount ?? 0) }
+    var control: LinkIntake.Control { uri.host == nil ? .localCredit : .credit }
+
     /// An AMQP 1.0 source has nothing to declare.
-    func prepareSource(for role: any LinkRole, prefetch: UInt16, done: @escaping (SourceQueue) -> Void) {
-        self.prefetch = Int(prefetch)
+    func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void) {
         guard let queue = role.options.amqp10Source else { return fail("the source is not an AMQP 1.0 address") }
         done(queue)
+    }
+
+    func setPrefetch(_ count: UInt16) {
+        guard !isCancelled, Int(count) != prefetch else { return }
+        prefetch = Int(count)
+        renewCredit()
+        flush()
     }
 
     func consume(from queue: SourceQueue, done: @escaping () -> Void) {
@@ -105,9 +115,8 @@ final class AMQP10EndConnection: EndConnection {
     }
 
     func cancelConsumer(done: @escaping () -> Void) {
-        prefetch = 0
-        if let link { client.session.grant(0, to: link) }
-        flush()
+        setPrefetch(0)
+        isCancelled = true
         complete(done)
     }
 
@@ -120,9 +129,9 @@ final class AMQP10EndConnection: EndConnection {
     }
 
     private func renewCredit() {
-        guard let link, link.role == .receiver, prefetch > unsettled.count else { return }
-        let room = UInt32(prefetch - unsettled.count)
-        if link.credit <= room / 2 { client.session.grant(room, to: link) }
+        guard let link, link.role == .receiver else { return }
+        let room = UInt32(clamping: prefetch - unsettled.count)
+        if link.credit > room || (room > 0 && link.credit <= room / 2) { client.session.grant(room, to: link) }
     }
 
     func setReading(_ isOn: Bool) {

@@ -25,8 +25,13 @@ protocol EndConnection: AnyObject {
 
     /// The messages that have arrived and that the owner has not taken yet.
     var deliveries: [LinkMessage] { get set }
-    /// - Parameter prefetch: the most messages that the source may deliver without an acknowledgement.
-    func prepareSource(for role: any LinkRole, prefetch: UInt16, done: @escaping (SourceQueue) -> Void)
+    /// The bytes that have arrived of the next message.
+    var partialBytes: Int { get }
+    /// What `setPrefetch` can change while the link consumes.
+    var control: LinkIntake.Control { get }
+    func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void)
+    /// Sets the most messages that the source may deliver without an acknowledgement. It must precede `consume`.
+    func setPrefetch(_ count: UInt16)
     func consume(from queue: SourceQueue, done: @escaping () -> Void)
     /// Asks for no more messages. Those that were delivered can still be acknowledged.
     func cancelConsumer(done: @escaping () -> Void)

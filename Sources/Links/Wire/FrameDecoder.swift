@@ -28,6 +28,9 @@ package struct FrameDecoder: ~Copyable {
 
     package init() {}
 
+    /// The bytes that belong to no event yet.
+    var partialBytes: Int { input.count + body.count }
+
     /// Appends the events that the bytes complete. After an error, the decoder must not be used again.
     mutating func decode(_ bytes: UnsafeRawBufferPointer, into events: inout [Event]) throws(AMQPError) {
         input.write(bytes)

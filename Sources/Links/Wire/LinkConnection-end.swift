@@ -1,15 +1,42 @@
 import AMQP
 
+/// The prefetch count of an AMQP 0-9-1 consumer. The protocol takes 0 for no limit, so a link that wants no more
+/// messages keeps its acknowledgements back instead.
+struct PrefetchCount {
+    var wanted: UInt16 = 1
+    var sent: UInt16?
+    /// A `basic.qos` is unanswered.
+    var isChanging = false
+    var withholdsAcknowledgements = false
+    var withheldTag: UInt64?
+}
+
 // The methods of AMQP 0-9-1 with which a link consumes and publishes.
 extension LinkConnection: EndConnection {
-    func prepareSource(for role: any LinkRole, prefetch: UInt16, done: @escaping (SourceQueue) -> Void) {
-        self.prefetch = prefetch
-        role.prepareSource(self) { [self] queue in synchronize { done(queue) } }
+    /// Only Warren applies a new prefetch count to an existing consumer of any queue.
+    var control: LinkIntake.Control { !supportsLinks ? .fixedPrefetch : uri.host == nil ? .localCredit : .prefetch }
+
+    func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void) {
+        role.prepareSource(self, done: done)
+    }
+
+    func setPrefetch(_ count: UInt16) {
+        (prefetch.wanted, prefetch.withholdsAcknowledgements) = (max(count, 1), count == 0)
+        if count > 0 { sendWithheldAcknowledgement() }
+        guard prefetch.wanted != prefetch.sent, !prefetch.isChanging else { return }
+        prefetch.isChanging = true
+        synchronize { [self] in prefetch.isChanging = false }
+    }
+
+    private func sendWithheldAcknowledgement() {
+        prefetch.withholdsAcknowledgements = false
+        if let tag = prefetch.withheldTag.take() { acknowledge(through: tag) }
     }
 
     /// Sets the prefetch count. The reply also shows that the broker has taken all earlier acknowledgements.
     private func synchronize(then next: @escaping () -> Void) {
-        call(.basicQos(BasicQos(prefetchCount: prefetch))) { _ in next() }
+        prefetch.sent = prefetch.wanted
+        call(.basicQos(BasicQos(prefetchCount: prefetch.wanted, global: supportsLinks))) { _ in next() }
     }
 
     func consume(from queue: SourceQueue, done: @escaping () -> Void) {
@@ -27,6 +54,7 @@ extension LinkConnection: EndConnection {
     }
 
     func closeSource(then done: @escaping () -> Void) {
+        sendWithheldAcknowledgement()
         synchronize { [self] in close(then: done) }
         setReading(true)
     }

@@ -45,7 +45,7 @@ package final class LinkConnection {
     private var isReading = true
     private var onClosed: (() -> Void)?
 
-    var prefetch: UInt16 = 0
+    var prefetch = PrefetchCount()
     var consumerTag = ""
     var deliveries: [LinkMessage] = []
     var confirms: [TargetAnswer] = []
@@ -63,6 +63,7 @@ package final class LinkConnection {
     package var serverProperties: FieldTable { handshake.serverProperties }
     /// Whether the broker is a Warren cluster that knows links.
     package var supportsLinks: Bool { handshake.supportsLinks }
+    var partialBytes: Int { decoder.partialBytes }
 
     // MARK: Requests
 
@@ -142,6 +143,7 @@ package final class LinkConnection {
     private func write(_ frame: LinkFrame) { frame.encode(channel: LinkConnection.dataChannel, into: &output) }
 
     func acknowledge(through tag: UInt64) {
+        guard !prefetch.withholdsAcknowledgements else { return prefetch.withheldTag = tag }
         output.writeAck(channel: LinkConnection.dataChannel, deliveryTag: tag, multiple: true)
         flush()
     }

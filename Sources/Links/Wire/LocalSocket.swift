@@ -5,7 +5,7 @@ import Primitives
 import Topology
 
 /// Connects a link to one of this node's AMQP adapters without a network, so that a local end has the same permissions,
-/// limits, alarms and flow control as any client. Bytes cross in a later turn of the event loop, never within a call.
+/// limits and flow control as any client. Bytes cross in a later turn of the event loop, never within a call.
 final class LocalSocket: LinkSocket {
     /// The adapter's end.
     private final class Transport: ConnectionTransport {
@@ -16,6 +16,8 @@ final class LocalSocket: LinkSocket {
 
         var waitingBytes: Int { socket.toLink.count }
         var isWritable: Bool { waitingBytes < LocalSocket.window }
+        /// A link with a local target takes no new messages during an alarm.
+        var freesMemoryByPublishing: Bool { true }
 
         func write(_ bytes: UnsafeRawBufferPointer) {
             socket.toLink.write(bytes)

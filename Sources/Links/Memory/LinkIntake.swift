@@ -1,0 +1,178 @@
+package import Primitives
+
+/// Keeps one link within its part of the ``LinkBudget``. It decides how many messages the source may send, and whether
+/// the link reads them.
+package final class LinkIntake {
+    /// What a link can change at its source while it consumes.
+    package enum Control: Sendable {
+        /// Nothing, so what the link does not read waits in the network.
+        case fixedPrefetch
+        /// The prefetch count, down to 1.
+        case prefetch
+        /// The credit, down to 0.
+        case credit
+        /// The same, for a source that sends into this node's memory whether the link reads or not.
+        case localCredit
+    }
+
+    /// What a link has in memory.
+    package struct Load {
+        /// The number and the bytes of the messages in the window.
+        package var count = 0
+        package var bytes = 0
+        /// The bytes that have arrived of the next message.
+        package var partial = 0
+
+        package init(count: Int = 0, bytes: Int = 0, partial: Int = 0) {
+            (self.count, self.bytes, self.partial) = (count, bytes, partial)
+        }
+    }
+
+    private enum Turn: Equatable {
+        case none, requested
+        /// The turn's message has not arrived yet. The time is nil until the link has noticed the turn.
+        case open(since: Instant?)
+        case used
+    }
+
+    /// About what the window needs for a message besides its bytes.
+    private static let overhead = 256
+    /// A source that sends nothing for this long is taken to be empty.
+    private static let idleTime = Interval.seconds(1)
+
+    private let budget: LinkBudget
+    private let maximum: UInt16
+    private var control = Control.fixedPrefetch
+    private var nextFixedPrefetch: UInt16
+    /// The expected size of the next messages; nil before the first.
+    private var size: Int?
+    private var lastDelivery = Instant.zero
+    /// Whether the source may send one message that is larger than the allowance.
+    private var isInvited = false
+    private var turn = Turn.none
+    private var charged = 0
+    private var isClosed = false
+
+    /// The most messages that the source may have delivered without an acknowledgement.
+    package private(set) var prefetch: UInt16
+    /// Since when the link should not read; nil while it should.
+    package private(set) var pausedSince: Instant?
+    /// Called when the link has got a turn that it waited for, from within the `update` of another link.
+    package var onTurn: (() -> Void)?
+
+    /// - Parameter maximum: the prefetch count of the link's definition.
+    package init(_ budget: LinkBudget, maximum: UInt16) {
+        (self.budget, self.maximum, prefetch, nextFixedPrefetch) = (budget, maximum, maximum, maximum)
+        budget.addLinks(1)
+    }
+
+    package var isReading: Bool { pausedSince == nil }
+
+    /// - Parameter isEmpty: whether the source had no ready message.
+    package func sourceOpened(_ control: Control, isEmpty: Bool) {
+        (self.control, isInvited) = (control, isEmpty)
+        prefetch = control == .fixedPrefetch ? nextFixedPrefetch : 1
+    }
+
+    /// RabbitMQ closes a connection that is not read, and counts a failed delivery each time. The next connection
+    /// therefore asks for no more than the link can always read.
+    package func sourceFailed(whileConsuming: Bool, at now: Instant) {
+        control = .fixedPrefetch
+        guard whileConsuming, size != nil else { return }
+        let wasStalled = pausedSince.map { now - $0 >= LinkIntake.idleTime } ?? false
+        nextFixedPrefetch = wasStalled ? fittingCount(in: budget.share) : maximum
+    }
+
+    package func received(count: Int, bytes: Int, at now: Instant) {
+        guard count > 0 else { return }
+        size = max(bytes / count + LinkIntake.overhead, (size ?? 0) / 8 * 7)
+        (lastDelivery, isInvited) = (now, false)
+        if case .open = turn { turn = .used }
+    }
+
+    /// Brings `prefetch` and `isReading` up to date.
+    ///
+    /// - Parameters:
+    ///   - isOpen: whether the link should take more messages at all.
+    ///   - mayBorrow: whether it may use more than its share.
+    package func update(_ load: Load, isOpen: Bool, mayBorrow: Bool, at now: Instant) {
+        guard !isClosed else { return }
+        let held = load.bytes + load.count * LinkIntake.overhead + load.partial
+        let allowance = mayBorrow ? budget.allowance(counting: charged) : budget.share
+        let isOversize = size ?? .max > allowance
+        let needsInvitation = control == .localCredit && isOversize
+        if control != .fixedPrefetch {
+            resize(to: fittingCount(in: now - lastDelivery < LinkIntake.idleTime ? allowance : budget.share))
+        }
+        let promised = control == .fixedPrefetch || isOversize ? 0 : Int(prefetch) * (size ?? 0)
+        // A source that is limited by its prefetch count should not be stopped just as it reaches it.
+        let readLimit = max(allowance, 2 * promised)
+        let isStuck = load.count == 0 && load.partial >= readLimit
+        if isFinishedWithTurn(load, exceeds: held > allowance, at: now) { endTurn() }
+        setWantsTurn(isOpen && (isStuck || (needsInvitation && !isInvited && load.count == 0)))
+        if turn == .open(since: nil) { (turn, isInvited) = (.open(since: now), true) }
+
+        let canStopSource = control == .credit || control == .localCredit
+        if canStopSource && (!isOpen || (needsInvitation && !isInvited)) { prefetch = 0 }
+        var reads = held < readLimit && (isOpen || canStopSource)
+        // The memory of an incomplete message is freed only by completing it.
+        if case .open = turn { reads = true }
+        pausedSince = reads ? nil : pausedSince ?? now
+        charge(max(held, prefetch == 0 ? 0 : promised))
+    }
+
+    /// Gives everything back to the budget, because the link has stopped.
+    package func close() {
+        guard !isClosed else { return }
+        (isClosed, onTurn) = (true, nil)
+        setWantsTurn(false)
+        if turn != .none { endTurn() }
+        charge(0)
+        budget.addLinks(-1)
+    }
+
+    private func charge(_ bytes: Int) {
+        budget.charge(bytes - charged)
+        charged = bytes
+    }
+
+    private func fittingCount(in bytes: Int) -> UInt16 {
+        size.map { max(1, min(maximum, UInt16(clamping: bytes / $0))) } ?? 1
+    }
+
+    /// Small changes are ignored, because each costs a request to the source.
+    private func resize(to count: UInt16) {
+        let (old, new) = (Int(prefetch), Int(count))
+        if new >= 2 * old || 4 * new < 3 * old || count == maximum { prefetch = count }
+    }
+
+    // MARK: Turns
+
+    /// A link keeps its turn after the message has arrived if the budget has no room for that message.
+    private func isFinishedWithTurn(_ load: Load, exceeds: Bool, at now: Instant) -> Bool {
+        switch turn {
+        case .none, .requested, .open(since: nil): false
+        case .open(let since?): load.partial == 0 && now - since >= LinkIntake.idleTime
+        case .used: load.count == 0 || !exceeds || budget.used - charged + load.bytes <= budget.limit
+        }
+    }
+
+    private func setWantsTurn(_ isWanted: Bool) {
+        if isWanted && turn == .none {
+            turn = budget.requestTurn(for: self) ? .open(since: nil) : .requested
+        } else if !isWanted && turn == .requested {
+            turn = .none
+            budget.withdrawRequest(of: self)
+        }
+    }
+
+    func beginTurn() {
+        turn = .open(since: nil)
+        onTurn?()
+    }
+
+    private func endTurn() {
+        turn = .none
+        budget.endTurn()
+    }
+}

@@ -1,0 +1,126 @@
+"""The links of a node share one memory budget."""
+import os
+import pathlib
+import re
+import time
+
+import pytest
+
+from amqp10 import queue_address
+from peers import wait_for
+from shovels import LOCAL, Shovel, bodies, numbered
+
+MIB = 1 << 20
+FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
+CLASSIC = {"x-queue-type": "classic"}
+
+
+def limited(warren_cluster, limit):
+    return warren_cluster(1, f"vm_memory_high_watermark.absolute={limit}MiB", name="limited")[0]
+
+
+def peak_memory(node):
+    return int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
+
+
+def fill(broker, queues, count, size):
+    """Gives all queues the same messages."""
+    with broker.channel() as channel:
+        channel.exchange_declare(queues[0], "fanout")
+        for queue in queues:
+            channel.queue_declare(queue, durable=True, arguments=CLASSIC)
+            channel.queue_bind(queue, queues[0])
+        channel.confirm_delivery()
+        for _ in range(count):
+            channel.basic_publish(queues[0], "", os.urandom(size))
+
+
+def source_options(queue, protocol):
+    if protocol == "amqp10":
+        return {"src_protocol": protocol, "src_address": queue_address(queue)}
+    return {"src_queue": queue}
+
+
+@pytest.mark.parametrize(("origin", "protocol", "links", "count", "size"), [
+    ("local", "amqp091", 100, 24, 100_000),
+    pytest.param("rabbitmq", "amqp091", 100, 100, 100_000, marks=pytest.mark.long),
+    pytest.param("warren", "amqp091", 100, 50, 100_000, marks=pytest.mark.long),
+    pytest.param("warren", "amqp10", 100, 50, 100_000, marks=pytest.mark.long),
+    pytest.param("local", "amqp10", 100, 50, 100_000, marks=pytest.mark.long),
+    pytest.param("local", "amqp091", 50, 3, 4 * MIB, marks=pytest.mark.long),
+    pytest.param("rabbitmq", "amqp091", 50, 3, 4 * MIB, marks=pytest.mark.long)])
+def test_many_backlogs_move_within_a_small_limit(request, warren_cluster, name, origin, protocol, links, count, size):
+    node = source = limited(warren_cluster, 192)
+    if origin != "local":
+        source = request.getfixturevalue("rabbitmq") if origin == "rabbitmq" else warren_cluster(1, name="source")[0]
+    queues = [f"{name}-{number}" for number in range(links)]
+    fill(source, queues, count, size)
+    shovels = [
+        {"vhost": "/", "component": "shovel", "name": queue, "value": {
+            "src-uri": LOCAL if source is node else source.uri(), "dest-uri": LOCAL, "dest-queue": f"{queue}-moved",
+            **{key.replace("_", "-"): one for key, one in source_options(queue, protocol).items()}}}
+        for queue in queues]
+    node.require("POST", "definitions", {"parameters": shovels})
+
+    def moved():
+        return sum(shovel.get("forwarded", 0) for shovel in node.get("shovels"))
+
+    wait_for(lambda: moved() >= links * count, 120, lambda: (moved(), peak_memory(node) // MIB))
+    print(f"peak memory: {peak_memory(node) // MIB} MiB")
+    assert [node.depth(f"{queue}-moved") for queue in queues[::10]] == [count] * (links // 10)
+    assert peak_memory(node) < 192 * MIB * 3 // 2
+
+
+def test_stalled_links_hold_no_more_than_the_budget_and_stop_no_other(warren_cluster, name):
+    node, source = limited(warren_cluster, 128), warren_cluster(1, name="source")[0]
+    queues = [f"{name}-{number}" for number in range(9)]
+    fill(source, queues, 60, 100_000)
+    for queue in queues[1:]:
+        node.declare(queue, FULL)
+        Shovel(node, queue, source.uri(), src_queue=queue, dest_queue=queue).wait_until(detailed_state="refused")
+    Shovel(node, name, source.uri(), src_queue=queues[0], dest_queue=name).wait_until(forwarded=60)
+    assert 100_000 * sum(shovel["pending"] for shovel in node.get("shovels")) <= 128 * MIB // 8
+
+
+@pytest.mark.parametrize("protocol", ["amqp091", pytest.param("amqp10", marks=pytest.mark.long)])
+def test_a_memory_alarm_lets_a_link_store_what_it_holds_and_take_no_more(warren_cluster, name, protocol):
+    cluster, source = warren_cluster(3), warren_cluster(1, name="source")[0]
+    source.declare(name)
+    source.publish(name, numbered(0, 50))
+    cluster[0].declare(name)
+    policy = {"pattern": name, "definition": {"max-length": 1, "overflow": "reject-publish"}}
+    cluster[0].put("policies/%2F/full", policy)
+    shovel = Shovel(
+        cluster[0], name, source.uri(), dest_queue=name, src_prefetch_count=10, **source_options(name, protocol))
+    status = shovel.wait_until(detailed_state="refused", pending=10)
+    shovel.broker = runner = cluster.named(status["node"])
+    # An alarm of any node applies to the whole cluster.
+    alarmed = next(node for node in cluster.nodes if node is not runner)
+    alarmed.kill()
+    alarmed.command += ["--set", "vm_memory_high_watermark.absolute=1MiB"]
+    alarmed.start()
+    shovel.wait_until(detailed_state="blocked", reason="memory")
+    runner.delete("policies/%2F/full")
+    assert shovel.wait_until(detailed_state="blocked", pending=0)["forwarded"] == status["forwarded"] + 10
+    alarmed.kill()
+    assert bodies(runner, name, 50) == numbered(0, 50)
+
+
+@pytest.mark.long
+def test_a_link_that_was_cut_off_while_it_was_full_asks_for_fewer_messages(warren_cluster, rabbitmq, proxy, name):
+    node, link = limited(warren_cluster, 128), proxy(rabbitmq.amqp)
+    fill(rabbitmq, [name], 40, MIB)
+    node.declare(name, FULL)
+    shovel = Shovel(node, name, rabbitmq.uri(port=link.port) + "?heartbeat=1", src_queue=name, dest_queue=name)
+
+    def prefetch_counts():
+        return [one["prefetch_count"] for one in rabbitmq.get(f"queues/%2F/{name}").get("consumer_details", [])]
+
+    shovel.wait_until(detailed_state="refused")
+    wait_for(lambda: prefetch_counts() == [1000])
+    # Only a link that has not read for a second counts as full, and nothing shows that.
+    time.sleep(2)
+    link.cut()
+    link.restore()
+    wait_for(lambda: prefetch_counts() == [1], describe=prefetch_counts)
+    assert shovel.status()["pending"] <= 4
