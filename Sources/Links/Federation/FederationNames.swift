@@ -53,9 +53,7 @@ package enum FederationNames {
         arguments["x-message-ttl"] = upstream.messageTTL.map { .int64($0) }
         // From version 4, RabbitMQ drops a message that a link has held through 20 lost connections. Earlier versions
         // have no limit by default, and refuse this value.
-        if upstream.queueType == "quorum", serverProperties["product"] == "RabbitMQ",
-            case .string(let version)? = serverProperties["version"], Int(version.prefix { $0 != "." }) ?? 0 >= 4
-        {
+        if upstream.queueType == "quorum", serverProperties.rabbitMQVersion ?? 0 >= 4 {
             arguments["x-delivery-limit"] = .int64(-1)
         }
         return arguments

@@ -28,6 +28,8 @@ final class QueueFederationRole: LinkRole {
     }
 
     var wantsMessages: Bool { demand.map { $0.ready == 0 && $0.consumers > 0 } ?? false }
+    /// Two queues that federate each other must be able to expire, so only a link that is held up keeps its source.
+    var needsSource: Bool { demand == nil || wantsMessages }
 
     private var queue: QueueRecord? { context.broker.node.topology.queue(id.name, vhost: id.vhost) }
 

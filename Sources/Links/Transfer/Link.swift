@@ -38,6 +38,7 @@ package final class Link {
     private var consumer = Consumer.none
     private var stream = StreamPosition()
     private let intake: LinkIntake
+    private let keeper: SourceKeeper
     private var window = TransferWindow()
     private var limit: TransferLimit
     private var phase = Phase.running
@@ -62,6 +63,7 @@ package final class Link {
         options = role.options
         intake = LinkIntake(context.budget, maximum: options.prefetch)
         reporter = LinkReporter(id, context)
+        keeper = SourceKeeper(name: reporter.name, context)
         let random = context.broker.randomNumber()
         let delay = options.reconnectDelay
         source = LinkEnd(options.sourceURIs, address: options.amqp10Source?.name, longestDelay: delay, random: random)
@@ -96,12 +98,14 @@ package final class Link {
             }
         }
         adjustIntake()
+        if consumer == .active && isReading { keeper.stop() }
         if let connection = source.prepared { adjustConsumer(connection) }
         if case .draining = phase { drain() }
         guard phase == .running else { return }
         let state = state
         let held = state == .refused ? target.connection?.refusalReason : blockedReason
-        reporter.report(state, reason: source.failure ?? target.failure ?? held)
+        let reasons = [source.failure ?? target.failure ?? held, keeper.problem].compactMap { $0 }
+        reporter.report(state, reason: reasons.isEmpty ? nil : reasons.joined(separator: "; "))
     }
 
     private func advance(after delay: Interval) {
@@ -116,15 +120,25 @@ package final class Link {
     private func adjustIntake() {
         let connection = source.prepared
         let load = LinkIntake.Load(count: window.count, bytes: window.bytes, partial: connection?.partialBytes ?? 0)
-        let isOpen = connection != nil && alarm == nil
+        let isOpen = connection != nil && (options.amqp10Source == nil ? alarm == nil : isTargetReady)
         intake.update(load, isOpen: isOpen, mayBorrow: !context.broker.isShortOfMemory, at: context.now)
-        connection?.setPrefetch(intake.prefetch)
-        // A link that is stopping drops what it reads.
-        connection?.setReading(intake.isReading || consumer == .none || phase != .running)
+        if phase == .running { connection?.setPrefetch(intake.prefetch) }
+        connection?.setReading(isReading)
+    }
+
+    /// Without a consumer only answers can arrive, and a link that is stopping drops what it reads.
+    private var isReading: Bool { intake.isReading || consumer == .none || phase != .running }
+
+    /// A link that does not read would not notice that the source has ended its consumer.
+    private func keepSource() {
+        guard phase == .running, role.needsSource, consumer != .active || !isReading, let connection = source.amqp091,
+            let queue
+        else { return keeper.stop() }
+        keeper.keep(queue.name, at: connection, isReading: isReading)
     }
 
     private var state: LinkStatus.State {
-        if source.failure != nil || target.failure != nil { return .failed }
+        if source.failure != nil || target.failure != nil || keeper.problem != nil { return .failed }
         guard source.prepared != nil, target.prepared != nil else { return .starting }
         if blockedReason != nil { return .blocked }
         if backoff > .zero && window.pending > 0 { return .refused }
@@ -174,9 +188,9 @@ package final class Link {
             }
         }
         // A Warren source would requeue what the link still holds from its previous consumer.
-        guard consumer == .none, wantsMessages, window.isEmpty, let queue, isTargetReady, intake.prefetch > 0 else {
-            return
-        }
+        guard consumer == .none, wantsMessages, window.isEmpty, let queue else { return }
+        // An AMQP 1.0 source is attached at once, without credit, which keeps its queue from expiring.
+        guard options.amqp10Source != nil || (isTargetReady && intake.prefetch > 0) else { return }
         consumer = .changing
         consume(queue, on: connection)
     }
@@ -236,6 +250,7 @@ package final class Link {
                 connection.fail("the broker has confirmed nothing for a minute")
             }
         }
+        keepSource()
         checkLimit(now: now)
         advance()
     }
@@ -295,6 +310,7 @@ package final class Link {
         for connection in [source.connection, target.connection] { connection?.abort() }
         window.resetSource()
         intake.close()
+        keeper.stop()
         let waiting = onStopped
         onStopped = []
         for done in waiting { done() }

@@ -11,6 +11,8 @@ package protocol LinkRole: AnyObject {
     var options: LinkOptions { get }
     /// Whether the link should consume now. It is asked after every event, and several times a second.
     var wantsMessages: Bool { get }
+    /// Whether the link's source queue must not expire although the link does not consume from it.
+    var needsSource: Bool { get }
 
     func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void)
     func prepareTarget(_ target: LinkConnection, done: @escaping () -> Void)
@@ -23,6 +25,10 @@ package protocol LinkRole: AnyObject {
     var needsCleanUp: Bool { get }
     /// Removes what the link has left at its source, over a new connection.
     func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void)
+}
+
+extension LinkRole {
+    package var needsSource: Bool { true }
 }
 
 /// Why a link no longer needs what it has declared at its source.

@@ -1,0 +1,151 @@
+import AMQP
+import AMQP10Server
+import Gateway
+import Primitives
+
+/// Keeps an AMQP 0-9-1 source queue from expiring while its link cannot take messages.
+///
+/// A passive declaration counts as a use of a queue, except for RabbitMQ's quorum queues. On RabbitMQ the keeper
+/// therefore also adds a consumer without credit, as long as the queue has no other. That consumer gets no message, so
+/// neither the consumer timeout nor the delivery limit applies.
+final class SourceKeeper {
+    private static let interval = Interval.milliseconds(500)
+    /// A link often waits for a moment.
+    private static let delay = Interval.milliseconds(200)
+    private static let retryDelay = Interval.seconds(2)
+
+    private let name: String
+    private let context: LinkContext
+    /// The link's connection and its queue; nil while there is nothing to keep.
+    private var kept: (source: LinkConnection, queue: String)?
+    private var nextQuestion = Instant.zero
+    /// The connection that owes an answer.
+    private var asked: LinkConnection?
+    /// Asks in place of a source connection that is not being read.
+    private var substitute: (connection: LinkConnection, isOpen: Bool)?
+    /// The connection of the consumer without credit.
+    private var holder: (connection: any EndConnection, isConsuming: Bool)?
+    private var nextAttempt = Instant.zero
+
+    /// Why the queue is not protected.
+    private(set) var problem: String?
+
+    /// - Parameter name: that of the link's connections.
+    init(name: String, _ context: LinkContext) { (self.name, self.context) = ("\(name) (waiting)", context) }
+
+    /// Called several times a second while the link waits.
+    func keep(_ queue: String, at source: LinkConnection, isReading: Bool) {
+        if kept?.source !== source {
+            stop()
+            (kept, nextQuestion) = ((source, queue), context.now + SourceKeeper.delay)
+        }
+        substitute?.connection.tick()
+        holder?.connection.tick()
+        if !isReading && asked === source { asked = nil }
+        guard asked == nil, context.now >= nextQuestion else { return }
+        if !isReading && substitute == nil && context.now >= nextAttempt {
+            substitute = (LinkConnection(to: source.uri, name: name, context, owner: self), false)
+        }
+        guard let connection = isReading ? source : substitute.flatMap({ $0.isOpen ? $0.connection : nil }) else {
+            return
+        }
+        (asked, nextQuestion) = (connection, context.now + SourceKeeper.interval)
+        connection.ask(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { [self] in
+            guard asked === connection else { return }
+            asked = nil
+            take($0)
+        }
+    }
+
+    func stop() {
+        guard kept != nil else { return }
+        substitute.take()?.connection.leave(context)
+        holder.take()?.connection.leave(context)
+        (kept, asked, problem, nextAttempt) = (nil, nil, nil, .zero)
+    }
+
+    private func take(_ answer: Result<Method, LinkConnection.Refused>) {
+        guard let (source, queue) = kept else { return }
+        switch answer {
+        case .failure(let refused) where refused.code == ReplyCode.notFound.rawValue: source.fail(refused.text)
+        // An exclusive queue refuses the substitute. It has no consumer timeout that could go unnoticed.
+        case .failure(let refused) where refused.code == ReplyCode.resourceLocked.rawValue: break
+        case .failure(let refused): note(refused.text)
+        case .success(let reply):
+            // Only a classic queue can have a generated name.
+            guard case .queueDeclareOk(let found) = reply, let version = source.serverProperties.rabbitMQVersion,
+                !queue.hasPrefix("amq.gen-"), found.consumerCount <= (holder?.isConsuming == true ? 1 : 0)
+            else {
+                // The keeper must not be a queue's single active consumer while another one waits.
+                if holder?.isConsuming == true { holder.take()?.connection.leave(context) }
+                return problem = nil
+            }
+            if holder == nil && context.now >= nextAttempt { hold(queue, at: source.uri, version: version) }
+        }
+    }
+
+    /// RabbitMQ 4 gives credit only to AMQP 1.0 clients, which it always accepts.
+    private func hold(_ queue: String, at uri: LinkURI, version: Int) {
+        guard version >= 4 else {
+            return holder = (LinkConnection(to: uri, name: name, context, owner: self), false)
+        }
+        var uri = uri
+        uri.amqp10 = LinkURI.AMQP10Settings(idleTimeout: 1_000 * UInt32(uri.heartbeat))
+        (uri.user, uri.vhost) = (uri.user ?? "guest", uri.vhost ?? "/")
+        let address = AMQP10Address.text(ofQueue: queue)
+        holder = (AMQP10EndConnection(to: uri, address: address, name: name, context, owner: self), false)
+    }
+
+    private func note(_ reason: String) {
+        problem = "the source queue may expire while the link waits: \(reason)"
+        nextAttempt = context.now + SourceKeeper.retryDelay
+    }
+}
+
+extension SourceKeeper: LinkConnectionOwner {
+    func opened(_ connection: any EndConnection) {
+        guard connection === holder?.connection, let queue = kept?.queue else {
+            substitute?.isOpen = true
+            return
+        }
+        // Version 3 takes the credit of an AMQP 0-9-1 consumer from this argument.
+        let credit: FieldTable = ["x-credit": .table(["credit": .int64(0), "drain": false])]
+        connection.setPrefetch(0)
+        connection.consume(from: SourceQueue(queue, consumerArguments: credit)) { [self] in
+            holder?.isConsuming = true
+            problem = nil
+        }
+    }
+
+    func failed(_ connection: any EndConnection, _ reason: String) {
+        if connection === holder?.connection { holder = nil } else { substitute = nil }
+        if connection === asked { asked = nil }
+        note(reason)
+    }
+
+    func received(from connection: any EndConnection) {
+        guard let message = connection.deliveries.first else { return }
+        connection.fail("the broker delivers to a consumer without credit")
+        // A stream of RabbitMQ 3 does that, but it never expires.
+        let properties = try? message.properties.withUnsafeBytes { try BasicProperties(decoding: $0) }
+        if properties?.headers?["x-stream-offset"] != nil { problem = nil }
+        // Each further attempt would count as a failed delivery.
+        nextAttempt = Instant(nanoseconds: .max)
+    }
+}
+
+extension FieldTable {
+    /// The major version in the server properties of a RabbitMQ broker; nil for other brokers.
+    var rabbitMQVersion: Int? {
+        guard self["product"] == "RabbitMQ", case .string(let version)? = self["version"] else { return nil }
+        return Int(version.prefix { $0 != "." })
+    }
+}
+
+extension EndConnection {
+    /// Closes the connection in order, and gives up on a broker that does not answer.
+    fileprivate func leave(_ context: LinkContext) {
+        close {}
+        context.broker.node.schedule(after: .seconds(2)) { [weak self] in self?.abort() }
+    }
+}

@@ -1,0 +1,106 @@
+"""A source queue does not expire while its link waits for the target."""
+import pytest
+
+from amqp10 import queue_address
+from peers import WarrenCluster, quote, wait_for
+from shovels import Shovel, bodies, collect, numbered
+
+EXPIRY = 2000
+LONG = pytest.mark.long
+
+
+@pytest.fixture(scope="module")
+def warren(tmp_path_factory):
+    with WarrenCluster(tmp_path_factory.mktemp("warren")) as cluster:
+        yield cluster[0]
+
+
+@pytest.fixture(params=["warren", "rabbitmq"])
+def source(request):
+    return request.getfixturevalue(request.param)
+
+
+def outlast(source, name, queue, kind="quorum"):
+    """Gives a queue a short expiry, and waits until two unused queues have expired one after the other."""
+    policy = {"pattern": f"^{queue}$|^{name}-unused$", "apply-to": "queues", "definition": {"expires": EXPIRY}}
+    source.put(f"policies/%2F/{name}", policy)
+    # RabbitMQ looks at a quorum queue's expiry only every five seconds.
+    for _ in range(2):
+        source.declare(f"{name}-unused", {"x-queue-type": kind})
+        wait_for(lambda: source.ask("GET", f"queues/%2F/{name}-unused")[0] == 404)
+    source.delete(f"policies/%2F/{name}")
+
+
+def link_queue(source, name):
+    return wait_for(lambda: [one["name"] for one in source.get("queues") if name in one["name"]])[0]
+
+
+@pytest.mark.parametrize(("origin", "kind", "protocol"), [
+    ("rabbitmq", "quorum", "amqp091"),
+    pytest.param("rabbitmq", "classic", "amqp091", marks=LONG),
+    pytest.param("warren", "quorum", "amqp091", marks=LONG),
+    pytest.param("warren", "quorum", "amqp10", marks=LONG)])
+def test_a_queue_outlasts_an_absent_target(request, warren, proxy, name, origin, kind, protocol):
+    source, away = request.getfixturevalue(origin), proxy(warren.amqp)
+    away.cut()
+    # A single failed delivery would drop a message.
+    source.declare(name, {"x-queue-type": kind} | ({"x-delivery-limit": 0} if kind == "quorum" else {}))
+    source.publish(name, numbered(0, 100))
+    end = {"src_protocol": protocol, "src_address": queue_address(name)} if protocol == "amqp10" else {"src_queue": name}
+    with Shovel(warren, name, source.uri(), warren.uri(port=away.port), dest_queue=f"{name}-moved", **end) as shovel:
+        shovel.wait_until(state="terminated")
+        outlast(source, name, name, kind)
+        away.restore()
+        shovel.wait_until(state="running")
+        moved = warren.take(f"{name}-moved", 100, seconds=5)
+    assert [body for _, _, body in moved] == numbered(0, 100)
+    assert not any("x-delivery-count" in (properties.headers or {}) for _, properties, _ in moved)
+
+
+def test_the_queue_of_an_exchange_outlasts_an_absent_target(warren, proxy, name):
+    away = proxy(warren.amqp)
+    away.cut()
+    with Shovel(
+            warren, name, target=warren.uri(port=away.port), src_exchange="amq.direct", src_exchange_key=name,
+            dest_queue=name) as shovel:
+        queue = link_queue(warren, name)
+        wait_for(lambda: len(warren.get(f"queues/%2F/{quote(queue)}/bindings")) == 2)
+        warren.publish(name, numbered(0, 50), "amq.direct")
+        outlast(warren, name, queue)
+        warren.publish(name, numbered(50, 100), "amq.direct")
+        away.restore()
+        shovel.wait_until(state="running")
+        assert bodies(warren, name, 100) == numbered(0, 100)
+
+
+@LONG
+@pytest.mark.parametrize("kind", ["exchanges", "queues"])
+def test_an_upstream_queue_outlasts_an_alarm_of_the_downstream(source, warren_cluster, name, kind):
+    downstream = warren_cluster(1, "disk_free_limit.absolute=1000000GB", name="downstream")[0]
+    downstream.declare(name)
+    with downstream.channel() as channel:
+        channel.exchange_declare(name, "fanout", durable=True)
+        channel.queue_bind(name, name)
+        channel.basic_consume(name, lambda *_: None)
+        downstream.put("parameters/federation-upstream/%2F/up", {"value": {"uri": source.uri()}})
+        policy = {"pattern": name, "apply-to": kind, "definition": {"federation-upstream": "up"}}
+        downstream.put("policies/%2F/federate", policy)
+        wait_for(lambda: [one for one in downstream.get("federation-links") if one["status"] == "running"])
+        queue = link_queue(source, name)
+        source.publish(name, numbered(0, 100), name if kind == "exchanges" else "")
+        outlast(source, name, queue)
+    downstream.kill()
+    downstream.command = downstream.command[:-2]
+    downstream.start()
+    assert set(collect(downstream, name, numbered(0, 100))) == set(numbered(0, 100))
+
+
+@LONG
+def test_a_waiting_shovel_yields_to_a_single_active_consumer(warren, rabbitmq, proxy, name):
+    away = proxy(warren.amqp)
+    away.cut()
+    rabbitmq.declare(name, {"x-single-active-consumer": True})
+    rabbitmq.publish(name, [b"for the application"])
+    with Shovel(warren, name, rabbitmq.uri(), warren.uri(port=away.port), src_queue=name, dest_queue=name):
+        wait_for(lambda: rabbitmq.get(f"queues/%2F/{name}").get("consumers") == 1)
+        assert bodies(rabbitmq, name, 1) == [b"for the application"]
