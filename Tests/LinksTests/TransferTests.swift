@@ -59,6 +59,19 @@ import Testing
     }
 }
 
+@Suite struct RetryScheduleTests {
+    @Test func retriesThatMakeCopiesBackOffToMinutes() {
+        var (schedule, now, attempts) = (RetrySchedule(), Instant.zero, 0)
+        while now < Instant.zero + .seconds(3_600) {
+            now = now + schedule.plan(mayCopy: true, at: now)
+            attempts += 1
+        }
+        #expect(attempts == 18 && schedule.plan(mayCopy: false, at: now) == .seconds(2))
+        schedule.noteProgress()
+        #expect(schedule.plan(mayCopy: true, at: now) == .milliseconds(500))
+    }
+}
+
 @Suite struct TransferLimitTests {
     @Test func aCountSurvivesANewSourceConnection() {
         var limit = TransferLimit(.count(3))

@@ -1,5 +1,5 @@
-import AMQP
-import Primitives
+package import AMQP
+package import Primitives
 import Topology
 
 /// Where the topology sends one message.
@@ -101,6 +101,16 @@ extension BrokerLoop {
             // Checks use `now`, which can lag behind a timer. Too early a refresh would cache the route for good.
             if now >= time { invalidateRoutes() } else { refreshRoutes(at: expiry) }
         }
+    }
+
+    /// Finds out where a message would go, without publishing it.
+    ///
+    /// - Returns: the queues, and whether all messages with this exchange and key go there until the topology changes.
+    package func queuesReached(
+        through exchange: String, in vhost: String, key: Bytes, otherKeys: [Bytes], properties: () -> BasicProperties
+    ) -> (queues: [GroupID], isCacheable: Bool) {
+        let routing = routeInternally(to: exchange, in: vhost, key: key, otherKeys: otherKeys, properties: properties)
+        return (routing?.queues ?? [], routing?.isCacheable ?? true)
     }
 
     /// Routes a message that the broker itself publishes.

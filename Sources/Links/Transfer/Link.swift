@@ -46,9 +46,8 @@ package final class Link {
     private var needsRound = true
     /// The fingerprint of the last message that nothing but this link can identify.
     private var lastFingerprint: UInt64
-    /// The wait before the next round after a refusal; zero after any progress.
-    private var backoff = Interval.zero
-    private var isRetryScheduled = false
+    private var retries = RetrySchedule()
+    private var loopGuard: LoopGuard?
     /// The link has asked for its source's length, and has no answer yet.
     private var isAsking = false
     private var (startedAt, lastDelivery): (Instant, Instant)
@@ -88,8 +87,9 @@ package final class Link {
         if phase == .running {
             source.connectIfDue(name: reporter.name, context, owner: self)
             target.connectIfDue(name: reporter.name, context, owner: self)
-            send()
             retryRefused()
+            loopGuard?.screen(&window)
+            send()
         }
         if let connection = source.prepared {
             if let (tag, count, fresh) = window.takeAcknowledgement() {
@@ -104,7 +104,7 @@ package final class Link {
         guard phase == .running else { return }
         let state = state
         let held = state == .refused ? target.connection?.refusalReason : blockedReason
-        let reasons = [source.failure ?? target.failure ?? held, keeper.problem].compactMap { $0 }
+        let reasons = [source.failure ?? target.failure ?? loopGuard?.problem ?? held, keeper.problem].compactMap { $0 }
         reporter.report(state, reason: reasons.isEmpty ? nil : reasons.joined(separator: "; "))
     }
 
@@ -138,10 +138,11 @@ package final class Link {
     }
 
     private var state: LinkStatus.State {
-        if source.failure != nil || target.failure != nil || keeper.problem != nil { return .failed }
+        if source.failure != nil || target.failure != nil { return .failed }
+        if keeper.problem != nil || loopGuard?.problem != nil { return .failed }
         guard source.prepared != nil, target.prepared != nil else { return .starting }
         if blockedReason != nil { return .blocked }
-        if backoff > .zero && window.pending > 0 { return .refused }
+        if retries.isBackingOff && window.pending > 0 { return .refused }
         if consumer == .changing && reporter.status.state != .running {
             return reporter.status.state == .standby ? .standby : .starting
         }
@@ -164,18 +165,15 @@ package final class Link {
     }
 
     private func retryRefused() {
-        guard window.isRefused, window.inFlight == 0, !isRetryScheduled else { return }
-        isRetryScheduled = true
-        backoff = min(max(backoff * 2, .milliseconds(10)), .seconds(2))
-        context.broker.node.schedule(after: backoff) { [weak self] in
-            guard let self else { return }
-            isRetryScheduled = false
-            if window.isRefused && window.inFlight == 0 {
-                window.retry()
-                needsRound = true
-            }
-            advance()
+        guard window.isRefused, window.inFlight == 0, let connection = target.prepared else { return }
+        guard let due = retries.due else {
+            let mayCopy = window.firstUnconfirmed.map(connection.mayHaveStored) ?? false
+            return advance(after: retries.plan(mayCopy: mayCopy, at: context.now))
         }
+        guard context.now >= due else { return }
+        retries.cancel()
+        window.retry()
+        needsRound = true
     }
 
     private func adjustConsumer(_ connection: any EndConnection) {
@@ -338,6 +336,8 @@ extension Link: LinkConnectionOwner {
     private var isStream: Bool { queue?.consumerArguments[StreamPosition.key] != nil }
 
     private func endsChanged() {
+        loopGuard = queue.flatMap { LoopGuard(from: source.uri, queue: $0, to: target.uri, options, context) }
+        window.admitAll()
         needsRound = true
         if let source = source.prepared, let target = target.prepared {
             let isIdentified = source.supportsLinks && !isStream
@@ -359,7 +359,7 @@ extension Link: LinkConnectionOwner {
             }
             lastAnswer = context.now
             if window.forwarded > before {
-                backoff = .zero
+                retries.noteProgress()
                 source.noteProgress()
                 target.noteProgress()
                 reporter.status.lastProgress = context.broker.node.wallTime.milliseconds
@@ -380,6 +380,7 @@ extension Link: LinkConnectionOwner {
         } else {
             delay = target.noteFailure(reason, at: context.now)
             window.resetTarget()
+            retries.cancel()
         }
         (needsRound, isAsking) = (true, false)
         if case .closing = phase { return abort() }

@@ -54,6 +54,8 @@ package struct LinkOptions: Hashable, Sendable {
     /// Whether all messages go to one queue through the default exchange. They are then mandatory, so that none is
     /// lost if the queue is deleted.
     package var hasSingleTarget = false
+    /// Whether nothing but the bindings keeps the link's messages from returning to its source for ever.
+    package var mayLoop = false
     package var deleteAfter = ShovelDefinition.DeleteAfter.never
     package var deleteAfterDuration: Interval?
 

@@ -25,6 +25,7 @@ final class ShovelRole: LinkRole {
         if case .count(let count) = definition.deleteAfter {
             options.prefetch = max(1, min(options.prefetch, UInt16(clamping: count)))
         }
+        options.mayLoop = definition.deleteAfter == .never
         if case .queue = definition.target { options.hasSingleTarget = true }
         if case .address(let address) = definition.target { options.amqp10Target = address }
         if case .address(let address) = definition.source {

@@ -22,6 +22,8 @@ package struct TransferWindow {
     private var publishes = Ring<Int>()
     private var firstTag: UInt64 = 1
     private var sendLimit = Int.max
+    /// No message from this number on may be sent.
+    private var admitted = Int.max
 
     /// The publishes that the target has not answered.
     package private(set) var inFlight = 0
@@ -51,8 +53,26 @@ package struct TransferWindow {
     mutating func findNext() -> Bool {
         guard !isRefused, inFlight < sendLimit else { return false }
         while cursor < end && slots[cursor - base].state != .waiting { cursor += 1 }
-        return cursor < end
+        return cursor < min(end, admitted)
     }
+
+    /// Allows sending only the messages before the first unconfirmed one that fails a test. Each is tested once.
+    ///
+    /// - Parameter again: whether to test those too that have passed already.
+    package mutating func admit(again: Bool, while passes: (LinkMessage) -> Bool) {
+        admitted = again || admitted == .max ? base : max(admitted, base)
+        while admitted < end && (slots[admitted - base].state == .confirmed || passes(messages[admitted - base])) {
+            admitted += 1
+        }
+    }
+
+    /// Whether the first message that is not admitted is still to be confirmed.
+    var isHoldingBack: Bool { (base..<end).contains(admitted) && slots[admitted - base].state != .confirmed }
+
+    package mutating func admitAll() { admitted = .max }
+
+    /// The message with which a round after a refusal begins.
+    var firstUnconfirmed: LinkMessage? { (0..<slots.count).first { slots[$0].state != .confirmed }.map { messages[$0] } }
 
     /// The size of the message that `findNext` has found.
     var nextSize: Int { messages[cursor - base].size }

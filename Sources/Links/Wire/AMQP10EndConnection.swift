@@ -45,6 +45,8 @@ final class AMQP10EndConnection: EndConnection {
     var confirms: [TargetAnswer] = []
     private(set) var blockedReason: String?
     private(set) var refusalReason: String?
+    /// Whether the last refusal was `released`, which says that the target has not acted on the message.
+    private var wasReleased = false
     /// When the target last allowed or answered a message.
     private var lastProgress: Instant
 
@@ -142,6 +144,9 @@ final class AMQP10EndConnection: EndConnection {
 
     // MARK: As a target
 
+    /// Only an address of the form `/queues/NAME` is known to mean one queue in every broker.
+    func mayHaveStored(refused message: LinkMessage) -> Bool { !wasReleased && !address.hasPrefix("/queues/") }
+
     func prepareTarget(for role: any LinkRole, done: @escaping () -> Void) {
         var request = Performative.Attach.sender(name: linkName, to: address)
         request.source?.outcomes = ["accepted", "rejected", "released", "modified"].map { "amqp:\($0):list" }
@@ -183,6 +188,7 @@ final class AMQP10EndConnection: EndConnection {
             guard disposition.isSettled else { return }
             refusalReason = "the target settled a message without accepting it"
         }
+        if disposition.state != .accepted { wasReleased = disposition.state == .released }
         confirms.append((UInt64(first)...UInt64(last), disposition.state == .accepted))
         lastProgress = context.now
     }

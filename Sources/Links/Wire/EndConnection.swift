@@ -46,6 +46,8 @@ protocol EndConnection: AnyObject {
     var blockedReason: String? { get }
     /// Why the broker last refused a message, if the protocol tells.
     var refusalReason: String? { get }
+    /// Whether some queues may have stored a message that the broker has refused, and would not recognize it again.
+    func mayHaveStored(refused message: LinkMessage) -> Bool
     func prepareTarget(for role: any LinkRole, done: @escaping () -> Void)
     /// Sends as many of the window's waiting messages as the window and the broker allow.
     ///

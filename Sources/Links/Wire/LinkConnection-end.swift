@@ -1,4 +1,5 @@
 import AMQP
+import Primitives
 
 /// The prefetch count of an AMQP 0-9-1 consumer. The protocol takes 0 for no limit, so a link that wants no more
 /// messages keeps its acknowledgements back instead.
@@ -61,6 +62,11 @@ extension LinkConnection: EndConnection {
 
     /// `basic.nack` has no reason.
     var refusalReason: String? { nil }
+
+    func mayHaveStored(refused message: LinkMessage) -> Bool {
+        guard !supportsLinks else { return false }
+        return !message.exchange.isEmpty || ["CC", "BCC"].contains { !message.routingKeys(inHeader: $0).isEmpty }
+    }
 
     func prepareTarget(for role: any LinkRole, done: @escaping () -> Void) {
         role.prepareTarget(self) { [self] in call(.confirmSelect(ConfirmSelect())) { _ in done() } }

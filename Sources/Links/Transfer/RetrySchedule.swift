@@ -1,0 +1,28 @@
+package import Primitives
+
+/// When a link sends a message again that its target has refused.
+package struct RetrySchedule {
+    /// The last wait; zero after any progress.
+    private var backoff = Interval.zero
+    package private(set) var due: Instant?
+
+    package init() {}
+
+    package var isBackingOff: Bool { backoff > .zero }
+
+    /// Plans the next attempt, and returns the time until then.
+    ///
+    /// - Parameter mayCopy: whether other queues may have stored the refused message, and will store it again.
+    package mutating func plan(mayCopy: Bool, at now: Instant) -> Interval {
+        backoff =
+            mayCopy
+            ? min(max(backoff * 3, .milliseconds(500)), .seconds(300))
+            : min(max(backoff * 2, .milliseconds(10)), .seconds(2))
+        due = now + backoff
+        return backoff
+    }
+
+    package mutating func cancel() { due = nil }
+
+    package mutating func noteProgress() { backoff = .zero }
+}
