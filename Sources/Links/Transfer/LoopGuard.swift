@@ -62,7 +62,8 @@ struct LoopGuard {
         let (exchange, sources) = (String(decoding: route.exchange), sourceQueues)
         for _ in 0..<LoopGuard.trials {
             let (queues, isCacheable) = context.broker.queuesReached(
-                through: exchange, in: vhost, key: route.key, otherKeys: otherKeys) { message.routingProperties }
+                through: exchange, in: vhost, key: route.key, otherKeys: otherKeys
+            ) { message.routingProperties }
             guard !sources.isEmpty, sources.allSatisfy(queues.contains) else {
                 if harmless.count == LoopGuard.cacheLimit { harmless = [] }
                 if isCacheable { harmless.insert(route) }
@@ -77,7 +78,9 @@ struct LoopGuard {
     }
 
     private func route(of message: LinkMessage) -> Route {
-        guard let (exchange, key) = targetRoute else { return Route(exchange: message.exchange, key: message.routingKey) }
+        guard let (exchange, key) = targetRoute else {
+            return Route(exchange: message.exchange, key: message.routingKey)
+        }
         let subject = { message.body.withUnsafeBytes { (try? AMQP10Message($0))?[.subject].text } }
         return Route(exchange: Bytes(exchange), key: Bytes(key ?? subject() ?? ""))
     }
@@ -86,7 +89,9 @@ struct LoopGuard {
     /// if all queues with its binding are.
     private var sourceQueues: [GroupID] {
         let topology = context.broker.node.topology
-        guard let (exchange, key) = isSourceAnAddress ? AMQP10Address.route(of: source) : ("", source) else { return [] }
+        guard let (exchange, key) = isSourceAnAddress ? AMQP10Address.route(of: source) : ("", source) else {
+            return []
+        }
         guard !exchange.isEmpty else { return topology.queue(key ?? "", vhost: vhost).map { [$0.group] } ?? [] }
         return topology.bindings(source: exchange, vhost: vhost).compactMap { binding in
             guard case .queue(let name) = binding.destination, binding.routingKey == Bytes(key ?? ""),

@@ -72,7 +72,9 @@ package struct TransferWindow {
     package mutating func admitAll() { admitted = .max }
 
     /// The message with which a round after a refusal begins.
-    var firstUnconfirmed: LinkMessage? { (0..<slots.count).first { slots[$0].state != .confirmed }.map { messages[$0] } }
+    var firstUnconfirmed: LinkMessage? {
+        (0..<slots.count).first { slots[$0].state != .confirmed }.map { messages[$0] }
+    }
 
     /// The size of the message that `findNext` has found.
     var nextSize: Int { messages[cursor - base].size }
