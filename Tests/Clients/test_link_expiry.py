@@ -46,7 +46,8 @@ def test_a_queue_outlasts_an_absent_target(request, warren, proxy, name, origin,
     # A single failed delivery would drop a message.
     source.declare(name, {"x-queue-type": kind} | ({"x-delivery-limit": 0} if kind == "quorum" else {}))
     source.publish(name, numbered(0, 100))
-    end = {"src_protocol": protocol, "src_address": queue_address(name)} if protocol == "amqp10" else {"src_queue": name}
+    end = {"src_queue": name} if protocol == "amqp091" else {
+        "src_protocol": protocol, "src_address": queue_address(name)}
     with Shovel(warren, name, source.uri(), warren.uri(port=away.port), dest_queue=f"{name}-moved", **end) as shovel:
         shovel.wait_until(state="terminated")
         outlast(source, name, name, kind)

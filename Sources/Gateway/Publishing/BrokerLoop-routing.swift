@@ -3,18 +3,18 @@ package import Primitives
 import Topology
 
 /// Where the topology sends one message.
-struct Routing {
+package struct Routing {
     let exchange: ExchangeRef
     /// The exchange's own name, which lacks any line breaks that the publisher's spelling had.
     let exchangeName: String
     /// The target queues, each once.
-    let queues: [GroupID]
+    package let queues: [GroupID]
     /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
     let histories: [GroupID]
     /// Whether the bridge may have subscribers for the message.
     let reachesBridge: Bool
     /// Whether every message with the same exchange and routing key has these targets until the topology changes.
-    let isCacheable: Bool
+    package let isCacheable: Bool
     /// The cost of routing, in the units of `TurnBudget`.
     let work: Int
 }
@@ -103,21 +103,11 @@ extension BrokerLoop {
         }
     }
 
-    /// Finds out where a message would go, without publishing it.
-    ///
-    /// - Returns: the queues, and whether all messages with this exchange and key go there until the topology changes.
-    package func queuesReached(
-        through exchange: String, in vhost: String, key: Bytes, otherKeys: [Bytes], properties: () -> BasicProperties
-    ) -> (queues: [GroupID], isCacheable: Bool) {
-        let routing = routeInternally(to: exchange, in: vhost, key: key, otherKeys: otherKeys, properties: properties)
-        return (routing?.queues ?? [], routing?.isCacheable ?? true)
-    }
-
     /// Routes a message that the broker itself publishes.
     ///
     /// - Parameter properties: called only for exchanges that look at headers or properties.
     /// - Returns: nil when the exchange does not exist.
-    func routeInternally(
+    package func routeInternally(
         to exchange: String, in vhost: String, key: Bytes, otherKeys: [Bytes] = [], properties: () -> BasicProperties
     ) -> Routing? {
         key.withUnsafeBytes { key in

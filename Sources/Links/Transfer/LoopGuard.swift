@@ -61,9 +61,11 @@ struct LoopGuard {
         guard !otherKeys.isEmpty || !harmless.contains(route) else { return false }
         let (exchange, sources) = (String(decoding: route.exchange), sourceQueues)
         for _ in 0..<LoopGuard.trials {
-            let (queues, isCacheable) = context.broker.queuesReached(
-                through: exchange, in: vhost, key: route.key, otherKeys: otherKeys
-            ) { message.routingProperties }
+            let routing = context.broker.routeInternally(to: exchange, in: vhost, key: route.key, otherKeys: otherKeys)
+            {
+                message.routingProperties
+            }
+            let (queues, isCacheable) = (routing?.queues ?? [], routing?.isCacheable ?? true)
             guard !sources.isEmpty, sources.allSatisfy(queues.contains) else {
                 if harmless.count == LoopGuard.cacheLimit { harmless = [] }
                 if isCacheable { harmless.insert(route) }
