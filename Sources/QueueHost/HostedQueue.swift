@@ -167,6 +167,10 @@ final class HostedQueue: HostedMachine {
         for gateway in gateways + host.peerNodes.filter({ !gateways.contains($0) }) { reconcileSessions(of: gateway) }
     }
 
+    func canReleaseLeavingMembers(revision: UInt64) -> Bool {
+        stream?.handover.canRelease(revision: revision, term: replica.term) ?? true
+    }
+
     func didStepDown() {
         var farewells: [(GatewayID, LeaderMessage)] = []
         leadership?.port.stepDown(term: replica.term, hint: replica.leader, into: &farewells)

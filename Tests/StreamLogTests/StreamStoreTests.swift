@@ -187,6 +187,54 @@ private struct Model {
         #expect(try reopened.read(group, from: 77, byteLimit: 1) == [chunks[77]])
     }
 
+    @Test(arguments: UInt64(1)...8) func aTrimIsDurableBeforeItsFilesAreDeleted(seed: UInt64) throws {
+        let store = StreamStore(disk: disk)
+        try store.append(makeChunks(0..<40, size: 100), to: group, limits: SegmentLimits(bytes: 500))
+        try store.sync(group)
+        try store.trim(group, before: 10)
+        try store.trim(group, before: 25)
+        var random = SeededRandom(seed: seed)
+        disk.crash(&random)
+        let reopened = StreamStore(disk: disk)
+        let inventory = try reopened.inventory(of: group)
+        #expect(inventory.storedTrimOffset == 25 && inventory.firstGap(in: 25..<40) == nil)
+        try reopened.remove(group)
+        #expect(disk.list().isEmpty)
+    }
+
+    @Test func aLostFirstFileIsNotTakenForATrim() throws {
+        let store = StreamStore(disk: disk)
+        try store.append(makeChunks(0..<40, size: 100), to: group, limits: SegmentLimits(bytes: 500))
+        try store.sync(group)
+        for name in ["stream-7-1-0.seg", "stream-7-1-0.idx"] { try disk.remove(name) }
+        let inventory = try StreamStore(disk: disk).inventory(of: group)
+        #expect(inventory.storedTrimOffset == 0 && inventory.firstGap(in: 0..<40)?.lowerBound == 0)
+    }
+
+    @Test func filesThatBeginAtATrimRecordItUntilEarlierRecordsAreAppended() throws {
+        let store = StreamStore(disk: disk)
+        try store.trim(group, before: 20)
+        try store.insert(makeChunks(20..<30, size: 10), into: group, limits: large)
+        try store.sync(group)
+        let reopened = StreamStore(disk: disk)
+        #expect(try reopened.inventory(of: group).storedTrimOffset == 20)
+        try reopened.append(makeChunks(5..<8, size: 10), to: group, limits: large)
+        #expect(try StreamStore(disk: disk).inventory(of: group).storedTrimOffset == 5)
+    }
+
+    @Test func verifyingFindsAllDamageInBoundedSteps() throws {
+        let store = StreamStore(disk: disk)
+        for chunk in makeChunks(0..<6, size: 100) {
+            try store.append([chunk], to: group, limits: SegmentLimits(bytes: 50))
+        }
+        disk.flipByte(of: "stream-7-2-1.seg", at: 50)
+        try disk.remove("stream-7-5-4.seg")
+        var starts: [UInt64] = [0]
+        while let next = try store.verify(group, from: starts[starts.count - 1], byteLimit: 1) { starts.append(next) }
+        #expect(try store.inventory(of: group).ranges == [0..<1, 2..<4, 5..<6])
+        #expect(starts.count >= 6)
+    }
+
     @Test func compressesRepetitiveData() throws {
         let store = StreamStore(disk: disk)
         let chunk = StreamChunk(envelopes: Bytes([UInt8](repeating: 1, count: 100_000)), lengths: [100_000])

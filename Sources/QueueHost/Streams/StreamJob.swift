@@ -11,6 +11,7 @@ package struct StreamJob: Sendable {
         case findTime(WallTime)
         case findSize(UInt64)
         case trim(before: UInt64)
+        case verify(from: UInt64, byteLimit: Int)
         case remove
         // These concern all streams.
         case list
@@ -42,6 +43,8 @@ package struct StreamJob: Sendable {
             case .findTime(let time): result.offset = try storage.offset(in: group, atOrAfter: time)
             case .findSize(let limit): result.offset = try storage.offset(in: group, keepingBytes: limit)
             case .trim(let offset): try storage.trim(group, before: offset)
+            case .verify(let offset, let limit):
+                result.offset = try storage.verify(group, from: offset, byteLimit: limit)
             case .remove: try storage.remove(group)
             case .list: result.groups = try storage.groups()
             case .scrub(let limit): result.groups = try storage.scrub(byteLimit: limit)

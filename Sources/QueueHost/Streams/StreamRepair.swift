@@ -17,8 +17,6 @@ final class StreamRepair {
     private static let retryDelay = Interval.milliseconds(100)
     /// Records that no replica has are asked for again at this interval.
     private static let lostRetryDelay = Interval.seconds(5)
-    /// How long records that the leader lacks too are awaited from replicas that do not answer.
-    private static let absenceTimeout = Interval.seconds(60)
     /// An installation is given up after this time without progress.
     private static let installTimeout = Interval.seconds(10)
 
@@ -41,36 +39,31 @@ final class StreamRepair {
     private(set) var fetchedEnd: UInt64 = 0
     /// What the peers have answered about the current gap: up to where they lack it too, or nil for no answer.
     private var refusals: [NodeID: UInt64?] = [:]
-    private var mayBeTrimmedAtLeader = false
-    /// The search for gaps continues here. Earlier gaps exist on all replicas.
+    /// The search for gaps continues here. During an installation, all replicas have said that they lack earlier gaps.
     private var cursor: UInt64 = 0
+    /// The records of which every replica has said that it lacks them.
+    private var lostEverywhere = OffsetRanges()
     private var retryAt = Instant.zero
     private var answerTimeout = StreamRepair.answerTimeouts.lowerBound
     /// Fetched records are not synced yet.
     private var isDirty = false
-    private var reported = (damage: false, lossEnd: UInt64(0))
-    /// When no peer supplied a gap for the first time; nil while there are no gaps.
-    private var stuckSince: Instant?
+    private var reported = (damage: false, lossEnd: UInt64(0), waitEnd: UInt64(0))
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
     private var host: MachineHost { stream.host }
     var isInstalling: Bool { installation != nil }
 
-    /// After a start, the files may have been trimmed further than the machine has got yet.
+    /// After a start, files without a trim mark may have been trimmed further than the machine has got yet.
     private var isReplaying: Bool { stream.queue.map { $0.replica.isReplaying } ?? false }
 
     /// The records before the end of the files that the files lack.
-    var missingCount: UInt64 {
-        var (count, start) = (UInt64(0), stream.firstOffset)
-        while !isReplaying, let gap = gap(from: start, to: stream.writer.writtenEnd) {
-            (count, start) = (count + gap.upperBound - gap.lowerBound, gap.upperBound)
-        }
-        return count
-    }
+    var missingCount: UInt64 { isReplaying ? 0 : OffsetRanges(stream.gaps(before: stream.writer.writtenEnd)).count }
 
-    private func gap(from start: UInt64, to end: UInt64) -> Range<UInt64>? {
-        start < end ? stream.inventory?.firstGap(in: start..<end) : nil
+    /// Whether the files durably hold every record that any replica can supply.
+    var isExhausted: Bool {
+        !isDirty && stream.inventory != nil
+            && stream.gaps(before: stream.writer.writtenEnd).allSatisfy(lostEverywhere.contains)
     }
 
     /// Fetches and syncs the records of a leader's snapshot; see `MachineService.prepareToInstall`.
@@ -79,10 +72,15 @@ final class StreamRepair {
         installation = Installation(
             end: status.nextOffset, deadline: host.now + StreamRepair.installTimeout, done: done)
         fetchedEnd = max(fetchedEnd, status.nextOffset)
-        (cursor, retryAt, refusals) = (0, .zero, [:])
+        restartSearch()
         stream.server.refuseWaiting()
         stream.raiseFirstOffset(to: status.firstOffset)
         stream.refreshInventory()
+    }
+
+    /// Asks all replicas again about all gaps.
+    func restartSearch() {
+        (cursor, lostEverywhere, retryAt, refusals) = (0, OffsetRanges(), .zero, [:])
     }
 
     func cancel() { enter(.idle) }
@@ -110,7 +108,7 @@ final class StreamRepair {
             return stream.refreshInventory()
         }
         let end = max(stream.writer.writtenEnd, installation?.end ?? 0)
-        guard let gap = gap(from: max(cursor, stream.firstOffset), to: end) else { return finishPass() }
+        guard let gap = stream.firstGap(from: cursor, to: end) else { return finishPass() }
         guard installation != nil || !isReplaying else { return pause(for: StreamRepair.retryDelay) }
         guard stream.service.fetchCount < StreamRepair.concurrency else {
             installation?.deadline = host.now + StreamRepair.installTimeout
@@ -139,39 +137,38 @@ final class StreamRepair {
         // A new replica knows only the group's first members until it has a snapshot.
         let leader = host.leaderHint(for: stream.group).node
         let known = installation == nil ? host.peers(in: stream.group) : []
-        let members = known + (host.topology.queue(group: stream.group)?.members ?? [])
+        // A member that is leaving may have the last copy.
+        let members = known + (host.topology.queue(group: stream.group)?.copies.map(\.node) ?? [])
         let peers = Set(members + [leader ?? host.node]).subtracting([host.node]).sorted()
         // Followers are asked first, because the leader has the most to do.
         let candidates = peers.filter { $0 != leader } + peers.filter { $0 == leader }
         guard let peer = candidates.first(where: { host.isUp($0) && refusals[$0] == nil }) else {
-            return giveUp(gap, peers: peers)
+            return skip(gap, peers: peers)
         }
-        let question = StreamQuestion(
-            .fetch(from: gap.lowerBound), from: GatewayID(node: host.node, shard: StreamRepair.loop),
-            host.incarnation(of: host.node) ?? Incarnation(0), serial: host.nextRequestID())
-        enter(.asking(peer, id: question.id, from: gap.lowerBound, since: host.now))
+        let id = stream.service.ask(peer, .fetch(from: gap.lowerBound), group: stream.group)
+        enter(.asking(peer, id: id, from: gap.lowerBound, since: host.now))
         stream.wake(at: host.now + answerTimeout)
-        stream.service.queues.send(.stream(question), group: stream.group, to: peer, now: host.now)
     }
 
-    /// No peer has supplied a gap. It is skipped for now if none has it. It is also skipped if the leader lacks it and
-    /// the others stay away, or this replica could never catch up.
-    ///
-    /// A restarted leader may have deleted the records for a trim that it can apply again only once it has a quorum. If
-    /// it needs this replica for that, the others are not awaited at all.
-    private func giveUp(_ gap: Range<UInt64>, peers: [NodeID]) {
-        let (answers, leader) = (refusals.compactMapValues { $0 }, host.leaderHint(for: stream.group).node)
+    /// No peer has supplied a gap, so the search continues behind it. An installation does that only if every peer has
+    /// said that it lacks the gap: once this replica counts for those records, the one that has them could be removed.
+    private func skip(_ gap: Range<UInt64>, peers: [NodeID]) {
+        let answers = refusals.compactMapValues { $0 }
         refusals = [:]
-        let since = stuckSince ?? host.now
-        stuckSince = since
-        let isLostOnLeader = leader == host.node || leader.flatMap { answers[$0] } != nil
-        let isLost = isLostOnLeader && peers.allSatisfy { answers[$0] != nil }
-        let isNeeded =
-            installation != nil && mayBeTrimmedAtLeader && peers.count(where: host.isUp) <= (peers.count + 1) / 2
-        guard isLost || isLostOnLeader && (isNeeded || host.now - since >= StreamRepair.absenceTimeout) else {
+        let isLost = peers.allSatisfy { answers[$0] != nil }
+        if !isLost && installation != nil {
+            let leader = host.leaderHint(for: stream.group).node
+            if leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reported.waitEnd {
+                reported.waitEnd = gap.upperBound
+                host.report(
+                    "the leader has lost offset \(gap.lowerBound) of the stream; this replica catches up only after "
+                        + "\(peers.filter { answers[$0] == nil }) have answered or were removed with --force",
+                    about: stream.group, isFault: true)
+            }
             return pause(for: StreamRepair.retryDelay)
         }
         cursor = answers.values.reduce(gap.upperBound, min)
+        if isLost { lostEverywhere.insert(gap.lowerBound..<cursor) }
         if isLost && gap.lowerBound >= reported.lossEnd {
             reported.lossEnd = cursor
             host.report(
@@ -196,9 +193,7 @@ final class StreamRepair {
         where chunks.first.map { $0.firstOffset <= offset && offset < $0.endOffset } ?? false:
             setAnswerTimeout((host.now - since) * 4)
             insert(chunks, from: offset)
-        case .missing(let end, let mayBeTrimmed):
-            noteRefusal(by: node, of: offset, lacksUntil: end)
-            if node == host.leaderHint(for: stream.group).node { mayBeTrimmedAtLeader = mayBeTrimmed }
+        case .missing(let end): noteRefusal(by: node, of: offset, lacksUntil: end)
         default: noteRefusal(by: node, of: offset, lacksUntil: nil)
         }
         review()
@@ -206,13 +201,13 @@ final class StreamRepair {
 
     private func insert(_ chunks: [StreamChunk], from offset: UInt64) {
         let end = max(stream.writer.writtenEnd, installation?.end ?? 0)
-        guard let gap = gap(from: offset, to: end), gap.lowerBound == offset else { return }
+        guard let gap = stream.firstGap(from: offset, to: end), gap.lowerBound == offset else { return }
         enter(.writing)
         let wanted = Array(chunks.prefix { $0.firstOffset < gap.upperBound })
         stream.submit(.insert(wanted, stream.segmentLimits)) { [unowned self] result in
             enter(.idle)
             guard result.failure == nil else { return pause(for: .seconds(1)) }
-            (refusals, isDirty, stuckSince) = ([:], true, nil)
+            (refusals, isDirty) = ([:], true)
             installation?.deadline = host.now + StreamRepair.installTimeout
         }
     }
@@ -226,19 +221,17 @@ final class StreamRepair {
                 enter(.idle)
                 guard result.failure == nil else { return pause(for: .seconds(1)) }
                 isDirty = false
-                guard let end, installation?.end == end, gap(from: max(cursor, stream.firstOffset), to: end) == nil
+                guard let end, installation?.end == end, stream.firstGap(from: cursor, to: end) == nil
                 else { return }
                 installation.take()?.done(true)
             }
         }
         if cursor > 0 {
             cursor = 0
-            pause(for: StreamRepair.lostRetryDelay)
-            return
+            return pause(for: isExhausted ? StreamRepair.lostRetryDelay : StreamRepair.retryDelay)
         }
-        stuckSince = nil
         if reported.damage {
-            reported = (false, 0)
+            reported = (false, 0, 0)
             host.report("the stream's files are complete again", about: stream.group, isFault: false)
         }
     }

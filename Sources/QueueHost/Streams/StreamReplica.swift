@@ -16,10 +16,12 @@ final class StreamReplica {
     private(set) lazy var server = StreamResponder(self)
     private(set) lazy var repair = StreamRepair(self)
     private lazy var trimmer = StreamTrimmer(self)
+    private(set) lazy var handover = StreamHandover(self)
 
     /// What the files held after the last job; nil until they have been opened.
     private(set) var inventory: StreamInventory?
-    /// No record before this offset is needed. It may be ahead of the machine, if another replica has reported it.
+    /// No record before this offset is needed. It may be ahead of the machine, if another replica has reported it or
+    /// an earlier process has trimmed the files.
     private(set) var firstOffset: UInt64 = 0
     private var cachedSettings: (generation: UInt64, settings: StreamSettings)?
     private var timerDeadline = Instant.distantFuture
@@ -56,6 +58,9 @@ final class StreamReplica {
         return settings ?? StreamSettings()
     }
 
+    /// Whether this node keeps the replica only until the members no longer need it.
+    var isLeaving: Bool { host.topology.queue(group: group)?.copy(on: host.node)?.isLeaving ?? false }
+
     var segmentLimits: SegmentLimits {
         settings.segmentLimits(least: service.queues.configuration.snapshotThreshold / 16)
     }
@@ -70,6 +75,19 @@ final class StreamReplica {
             segmentCount: files.segmentCount,
             firstTime: status.recordCount == 0 ? nil : files.firstTime ?? writer.firstUnwritten(from: .zero)?.time,
             missingRecords: repair.missingCount, duplicateCount: duplicates)
+    }
+
+    /// Returns the first retained records from `start` to `end` that the files lack.
+    func firstGap(from start: UInt64 = 0, to end: UInt64) -> Range<UInt64>? {
+        let start = max(start, firstOffset)
+        return start < end ? inventory?.firstGap(in: start..<end) : nil
+    }
+
+    /// Returns all retained records before `end` that the files lack.
+    func gaps(before end: UInt64) -> [Range<UInt64>] {
+        var gaps: [Range<UInt64>] = []
+        while let gap = firstGap(from: gaps.last?.upperBound ?? 0, to: end) { gaps.append(gap) }
+        return gaps
     }
 
     // MARK: The machine
@@ -127,7 +145,11 @@ final class StreamReplica {
         let isWrite = work.isWrite
         service.submit(work, for: group) { [weak self] result in
             guard let self, !hasEnded else { return }
-            if let files = result.inventory { inventory = files }
+            if let files = result.inventory {
+                inventory = files
+                // Later records are written again from the log, which also repeats their trims.
+                raiseFirstOffset(to: min(files.storedTrimOffset, writer.writtenEnd))
+            }
             if let failure = result.failure, failure != reportedFailure {
                 host.report(
                     "cannot use the stream's files, and will try again: \(failure)", about: group, isFault: true)
@@ -140,10 +162,11 @@ final class StreamReplica {
 
     // MARK: Time
 
-    /// Starts the repairs and trims that are due.
+    /// Starts the repairs, trims and verifications that are due.
     private func review() {
         repair.review()
         trimmer.review()
+        handover.review()
     }
 
     /// The leadership or the policies have changed.

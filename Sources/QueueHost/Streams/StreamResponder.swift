@@ -24,7 +24,8 @@ final class StreamResponder {
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
-    private var now: Instant { stream.host.now }
+    private var host: MachineHost { stream.host }
+    private var now: Instant { host.now }
 
     /// Whether consumers have read in the last seconds.
     var hasReaders: Bool { lastRead.map { now - $0 < .seconds(2) } ?? false }
@@ -52,12 +53,7 @@ final class StreamResponder {
         case .read(let offset, let limit):
             lastRead = now
             return read(from: offset, byteLimit: limit, for: question)
-        case .fetch(let offset):
-            if offset < stream.firstOffset {
-                reply(.chunks([], stream.status), to: question)
-            } else if !read(from: offset, byteLimit: StreamResponder.fetchSize, for: question) {
-                refuse(question)
-            }
+        case .fetch(let offset): fetch(from: offset, for: question)
         case .watch(let group, let version):
             guard let status = stream.state({ $0.groups.status(of: group) }) ?? nil, status.version > version else {
                 return false
@@ -83,37 +79,55 @@ final class StreamResponder {
             send(chunks, from: offset, to: question)
             return true
         }
-        guard readCount < StreamResponder.limits.reading else {
-            refuse(question)
-            return true
-        }
-        readCount += 1
         // Files may hold more than this replica has applied, from before a restart.
-        let end = stream.writer.writtenEnd
+        readFiles(offset..<stream.writer.writtenEnd, byteLimit: byteLimit, for: question)
+        return true
+    }
+
+    private func fetch(from offset: UInt64, for question: StreamQuestion) {
+        let (first, status) = (stream.firstOffset, stream.status)
+        guard offset >= first else {
+            let extent = StreamStatus(
+                firstOffset: first, nextOffset: max(first, status.nextOffset),
+                lastChunkOffset: max(first, status.lastChunkOffset))
+            return reply(.chunks([], extent), to: question)
+        }
+        guard !read(from: offset, byteLimit: StreamResponder.fetchSize, for: question) else { return }
+        // The log may still bring the records, unless a snapshot replaces it or the group goes on without this replica.
+        let isLogApplied = host.progress(of: stream.group).map { $0.applied >= $0.lastIndex } ?? false
+        let hasOnlyFiles = stream.isLeaving || isLogApplied && stream.queue == nil
+        let end = hasOnlyFiles ? StreamChunk.offsetLimit : stream.repair.fetchedEnd
+        if offset < end {
+            readFiles(offset..<end, byteLimit: StreamResponder.fetchSize, for: question)
+        } else if isLogApplied && offset >= stream.writer.nextOffset {
+            reply(.missing(until: StreamChunk.offsetLimit), to: question)
+        } else {
+            refuse(question)
+        }
+    }
+
+    private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for question: StreamQuestion) {
+        guard readCount < StreamResponder.limits.reading else { return refuse(question) }
+        readCount += 1
+        let offset = offsets.lowerBound
         stream.submit(.read(from: offset, byteLimit: byteLimit)) { [unowned self] result in
             readCount -= 1
             guard offset >= stream.firstOffset else { return answer(question) }
-            var chunks = Array(result.chunks.prefix { $0.endOffset <= end })
+            var chunks = Array(result.chunks.prefix { $0.endOffset <= offsets.upperBound })
             // A reader with a small share of its gateway's memory must not hold whole blocks.
             if byteLimit < StreamRequest.readLimit { chunks = chunks.map(\.withOwnMemory) }
-            if !chunks.isEmpty {
-                send(chunks, from: offset, to: question)
-            } else if result.failure == nil, let gap = result.inventory?.firstGap(in: offset..<end),
-                gap.lowerBound == offset
-            {
-                if stream.service.planted(.readsPastGaps),
-                    read(from: gap.upperBound, byteLimit: byteLimit, for: question)
-                {
-                    return
-                }
-                let isOldest = result.inventory?.ranges.first.map { $0.lowerBound >= gap.upperBound } ?? true
-                let isApplied = stream.queue?.replica.isServing ?? true
-                reply(.missing(until: gap.upperBound, mayBeTrimmed: isOldest && !isApplied), to: question)
-            } else {
-                refuse(question)
+            guard chunks.isEmpty else { return send(chunks, from: offset, to: question) }
+            guard result.failure == nil, let gap = result.inventory?.firstGap(in: offsets), gap.lowerBound == offset
+            else { return refuse(question) }
+            if stream.service.planted(.readsPastGaps), read(from: gap.upperBound, byteLimit: byteLimit, for: question) {
+                return
             }
+            // Records that the log still has are not lost: a restart writes them again.
+            let logged = stream.writer.syncedEnd..<max(stream.writer.syncedEnd, stream.writer.availableEnd)
+            guard !logged.contains(offset) else { return refuse(question) }
+            let end = gap.overlaps(logged) ? logged.lowerBound : gap.upperBound
+            reply(.missing(until: end), to: question)
         }
-        return true
     }
 
     private func send(_ chunks: [StreamChunk], from offset: UInt64, to question: StreamQuestion) {

@@ -50,7 +50,7 @@ package final class StreamService {
     func removeOrphans() {
         submit(.list, for: .topology) { [unowned self] result in
             for group in result.groups where host.hosts(group) && !host.hasReplica(of: group) {
-                let hasMoved = host.topology.queue(group: group).map { !$0.members.contains(host.node) } ?? false
+                let hasMoved = host.topology.queue(group: group).map { $0.copy(on: host.node) == nil } ?? false
                 if hasMoved || host.topology.isDeleted(group) { submit(.remove, for: group) { _ in } }
             }
         }
@@ -73,6 +73,10 @@ package final class StreamService {
     // MARK: Requests
 
     func receive(_ question: StreamQuestion, group: GroupID) {
+        // A replica without a state has to say what it lacks too, because other replicas wait for its answer.
+        if case .fetch = question.request, host.hasReplica(of: group) {
+            return replica(of: group).server.answer(question)
+        }
         guard let queue = queues.queues[group] else { return refuse(question, group: group) }
         if question.request.needsLeader {
             if queue.leadership != nil { queue.beginRead(.stream(question)) } else { refuse(question, group: group) }
@@ -81,6 +85,15 @@ package final class StreamService {
         } else {
             refuse(question, group: group)
         }
+    }
+
+    /// Sends a replica's request to another replica, and returns the number of its answer.
+    func ask(_ peer: NodeID, _ request: StreamRequest, group: GroupID) -> UInt64 {
+        let question = StreamQuestion(
+            request, from: GatewayID(node: host.node, shard: StreamRepair.loop),
+            host.incarnation(of: host.node) ?? Incarnation(0), serial: host.nextRequestID())
+        queues.send(.stream(question), group: group, to: peer, now: host.now)
+        return question.id
     }
 
     func refuse(_ question: StreamQuestion, group: GroupID) {

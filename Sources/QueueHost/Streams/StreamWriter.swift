@@ -43,7 +43,7 @@ final class StreamWriter {
     private var isFailing = false
     private var persisting: (through: UInt64, done: () -> Void)?
     /// The log still holds the records from this offset on.
-    private var syncedEnd: UInt64 = 0
+    private(set) var syncedEnd: UInt64 = 0
     /// A sync that has found records missing is not repeated before this.
     private var syncAt = Instant.zero
     private var sinceSync = (bytes: 0, time: Instant.zero)
@@ -240,8 +240,7 @@ final class StreamWriter {
         isBusy = true
         stream.submit(.sync) { [unowned self] result in
             // A failed write-back may have cost records. The log keeps them until they are repaired or replayed.
-            let start = max(syncedEnd, stream.firstOffset)
-            let gap = result.inventory?.firstGap(in: start..<max(start, persisting?.through ?? 0))
+            let gap = stream.firstGap(from: syncedEnd, to: persisting?.through ?? 0)
             finishJob(isSuccess: result.failure == nil)
             if gap != nil { syncAt = now + StreamWriter.batch.delay }
             if !isFailing, gap == nil, let (through, done) = persisting.take() {

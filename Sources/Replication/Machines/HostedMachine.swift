@@ -41,6 +41,9 @@ package protocol HostedMachine: AnyObject {
     func startServing()
     /// The replica no longer leads.
     func didStepDown()
+    /// Whether the members that have left in a revision may delete their replicas, whose files the log cannot replace.
+    /// After false, the machine calls `ReplicaHandle.reviewMembers` once they may.
+    func canReleaseLeavingMembers(revision: UInt64) -> Bool
     /// The state of another node has changed. Called on the leader only.
     func peerChanged(_ peer: NodeID, _ change: PeerChange)
     /// Sends what the tick has produced, and returns whether output is left for the next tick.
@@ -92,6 +95,7 @@ extension HostedMachine {
     package func didBecomeLeader() {}
     package func startServing() {}
     package func didStepDown() {}
+    package func canReleaseLeavingMembers(revision: UInt64) -> Bool { true }
     package func peerChanged(_ peer: NodeID, _ change: PeerChange) {}
     package func flush() -> Bool { false }
     package func checkIn(now: Instant) -> Instant { .distantFuture }

@@ -54,6 +54,9 @@ package final class ReplicaHandle {
     /// Tells the nodes without a replica that this node leads the group.
     package func announceLeadership() { shard.leaders.announce(replica) }
 
+    /// Continues a change of the members that has waited for the machine.
+    package func reviewMembers() { shard.membership.review(replica) }
+
     /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
     package func confirmLeadership(id: UInt64) { shard.linearizableReads.confirmLeadership(replica, id) }
 

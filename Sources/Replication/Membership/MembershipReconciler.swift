@@ -188,6 +188,9 @@ final class MembershipReconciler {
         if let next = planner(for: replica, target).next() {
             shard.proposeConfiguration(replica, to: next)
         } else if replica.descriptor.members == target.members {
+            guard replica.machine?.canReleaseLeavingMembers(revision: target.revision) ?? true else {
+                return end(replica)
+            }
             dismissLeaving(replica, revision: target.revision)
         } else if isSurplus(replica, target), canSpare(shard.node, replica) || !hasLaggingMember(replica),
             let successor = shard.balancer.bestSuccessor(of: replica, among: target)

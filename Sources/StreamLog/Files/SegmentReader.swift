@@ -17,7 +17,8 @@ final class SegmentReader<D: ReadableDisk> {
 
     func open(_ group: GroupID, segments names: [StreamFileName]) throws(DiskFailure) -> StoredStream {
         let stream = StoredStream(group)
-        for name in names {
+        stream.trimMark = names.last(where: \.isTrimMark)
+        for name in names where name != stream.trimMark {
             let segment = StoredSegment(name, of: stream)
             try recover(segment)
             if segment.isIndexed { segment.spans = nil }

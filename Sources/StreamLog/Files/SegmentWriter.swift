@@ -173,6 +173,33 @@ final class SegmentWriter<D: Disk> {
 
     // MARK: Discarding
 
+    /// Durably records that the records before `offset` were trimmed.
+    ///
+    /// A full disk is no error, because it needs the trim. Without the mark, a replica that restarts only takes those
+    /// records for lost until it has applied the trim again.
+    func markTrim(of stream: StoredStream, before offset: UInt64) throws(DiskFailure) {
+        guard offset != stream.storedTrimOffset else { return }
+        let name = StreamFileName(trimMarkOf: stream.group, at: offset)
+        isDirectoryDirty = true
+        do {
+            try move(stream.trimMark, to: name)
+            (stream.trimMark, stream.isStale) = (name, true)
+            try syncDirectory()
+        } catch {
+            // A mark that stays too high would hide the loss of records that are written next.
+            guard error.isOutOfSpace, offset >= stream.storedTrimOffset else { throw error }
+        }
+    }
+
+    private func move(_ mark: StreamFileName?, to name: StreamFileName) throws(DiskFailure) {
+        do {
+            if let mark { return try disk.rename(mark.segment, to: name.segment) }
+        } catch {
+            guard error.isNotFound else { throw error }
+        }
+        disk.close(try disk.create(name.segment))
+    }
+
     /// Discards the records from `offset` on.
     func truncate(_ stream: StoredStream, at offset: UInt64) throws(DiskFailure) {
         guard stream.upperBound > offset else { return }

@@ -68,6 +68,8 @@ final class StoredStream {
     var segments: [StoredSegment] = []
     var nextSequence: UInt64 = 1
     var trimOffset: UInt64 = 0
+    /// The file that tells the next process which records were trimmed rather than lost.
+    var trimMark: StreamFileName?
     /// At least the `upperBound` of every segment.
     var upperBound: UInt64 = 0
     /// The segments that `append` and `insert` continue. A file of an earlier process is never continued.
@@ -81,6 +83,8 @@ final class StoredStream {
     var isStale = true
 
     init(_ group: GroupID) { self.group = group }
+
+    var storedTrimOffset: UInt64 { trimMark?.firstOffset ?? 0 }
 
     func isOpen(_ segment: StoredSegment) -> Bool { segment === tail || segment === repairTail }
 
@@ -142,6 +146,7 @@ final class StoredStream {
                     throw error
                 }
             }
+            inventory.storedTrimOffset = storedTrimOffset
             inventory.segmentCount = segments.count { !$0.isMissing }
             inventory.diskBytes = segments.reduce(0) { $0 + UInt64($1.fileSize + $1.indexFileSize) }
         }

@@ -11,6 +11,8 @@ package struct StreamInventory: Hashable, Sendable {
     package var segmentCount = 0
     /// The time of the oldest chunk, which may be unknown only if `ranges` is empty.
     package var firstTime: WallTime?
+    /// The records before this offset were trimmed, perhaps by an earlier process.
+    package var storedTrimOffset: UInt64 = 0
 
     package init() {}
 
@@ -64,11 +66,15 @@ package protocol StreamStorage: AnyObject {
     /// the newest chunk; nil if there are no chunks.
     func offset(in group: GroupID, keepingBytes limit: UInt64) throws(DiskFailure) -> UInt64?
 
-    /// Forgets the records before `offset`, and deletes the files that hold nothing else. The offset itself is not
-    /// stored, so the caller repeats it after a start. It may be lower than that of the previous call.
+    /// Forgets the records before `offset`, and deletes the files that hold nothing else. The offset is stored only
+    /// when files are deleted, so the caller repeats it after a start. It may be lower than that of the previous call.
     func trim(_ group: GroupID, before offset: UInt64) throws(DiskFailure)
     /// Deletes all files of a stream.
     func remove(_ group: GroupID) throws(DiskFailure)
+    /// Verifies about `byteLimit` bytes of one stream from the device, starting at `offset`.
+    ///
+    /// - Returns: the offset at which to continue; nil at the end of the files.
+    func verify(_ group: GroupID, from offset: UInt64, byteLimit: Int) throws(DiskFailure) -> UInt64?
     /// Verifies about `byteLimit` more bytes from the device, going round all streams.
     ///
     /// - Returns: the streams whose inventory has lost offsets.

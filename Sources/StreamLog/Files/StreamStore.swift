@@ -41,7 +41,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     package func groups() throws(DiskFailure) -> [GroupID] {
         try listFiles()
-        return (Array(unopened.keys) + streams.values.filter { !$0.segments.isEmpty }.map(\.group)).sorted()
+        let opened = streams.values.filter { !$0.segments.isEmpty || $0.trimMark != nil }
+        return (Array(unopened.keys) + opened.map(\.group)).sorted()
     }
 
     package func inventory(of group: GroupID) throws(DiskFailure) -> StreamInventory { try open(group).inventory }
@@ -51,6 +52,9 @@ package final class StreamStore<D: Disk>: StreamStorage {
     package func append(_ chunks: [StreamChunk], to group: GroupID, limits: SegmentLimits) throws(DiskFailure) {
         guard let first = chunks.first else { return }
         let stream = try open(group)
+        // After the loss of a majority, a stream can continue below a trim of its lost history.
+        let start = max(first.firstOffset, stream.trimOffset)
+        if start < stream.storedTrimOffset { try writer.markTrim(of: stream, before: start) }
         try writer.truncate(stream, at: first.firstOffset)
         try writer.write(chunks, to: stream, tail: \.tail, limits: limits)
     }
@@ -59,18 +63,32 @@ package final class StreamStore<D: Disk>: StreamStorage {
         try writer.write(chunks, to: try open(group), tail: \.repairTail, limits: limits)
     }
 
-    package func sync(_ group: GroupID) throws(DiskFailure) { try writer.sync(try open(group)) }
+    package func sync(_ group: GroupID) throws(DiskFailure) {
+        let stream = try open(group)
+        // A replica that has fetched the stream from a trim on has deleted no file, and so has no mark yet.
+        let marked = stream.storedTrimOffset
+        if stream.trimOffset > marked, stream.segments.allSatisfy({ $0.name.firstOffset > marked }) {
+            try writer.markTrim(of: stream, before: stream.trimOffset)
+        }
+        try writer.sync(stream)
+    }
 
     package func trim(_ group: GroupID, before offset: UInt64) throws(DiskFailure) {
         let stream = try open(group)
         if stream.trimOffset != offset { (stream.trimOffset, stream.isStale) = (offset, true) }
         guard stream.isStale || stream.segments.first?.upperBound ?? .max <= offset else { return }
+        guard stream.segments.contains(where: { $0.upperBound <= offset }) else { return }
+        let marked = max(offset, stream.storedTrimOffset)
+        try writer.markTrim(of: stream, before: marked)
         try writer.delete(from: stream) { $0.upperBound <= offset }
+        // A full disk may have room for the mark only now.
+        try writer.markTrim(of: stream, before: marked)
     }
 
     package func remove(_ group: GroupID) throws(DiskFailure) {
         try listFiles()
         if let stream = streams[group] { try writer.delete(from: stream) { _ in true } }
+        if let mark = streams[group]?.trimMark { try writer.delete(mark) }
         for name in unopened[group] ?? [] { try writer.delete(name) }
         (streams[group], unopened[group]) = (nil, nil)
         // The names are used again if the node gets another replica of the stream.
@@ -153,6 +171,33 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     // MARK: Scrubbing
 
+    package func verify(_ group: GroupID, from offset: UInt64, byteLimit: Int) throws(DiskFailure) -> UInt64? {
+        var (next, budget) = (offset, byteLimit)
+        while budget > 0 {
+            let stream = try open(group)
+            let place = stream.extents.partitioningIndex { $0.span.endOffset > next }
+            guard place < stream.extents.count else { return nil }
+            let extent = stream.extents[place]
+            next = max(next, extent.span.firstOffset)
+            try reader.checkPresence(of: extent.segment)
+            let span = try reader.spans(of: extent, from: next, limit: 1).first
+            if let span, !stream.isStale { try verify(span, of: extent.segment) }
+            budget -= span?.size ?? 0
+            // After damage, another segment may hold the same offsets.
+            if !stream.isStale { next = max(next + 1, span?.endOffset ?? 0) }
+        }
+        return next
+    }
+
+    /// The first eviction makes the read reach the device, and the second one spares the page cache.
+    private func verify(_ span: BlockSpan, of segment: StoredSegment) throws(DiskFailure) {
+        let file = try reader.files.file(segment.name)
+        disk.evict(file, at: span.position, count: span.size)
+        if try reader.chunks(in: span, of: segment) != nil, !segment.stream.isOpen(segment) {
+            disk.evict(file, at: span.position, count: span.size)
+        }
+    }
+
     package func scrub(byteLimit: Int) throws(DiskFailure) -> [GroupID] {
         if scrubQueue.isEmpty { scrubQueue = try groups().reversed() }
         var budget = byteLimit
@@ -189,12 +234,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
             for whole in try reader.spans(of: segment) where whole.position >= progress.position {
                 guard let span = segment.readablePart(of: whole), span.endOffset > stream.trimOffset else { continue }
                 guard budget > 0 else { return false }
-                // The first eviction makes the read reach the device, and the second one spares the page cache.
-                let file = try reader.files.file(segment.name)
-                disk.evict(file, at: span.position, count: span.size)
-                if try reader.chunks(in: span, of: segment) != nil, !stream.isOpen(segment) {
-                    disk.evict(file, at: span.position, count: span.size)
-                }
+                try verify(span, of: segment)
                 progress.position = span.endPosition
                 budget -= span.size
             }

@@ -40,6 +40,8 @@ package enum StreamBug: Sendable {
     case trimsTooMuch
     /// A replica serves the chunks that follow damaged ones in their place.
     case readsPastGaps
+    /// A leaving member deletes its files before the leader has verified its own.
+    case releasesUnverified
 }
 
 /// The replicated state of a stream, or of a queue's history. It holds no messages, so its size does not depend on the

@@ -83,8 +83,8 @@ extension StreamReply {
         case .unavailable(let leader):
             writer.write(6 as UInt8)
             writer.write(leader?.rawValue ?? 0)
-        case .missing(let offset, let mayBeTrimmed):
-            writer.write((mayBeTrimmed ? 8 : 7) as UInt8)
+        case .missing(let offset):
+            writer.write(7 as UInt8)
             writer.writeVarint(offset)
         }
     }
@@ -110,8 +110,8 @@ extension StreamReply {
         case 6:
             let leader = try reader.read(UInt16.self)
             self = .unavailable(leader: leader == 0 ? nil : NodeID(leader))
-        case 7: self = .missing(until: try reader.readOffset(), mayBeTrimmed: false)
-        case 8: self = .missing(until: try reader.readOffset(), mayBeTrimmed: true)
+        // Release 0.2.0 sends 8 for records that it may have trimmed.
+        case 7, 8: self = .missing(until: try reader.readOffset())
         default: throw .invalid("stream reply")
         }
     }

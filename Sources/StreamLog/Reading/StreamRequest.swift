@@ -69,7 +69,6 @@ package enum StreamReply: Sendable {
     case tracking(offsets: [NamedNumber], sequences: [NamedNumber])
     /// This node cannot answer, because it does not lead, has no replica, or is behind.
     case unavailable(leader: NodeID?)
-    /// This replica's files have lost the records from the requested offset up to this one. They may instead have been
-    /// deleted for a trim that the replica has not applied again since its restart.
-    case missing(until: UInt64, mayBeTrimmed: Bool)
+    /// This replica lacks the records from the requested offset up to this one, and can get them only from another.
+    case missing(until: UInt64)
 }
