@@ -92,6 +92,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case streamTrim = "streams trimmed by retention"
     case streamTransfer = "streams fetched with a snapshot"
     case streamDamage = "stream files damaged"
+    case streamRemoval = "stream files deleted by a member that has left"
     case historyRecord = "acknowledged messages kept in a history"
     case linkMessage = "messages moved by shovels"
     case linkRepeat = "messages that shovels may have sent before"

@@ -77,7 +77,8 @@ import Testing
 
     @Test func streamsAreReadTrimmedTransferredAndDamaged() {
         let points: [CoveragePoint] = [
-            .streamConfirm, .streamDelivery, .streamTrim, .streamTransfer, .streamDamage, .historyRecord,
+            .streamConfirm, .streamDelivery, .streamTrim, .streamTransfer, .streamDamage, .streamRemoval,
+            .historyRecord,
         ]
         var coverage = Coverage()
         for seed in 1...30 as ClosedRange<UInt64> {

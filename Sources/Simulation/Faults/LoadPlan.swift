@@ -20,6 +20,8 @@ extension FaultPlan {
         } else if options.plant == nil {
             drawLoad(seed: options.seed)
         }
+        // A group of one or two members does not survive the damage of its logs.
+        if options.streamMemberChanges != nil { (damage, misdirection, diskLoss, disks) = (nil, 0, nil, DiskFaults()) }
         if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumSilence) }
         if options.plant == .unpacedElections { shard.campaignLimit = 1 << 20 }
         load.idleQueues = options.idleQueues ?? load.idleQueues

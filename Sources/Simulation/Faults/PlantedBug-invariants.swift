@@ -50,6 +50,7 @@ extension PlantedBug {
         case .snapshotBeforeStreamSync, .installWithoutRecords: "durable stream files"
         case .trimTooMuch: "stream retention"
         case .readPastGap: "stream offsets"
+        case .releaseUnverified: "last copy"
         case .shovelRepeatStored: "links move once"
         case .refusedMessageOvertaken, .oldShovelConsumerKept: "links keep order"
         case .shovelIgnoresRefusal, .shovelDropsRedelivery: "links lose nothing"

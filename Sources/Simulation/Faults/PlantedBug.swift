@@ -145,6 +145,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case trimTooMuch = "trim-too-much"
     /// A replica serves the records that follow damaged ones in their place.
     case readPastGap = "read-past-gap"
+    /// A member that leaves a stream deletes its files before the leader has verified its own.
+    case releaseUnverified = "release-unverified"
     /// A queue stores a message again that a shovel repeats.
     case shovelRepeatStored = "shovel-repeat-stored"
     /// A queue that has refused a shovel's message accepts its next one.
@@ -227,6 +229,7 @@ extension PlantedBug {
         case .installWithoutRecords: .installsWithoutRecords
         case .trimTooMuch: .trimsTooMuch
         case .readPastGap: .readsPastGaps
+        case .releaseUnverified: .releasesUnverified
         default: nil
         }
     }

@@ -7,7 +7,10 @@ import Replication
 extension Simulation {
     func beginDamage() {
         chain(plan.damage) { [unowned self] in DiskDamage(self, on: damagedNode).damageAnything() }
-        if let streams { chain(plan.damage.map { $0 * 3 }) { [unowned self] in streams.damage(damagedNode) } }
+        if let streams {
+            let interval = plan.damage.map { $0 * 3 } ?? options.streamMemberChanges.map { $0 / 2 }
+            chain(interval) { [unowned self] in streams.damage(damagedNode) }
+        }
         chain(plan.diskLoss) { [unowned self] in loseDisk() }
         chain(plan.harmsOneDisk ? .seconds(3) : nil) { [unowned self] in
             guard lostNode == nil, strays.isSettled, votesEverywhere(damagedNode),

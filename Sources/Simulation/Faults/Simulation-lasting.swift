@@ -45,6 +45,7 @@ extension Simulation {
     }
 
     /// A group has to elect a leader if its live members together hold every entry, or a snapshot that covers it.
+    /// The snapshot of a stream includes its records.
     func endureOutage(of node: NodeID) {
         coverage.add(.lastingOutage)
         advance(to: now + .seconds(1))
@@ -59,7 +60,7 @@ extension Simulation {
     private func isWholeAmongLiveNodes(_ group: GroupID) -> Bool {
         let live = processes.filter { $0.shard(of: group).replicaState(of: group) != nil }
         guard let descriptor = live.first?.shard(of: group).inspector.configurations(of: group).last?.descriptor,
-            live.count > descriptor.members.count / 2
+            live.count > descriptor.members.count / 2, streams?.copies.areComplete(live, in: group) ?? true
         else { return false }
         return live.allSatisfy { process in
             let shard = process.shard(of: group)

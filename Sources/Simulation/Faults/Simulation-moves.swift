@@ -12,6 +12,9 @@ extension Simulation {
         chain(plan.move) { [unowned self] in
             if let process = process(anyNode) { moveQueue(by: process) }
         }
+        chain(options.streamMemberChanges) { [unowned self] in
+            if let process = process(anyNode) { streams?.changeMembers(by: process) }
+        }
         chain(plan.readmission) { [unowned self] in readmit() }
     }
 

@@ -80,7 +80,7 @@ struct StorageScenarios {
                 firstOffset = model.status.firstOffset
             }
             let files = ((try? simulation.disk(of: leader).list()) ?? []).compactMap { StreamFileName($0) }
-            return files.filter { $0.group == group }.map(\.firstOffset).min() ?? 0 > firstOffset
+            return files.filter { $0.group == group && $0.sequence > 0 }.map(\.firstOffset).min() ?? 0 > firstOffset
         }
         simulation.coverage.add(.trimAfterSnapshot)
         script.kill(leader)

@@ -110,15 +110,7 @@ final class StreamChecker {
         guard !damagedStores.contains(process.shard.store), !simulation.isSuspect(process.node) else { return }
         let disk = process.disk.copy()
         _ = disk.crash(&random)
-        let end = model.ends[Int(index.rawValue) - 1]
-        guard let offset = model.firstFault(on: disk, of: group, before: end) else { return }
-        // A replica may install a snapshot without what its leader has lost. It must fetch that by the final phase.
-        // The leader gives up whole spans, so what it lacks may begin before the damaged block.
-        if isInstalled, let leader = process.shard.leader(of: group).node.flatMap(simulation.process),
-            damagedStores.contains(leader.shard.store),
-            model.firstFault(on: leader.disk.copy(), of: group, before: end) != nil
-        {
-            damagedStores.insert(process.shard.store)
+        guard let offset = model.firstFault(on: disk, of: group, before: model.ends[Int(index.rawValue) - 1]) else {
             return
         }
         fail("durable stream files", "\(process.node) has a snapshot of \(group) at \(index) without offset \(offset)")

@@ -71,6 +71,18 @@ struct StreamModel {
         }
     }
 
+    /// The stream's next offset after an entry.
+    func end(after index: LogIndex) -> UInt64 { ends.prefix(Int(index.rawValue)).last ?? 0 }
+
+    /// Returns the retained records that the files on a disk hold intact. The disk has to be a copy.
+    func records(on disk: VirtualDisk, of group: GroupID) -> OffsetRanges {
+        let store = StreamStore(disk: disk)
+        var next: UInt64? = 0
+        while let offset = next { next = (try? store.verify(group, from: offset, byteLimit: 1 << 20)) ?? nil }
+        let held = OffsetRanges((try? store.inventory(of: group).ranges) ?? [])
+        return held.subtracting(OffsetRanges([0..<status.firstOffset, status.nextOffset..<UInt64.max]))
+    }
+
     /// Returns the first record that the files on a disk lack or hold differently, among those retained before `end`.
     /// The disk has to be a copy, because opening files may change them.
     func firstFault(on disk: VirtualDisk, of group: GroupID, before end: UInt64) -> UInt64? {

@@ -13,6 +13,7 @@ final class StreamWorkload {
 
     private unowned let simulation: Simulation
     let checker: StreamChecker
+    let copies: StreamCopies
     private var random: SeededRandom
     private var arguments: [(name: String, table: FieldTable)] = []
     private var applications: [StreamApplication] = []
@@ -22,6 +23,7 @@ final class StreamWorkload {
     init(_ simulation: Simulation) {
         self.simulation = simulation
         checker = StreamChecker(simulation)
+        copies = StreamCopies(simulation, checker)
         random = SeededRandom(seed: simulation.options.seed ^ 0x57_0FF5)
         historyBytes = 1_024 << random.next(below: 12)
         let limits: [FieldTable] = [
@@ -84,7 +86,28 @@ final class StreamWorkload {
     }
 
     /// The clients of a process have lost their connections.
-    func crashed(_ process: SimulatedProcess) { for application in applications { application.crashed(process) } }
+    func crashed(_ process: SimulatedProcess) {
+        copies.crashed(process)
+        for application in applications { application.crashed(process) }
+    }
+
+    // MARK: Members
+
+    /// Removes a member of a stream or adds one, without the check that the HTTP API makes first.
+    func changeMembers(by process: SimulatedProcess) {
+        process.loop(after: .zero) { [unowned self, unowned process] in
+            let names = arguments.map(\.name) + [StreamWorkload.queue]
+            guard simulation.hasFaults, let name = simulation.pick(names),
+                let record = process.shard.topology.queue(name, vhost: "/")
+            else { return }
+            let node = simulation.anyNode
+            let others = record.members.filter { $0 != node }
+            let members = others == record.members ? (others + [node]).sorted() : others
+            guard let leader = simulation.pick(members) else { return }
+            simulation.trace.tell("\(name) is to have the members \(members)")
+            _ = process.propose(.setQueueMembers(record.id, members, preferredLeader: leader))
+        }
+    }
 
     // MARK: Damage
 
@@ -94,7 +117,9 @@ final class StreamWorkload {
         let names = ((try? disk.list()) ?? []).filter { StreamFileName($0) != nil }
         guard !names.isEmpty, let store = simulation.volume(of: node).store else { return }
         let name = names[Int(random.next(below: UInt64(names.count)))]
-        guard let file = disk.find(name), disk.count(of: file) > 0 else { return }
+        guard let file = disk.find(name), disk.count(of: file) > 0, let group = StreamFileName(name)?.group,
+            canSpare(node, in: group)
+        else { return }
         checker.damagedStores.insert(store)
         simulation.coverage.add(.streamDamage)
         simulation.trace.tell("\(node) has damage in \(name)")
@@ -106,6 +131,12 @@ final class StreamWorkload {
         case 2: disk.impose(range.map { _ in 0 }, on: file, at: start)
         default: disk.impose(disk.contents(file, start..<start + 1).map { $0 ^ 0x10 }, on: file, at: start)
         }
+    }
+
+    /// Where streams shrink to one member, damage must leave a copy on a member that is not leaving.
+    private func canSpare(_ node: NodeID, in group: GroupID) -> Bool {
+        simulation.options.streamMemberChanges == nil
+            || copies.lastCopies(of: group, on: node, among: simulation.members(of: group)).isEmpty
     }
 
     // MARK: The final phase
@@ -120,5 +151,17 @@ final class StreamWorkload {
     /// A record that some replica's files lack.
     var missingRecord: String? {
         simulation.processes.lazy.compactMap { self.checker.fault(of: $0, isFinal: true) }.first
+    }
+}
+
+extension SimulationOptions {
+    /// The mean time between two changes of a stream's members, while the stream files of one node are damaged. Every
+    /// third seed has them.
+    var streamMemberChanges: Interval? {
+        guard hasStreams, scenario == nil, leaderKills == 0,
+            plant.map({ $0 == .releaseUnverified }) ?? seed.isMultiple(of: 3)
+        else { return nil }
+        var random = SeededRandom(seed: seed ^ 0x3E3_BE25)
+        return .milliseconds(100 + random.next(below: 1_000))
     }
 }

@@ -18,7 +18,7 @@ package struct StreamFileName: Hashable, Sendable {
     /// The name of an empty segment that records a trim. No segment with records has its sequence.
     init(trimMarkOf group: GroupID, at offset: UInt64) { self.init(group: group, sequence: 0, firstOffset: offset) }
 
-    package var isTrimMark: Bool { sequence == 0 && limit == nil }
+    var isTrimMark: Bool { sequence == 0 && limit == nil }
 
     /// Returns nil for a file that does not belong to a stream.
     package init?(_ name: String) {
