@@ -169,10 +169,15 @@ package actor ManagementClient {
     /// - Returns: the answer, null for none.
     @discardableResult
     package func post(
-        _ path: [String], _ body: JSON = [:], isOnce: Bool = false
+        _ path: [String], _ body: JSON = [:], query: String = "", isOnce: Bool = false
     ) async throws(ManagementFailure) -> JSON {
-        let answer = try await ask(.POST, path, body: "\(body)", isOnce ? .once : .change)
+        let answer = try await ask(.POST, path, query: query, body: "\(body)", isOnce ? .once : .change)
         return answer.isEmpty ? .null : try ManagementClient.decode(answer)
+    }
+
+    /// Deletes what `body` says of a path.
+    package func delete(_ path: [String], _ body: JSON, query: String) async throws(ManagementFailure) {
+        _ = try await ask(.DELETE, path, query: query, body: "\(body)", .change)
     }
 
     /// Deletes what a path names, or what `body` says of it.

@@ -64,6 +64,8 @@ extension QueueService {
     /// The part of `details` that concerns a stream or history. It is cheaper, because it does not look at consumers.
     package func streamSummary(of group: GroupID) -> StreamSummary? { queues[group]?.stream?.summary }
 
+    package func streamHoldings(of group: GroupID) -> StreamHoldings? { queues[group]?.stream?.holdings }
+
     private func updateHead(of queue: HostedQueue, to id: MessageID?) {
         guard let id else { return queue.head = QueueHead() }
         guard id != queue.head.message, queue.head.awaited == nil else { return }

@@ -20,21 +20,18 @@ struct Membership {
             }
         }
         group.delete("queues/quorum/:vhost/:name/replicas/delete") { request, context in
-            let name = try await request.json(context).text(of: "node")
-            return try await change(context) { broker, queue in
-                try Membership.members(of: queue, without: try Membership.node(named: name, broker))
-            }
+            try await remove(try await request.json(context).text(of: "node"), removalCheck(request), context)
         }
         group.post("queues/quorum/:vhost/:name/transfer") { request, context in try await transfer(request, context) }
         group.post("queues/quorum/replicas/on/:node/grow") { request, context in
             try await grow(on: try context.part("node"), try await request.json(context), context.principal)
         }
-        group.delete("queues/quorum/replicas/on/:node/shrink") { _, context in
-            try await shrink(on: try context.part("node"), context.principal)
+        group.delete("queues/quorum/replicas/on/:node/shrink") { request, context in
+            try await shrink(on: try context.part("node"), removalCheck(request), context.principal)
         }
         group.post("rebalance/queues") { request, context in
             let avoided = try await request.json(context)["without"]?.array?.compactMap(\.string) ?? []
-            return try await rebalance(without: avoided, context.principal)
+            return try await rebalance(without: avoided, removalCheck(request), context.principal)
         }
         group.delete("nodes/:name") { _, context in
             try context.principal.checkAdministrator()
@@ -46,6 +43,10 @@ struct Membership {
             }.check()
             return Response(status: .noContent)
         }
+    }
+
+    private func removalCheck(_ request: Request) -> RemovalCheck {
+        RemovalCheck(view: view, isForced: request.query["force"] == "true")
     }
 
     // MARK: One queue
@@ -65,6 +66,22 @@ struct Membership {
             return Amendment(QueueSpread.Move(of: queue, to: nodes, preferredLeader: leader))
         }.check()
         return Response(status: .noContent)
+    }
+
+    private func remove(_ node: String, _ check: RemovalCheck, _ context: ManagementContext) async throws -> Response {
+        try context.principal.checkAdministrator()
+        let (vhost, name) = (try context.part("vhost"), try context.part("name"))
+        let removal = try await view.look { broker in
+            let queue = try Membership.group(name, vhost: vhost, broker)
+            let rest = try Membership.members(of: queue, without: try Membership.node(named: node, broker))
+            return RemovalCheck.Removal(record: queue, members: rest.members)
+        }
+        let forced = try await check.check([removal])
+        let done = try await change(context) { broker, queue in
+            try Membership.members(of: queue, without: try Membership.node(named: node, broker))
+        }
+        try await check.release(forced)
+        return done
     }
 
     private struct Pending: ResponseEncodable {
@@ -144,21 +161,39 @@ struct Membership {
         var moves: [QueueSpread.Move]
         /// See `Count.short`.
         var short: Int?
+        /// The nodes that are to have no replicas.
+        var vacated: [NodeID] = []
+
+        /// The moves, and the earlier ones that still wait for a vacated node.
+        func removals(among records: [QueueRecord]) -> [RemovalCheck.Removal] {
+            let targets = Dictionary(moves.map { ($0.queue, $0.members) }) { first, _ in first }
+            return records.compactMap { record in
+                let isWaiting = record.membership?.leaving.contains(where: vacated.contains) ?? false
+                let members = targets[record.id] ?? (isWaiting ? record.members : nil)
+                return members.map { RemovalCheck.Removal(record: record, members: $0) }
+            }
+        }
     }
 
     /// Makes the moves of a plan, and of another one where queues were deleted or got other members meanwhile. Plans
     /// are made off the loop, from the records of all groups.
     ///
-    /// - Parameter returnsLeaders: also moves the leaderships that are not at their preferred leaders.
+    /// - Parameters:
+    ///   - check: nil if no plan removes a replica.
+    ///   - returnsLeaders: also moves the leaderships that are not at their preferred leaders.
     private func perform(
-        returnsLeaders: Bool = false, _ plan: @escaping @Sendable ([QueueRecord]) async throws -> Plan
+        _ check: RemovalCheck?, returnsLeaders: Bool = false,
+        _ plan: @escaping @Sendable ([QueueRecord]) async throws -> Plan
     ) async throws -> Count {
         try await view.changeOrder.perform {
             var count = Count(queues: 0)
             var planned: Set<UInt64> = []
             for _ in 1...Membership.plans {
-                let next = try await plan(try await view.look { $0.topology }.queues)
+                let records = try await view.look { $0.topology }.queues
+                let next = try await plan(records)
+                let forced = try await check?.check(next.removals(among: records)) ?? []
                 let made = try await make(next.moves)
+                try await check?.release(forced)
                 count.queues += made
                 count.short = next.short
                 planned.formUnion(next.moves.map(\.queue))
@@ -201,19 +236,21 @@ struct Membership {
 
     /// Spreads copies and leaderships over the nodes, but for those named. Queues that lost copies get them back. A
     /// node that is down keeps its copies, as it may be back in a moment.
-    private func rebalance(without avoided: [String], _ principal: Principal) async throws -> Count {
+    private func rebalance(
+        without avoided: [String], _ check: RemovalCheck, _ principal: Principal
+    ) async throws -> Count {
         try principal.checkAdministrator()
-        return try await perform(returnsLeaders: true) { records in
-            let (nodes, down) = try await view.look { broker in
+        return try await perform(check, returnsLeaders: true) { records in
+            let (nodes, down, left) = try await view.look { broker in
                 let left = try avoided.map { try Membership.node(named: $0, broker) }
                 let nodes = broker.replication.shard.clusterMembers.filter { !left.contains($0) }
-                return (nodes, nodes.filter { !broker.isUp($0) })
+                return (nodes, nodes.filter { !broker.isUp($0) }, left)
             }
             guard down.count < nodes.count else { throw HTTPError(.badRequest, message: "no other node is up") }
             let intended = try await view.inSlices(records) { $1.loop?.intendedCopies(of: $0) ?? 0 }
             let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
             var spread = QueueSpread(records, over: nodes, down: Set(down)) { copies[$0.id] ?? 0 }
-            return Plan(moves: spread.moves(), short: spread.shortQueues)
+            return Plan(moves: spread.moves(), short: spread.shortQueues, vacated: left)
         }
     }
 
@@ -226,7 +263,7 @@ struct Membership {
         }
         let queues = try Membership.pattern("queue_pattern", of: body)
         let vhosts = try Membership.pattern("vhost_pattern", of: body)
-        return try await perform { records in
+        return try await perform(nil) { records in
             let node = try await view.look { try Membership.node(named: name, $0) }
             let moves = records.compactMap { queue -> QueueSpread.Move? in
                 guard !queue.isTransient, !queue.members.contains(node), queues.matches(queue.name),
@@ -245,9 +282,9 @@ struct Membership {
     }
 
     /// Removes the members on a node. A queue that has no other keeps it.
-    private func shrink(on name: String, _ principal: Principal) async throws -> Count {
+    private func shrink(on name: String, _ check: RemovalCheck, _ principal: Principal) async throws -> Count {
         try principal.checkAdministrator()
-        return try await perform { records in
+        return try await perform(check) { records in
             let node = try await view.look { try Membership.node(named: name, $0) }
             let moves = records.compactMap { queue -> QueueSpread.Move? in
                 guard !queue.isTransient, queue.members.contains(node),
@@ -255,7 +292,7 @@ struct Membership {
                 else { return nil }
                 return QueueSpread.Move(of: queue, to: members, preferredLeader: leader)
             }
-            return Plan(moves: moves)
+            return Plan(moves: moves, vacated: [node])
         }
     }
 }

@@ -35,7 +35,7 @@ private struct QuestionName: Decodable {
         TransferRequest.self,
         TracesQuestion.self, HeldMessagesQuestion.self, ReportQuestion.self, HistoryPartQuestion.self,
         ConnectionHistoryQuestion.self, HeapQuestion.self, StreamsQuestion.self, StreamPublishersQuestion.self,
-        LinksQuestion.self, LinkRestartQuestion.self, AuthAttemptsQuestion.self,
+        LinksQuestion.self, LinkRestartQuestion.self, AuthAttemptsQuestion.self, StreamHoldingsQuestion.self,
     ]
 
     /// The kind of question that this is; nil for one of another release.

@@ -77,6 +77,14 @@ final class StreamReplica {
             missingRecords: repair.missingCount, duplicateCount: duplicates)
     }
 
+    /// Nil until the files have been opened.
+    var holdings: StreamHoldings? {
+        guard inventory != nil else { return nil }
+        let end = writer.nextOffset
+        return StreamHoldings(
+            offsets: min(firstOffset, end)..<end, lacking: OffsetRanges(gaps(before: writer.syncedEnd)))
+    }
+
     /// Returns the first retained records from `start` to `end` that the files lack.
     func firstGap(from start: UInt64 = 0, to end: UInt64) -> Range<UInt64>? {
         let start = max(start, firstOffset)

@@ -57,3 +57,11 @@ package struct StreamSummary: Sendable {
     /// Messages that were dropped as duplicates since this node started.
     package let duplicateCount: UInt64
 }
+
+/// The records that one replica has in its files or its log, as far as damage has been found.
+package struct StreamHoldings: Sendable {
+    /// From the first record that is retained to the end of what the replica has applied.
+    package let offsets: Range<UInt64>
+    /// Those of them that it can get only from another replica.
+    package let lacking: OffsetRanges
+}

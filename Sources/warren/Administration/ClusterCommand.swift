@@ -81,6 +81,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @Option(help: "Seconds to wait for the queues to move.")
         var timeout = 3_600
 
+        @OptionGroup var removal: ForcedRemoval
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -104,7 +105,8 @@ struct ClusterCommand: AsyncParsableCommand {
                     guard case .refused(400, let text) = error else { throw error }
                     reason = text
                     // New queues may be placed on the node until it is gone.
-                    let plan = try await client.post(["rebalance", "queues"], ["without": [.string(name)]])
+                    let plan = try await client.post(
+                        ["rebalance", "queues"], ["without": [.string(name)]], query: removal.query)
                     moved += plan["queues"]?.integer ?? 0
                     short = plan["short"]?.integer ?? 0
                     return false

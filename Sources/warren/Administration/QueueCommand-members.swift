@@ -2,6 +2,14 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
+/// The flag of the commands that remove replicas.
+struct ForcedRemoval: ParsableArguments {
+    @Flag(help: "Remove a stream's replica even if it may have messages that the other replicas have lost.")
+    var force = false
+
+    var query: String { force ? "force=true" : "" }
+}
+
 // Which nodes have a queue, and which of them leads it.
 extension QueueCommand {
     /// The node's name or number.
@@ -30,10 +38,12 @@ extension QueueCommand {
 
         @OptionGroup var queue: Name
         @OptionGroup var node: Node
+        @OptionGroup var removal: ForcedRemoval
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await client.delete(queue.membersPath + ["replicas", "delete"], ["node": .string(node.node)])
+            try await client.delete(
+                queue.membersPath + ["replicas", "delete"], ["node": .string(node.node)], query: removal.query)
             return true
         }
     }
@@ -89,10 +99,12 @@ extension QueueCommand {
             commandName: "shrink", abstract: "Removes all queue replicas from a node, except a queue's only replica.")
 
         @OptionGroup var node: Node
+        @OptionGroup var removal: ForcedRemoval
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await client.delete(["queues", "quorum", "replicas", "on", node.node, "shrink"])
+            _ = try await client.delete(
+                ["queues", "quorum", "replicas", "on", node.node, "shrink"], query: removal.query)
             return true
         }
     }
@@ -108,11 +120,12 @@ extension QueueCommand {
         @Option(help: "Move all replicas off this node. May be repeated.")
         var without: [String] = []
 
+        @OptionGroup var removal: ForcedRemoval
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let answer = try await client.post(
-                ["rebalance", "queues"], ["without": .array(without.map { .string($0) })])
+                ["rebalance", "queues"], ["without": .array(without.map { .string($0) })], query: removal.query)
             print("moving \(answer["queues"]?.text ?? "0") queues")
             if let short = answer["short"]?.integer, short > 0 {
                 complain("\(short) queues have fewer replicas than configured, because there are too few nodes")

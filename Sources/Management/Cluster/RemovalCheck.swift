@@ -1,0 +1,71 @@
+import Gateway
+import Hummingbird
+import Primitives
+import QueueHost
+import Replication
+import StreamLog
+import Topology
+
+/// Refuses to remove replicas of a stream or history while the other members lack records that they may have.
+///
+/// This finds only known damage, and serves to tell the operator at once. The stream's leader makes a removal safe: it
+/// releases a leaving member only after it has verified its own files.
+struct RemovalCheck {
+    /// A group, and the members that it is to have.
+    struct Removal: Sendable {
+        let record: QueueRecord
+        let members: [NodeID]
+
+        var leaving: [NodeID] { record.copies.map(\.node).filter { !members.contains($0) } }
+    }
+
+    let view: NodeView
+    let isForced: Bool
+
+    /// Returns the forced removals that must not wait for their leaving members. Pass them to `release` once the
+    /// members have been changed.
+    ///
+    /// - Throws: 409 for a removal that could lose records and is not forced.
+    func check(_ removals: [Removal]) async throws -> [Removal] {
+        let streams = try await view.inSlices(removals.filter { !$0.leaving.isEmpty }) { removal, broker in
+            StreamSettings(of: removal.record, in: broker.topology).role == .formerHistory ? nil : removal
+        }.compactMap { (removal: Removal?) in removal }
+        let holdings = try await view.streamHoldings(of: streams.map(\.record.group))
+        var forced: [Removal] = []
+        for removal in streams {
+            let parts = holdings[removal.record.group] ?? []
+            let staying = parts.filter { removal.members.contains(NodeID($0.node)) }
+            let isSilent = !removal.leaving.allSatisfy { node in parts.contains { $0.node == node.rawValue } }
+            let endangered = isSilent ? staying.lost : staying.lost.subtracting(parts.lost)
+            guard !endangered.isEmpty else { continue }
+            guard isForced else { throw try await refusal(of: removal, endangered) }
+            // A group that needs its leaving members for a quorum would never serve again without them.
+            let hasMajority = staying.allSatisfy { part in
+                part.voters.count { removal.members.contains(NodeID($0)) } > part.voters.count / 2
+            }
+            if isSilent && hasMajority { forced.append(removal) }
+        }
+        return forced
+    }
+
+    private func refusal(of removal: Removal, _ offsets: OffsetRanges) async throws -> HTTPError {
+        let names = try await view.look { broker in removal.leaving.map { Nodes.name(of: $0, in: broker.topology) } }
+        return HTTPError(
+            .conflict,
+            message: "the other replicas of \(TopologyResource.queue(removal.record.name, vhost: removal.record.vhost))"
+                + " lack offsets \(offsets), which \(names.joined(separator: " or ")) may have; let them fetch the "
+                + "messages from there first, or force the removal and lose the messages")
+    }
+
+    /// Records that the leaving members have left, so that no replica waits for their records any more.
+    func release(_ removals: [Removal]) async throws {
+        for removal in removals {
+            let record = try await view.look { $0.topology.queue(group: removal.record.group) }
+            guard let record, record.members == removal.members,
+                record.copies.allSatisfy({ removal.record.copy(on: $0.node) != nil || !$0.isLeaving })
+            else { continue }
+            let settled = TopologyCommand.queueMembersSettled(record.id, revision: record.membershipRevision)
+            try await view.propose { _ -> TopologyCommand in settled }.check()
+        }
+    }
+}

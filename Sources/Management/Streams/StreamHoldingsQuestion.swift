@@ -1,0 +1,56 @@
+import Gateway
+import Primitives
+import QueueHost
+import Replication
+import StreamLog
+import Topology
+
+/// Asks a node which records its replicas of some streams or histories hold.
+struct StreamHoldingsQuestion: PeerQuestion {
+    static let name = "stream-holdings"
+
+    struct Part: Codable, Sendable {
+        var group: UInt64
+        var node: UInt16
+        /// See `StreamHoldings`. A replica that has nothing yet has an empty range.
+        var offsets: Range<UInt64>
+        var lacking: [Range<UInt64>]
+        /// The voters in the replica's newest configuration.
+        var voters: [UInt16]
+
+        /// The records that need not come from elsewhere: those that it has, and those that were removed before them.
+        var covered: OffsetRanges { OffsetRanges([0..<offsets.upperBound]).subtracting(OffsetRanges(lacking)) }
+    }
+
+    var groups: [UInt64]
+    var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
+
+    /// Has a part for each of the groups of which the node has a replica.
+    func answer(_ view: NodeView) async throws -> [Part] {
+        try await view.inSlices(groups) { number, broker -> Part? in
+            let group = GroupID(number)
+            let (holdings, configuration) = broker.withShard(of: group) {
+                ($0.queues.streamHoldings(of: group), $0.inspector.configurations(of: group).last)
+            }
+            guard let members = configuration?.descriptor.members else { return nil }
+            return Part(
+                group: number, node: broker.nodeID.rawValue, offsets: holdings?.offsets ?? 0..<0,
+                lacking: holdings?.lacking.ranges ?? [],
+                voters: members.filter { $0.role == .voter }.map(\.node.rawValue))
+        }.compactMap(\.self)
+    }
+}
+
+extension [StreamHoldingsQuestion.Part] {
+    /// The records that some of these replicas have lost, and that none of them has.
+    var lost: OffsetRanges { reduce(OffsetRanges(flatMap(\.lacking))) { $0.subtracting($1.covered) } }
+}
+
+extension NodeView {
+    /// Asks all nodes about some streams or histories. No node is asked if there are none.
+    func streamHoldings(of groups: [GroupID]) async throws -> [GroupID: [StreamHoldingsQuestion.Part]] {
+        guard !groups.isEmpty else { return [:] }
+        let parts = try await askAll(StreamHoldingsQuestion(groups: groups.map(\.rawValue))).joined()
+        return Dictionary(grouping: parts) { GroupID($0.group) }
+    }
+}
