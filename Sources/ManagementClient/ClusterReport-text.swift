@@ -11,7 +11,7 @@ extension ClusterReport {
         var sections = [title.printable, nodeTable]
         let notes = [
             readinessNotes, configurationNotes, setAsideNotes, clockNotes, timeoutNotes, unstartedLinkNotes,
-            failedLinkNotes,
+            failedLinkNotes, incompleteReplicaNotes,
         ].joined()
         sections += notes.map { $0.printable.wrapped(to: Self.width) }
         if let course = ClusterCourse.table(overview) { sections.append(course.text) }
@@ -69,6 +69,23 @@ extension ClusterReport {
                     + "you know that no message is missing."
             }
         }
+    }
+
+    private var incompleteReplicaNotes: [String] {
+        let notes = incompleteReplicas.map { replica in
+            let ranges = (replica["missing_offsets"]?.array ?? []).map {
+                ($0.array ?? []).map(\.text).joined(separator: " to ")
+            }
+            let (name, vhost) = (replica["name"]?.text ?? "", replica["vhost"]?.text ?? "")
+            let count = replica["missing_messages"]?.integer ?? 0
+            return "The replica of '\(name)' in virtual host '\(vhost)' on \(view.names[replica["node"]?.text ?? ""]) "
+                + "lacks \(count) \(count == 1 ? "message" : "messages")"
+                + (ranges.isEmpty ? "." : ": offsets \(ranges.joined(separator: ", ")).")
+        }
+        let advice =
+            "A replica fetches what it lacks from the others. If none has the messages, consumers wait there until "
+            + "you run 'warren stream give-up'."
+        return notes.isEmpty ? [] : notes + [advice]
     }
 
     private var failedLinkNotes: [String] {

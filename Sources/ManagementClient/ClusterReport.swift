@@ -10,6 +10,8 @@ package struct ClusterReport: Sendable {
     let page: QueuePage
     /// The shovels and federation links that have failed. They do not make the cluster unhealthy.
     private(set) var failedLinks = (shovels: 0, federation: 0)
+    /// The first few replicas of streams and histories that lack messages, as `/api/warren/health` lists them.
+    private(set) var incompleteReplicas: [JSON] = []
 
     /// Which queues a report lists. The health verdict always covers all of them.
     package enum Extent: Sendable {
@@ -60,6 +62,17 @@ package struct ClusterReport: Sendable {
         failedLinks = (await failed("shovels"), await failed("federation-links"))
     }
 
+    /// Adds the replicas that lack messages to the report and to its verdict.
+    package mutating func findIncompleteReplicas(_ client: ManagementClient) async throws(ManagementFailure) {
+        guard !view.isIsolated else { return }
+        do {
+            incompleteReplicas = try await client.get(["warren", "health"])["incomplete_replicas"]?.array ?? []
+        } catch {
+            // A node without this path has no streams.
+            guard case .refused(404, _) = error else { throw error }
+        }
+    }
+
     private static func look(
         _ client: ManagementClient, query: String
     ) async throws(ManagementFailure) -> (JSON, ClusterView) {
@@ -94,12 +107,12 @@ package struct ClusterReport: Sendable {
     }
 
     /// Every node is up, connected to all others and has its replicas, at least one accepts clients, and every queue
-    /// and MQTT store has a leader. No listener is closed and no restriction is misspelt. Alarms do not count, because
-    /// they only block publishers.
+    /// and MQTT store has a leader. No listener is closed, no restriction is misspelt, and no replica of a stream lacks
+    /// messages. Alarms do not count, because they only block publishers.
     package var isHealthy: Bool {
         reachesAllNodes && nodes(.drained).count < nodes.count && missingLinks.isEmpty && unreadyNodes.isEmpty
             && leaders.leaderless.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
-            && foreignNodes.isEmpty
+            && foreignNodes.isEmpty && incompleteReplicas.isEmpty
     }
 
     var configurationFaults: [JSON] { overview["configuration_faults"]?.array ?? [] }
@@ -154,6 +167,10 @@ package struct ClusterReport: Sendable {
             parts.append("\(leaderless.count) without a leader: \(named)" + (leaderless.count > 10 ? ", …" : ""))
         }
         parts += leaderlessStores.prefix(10).map { "the MQTT store of virtual host '\($0.printable)' has no leader" }
+        if !incompleteReplicas.isEmpty {
+            let streams = Set(incompleteReplicas.compactMap { $0["name"]?.string }).sorted()
+            parts.append("replicas lack messages: \(streams.joined(separator: ", ").printable)")
+        }
         parts += configurationClauses
         if parts.isEmpty { return [nodes.isEmpty ? "there are no nodes" : "every node is drained"] }
         return parts
@@ -182,6 +199,7 @@ package struct ClusterReport: Sendable {
             "isolated": .bool(view.isIsolated), "fault_tolerance": faultTolerance.map { .integer(Int64($0)) } ?? .null,
         ]
         members["unstarted_links"] = overview["unstarted_links"]
+        members["incomplete_replicas"] = incompleteReplicas.isEmpty ? nil : .array(incompleteReplicas)
         members["configuration_faults"] = overview["configuration_faults"]
         if let place = page.place {
             members["page"] = .integer(Int64(place.number))

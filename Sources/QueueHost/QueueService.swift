@@ -42,10 +42,10 @@ package final class QueueService: MachineService {
     package func replicaRemoved(_ group: GroupID) { streams.remove(group) }
 
     package func prepareToInstall(_ state: any GroupState, in group: GroupID, then done: @escaping (Bool) -> Void) {
-        guard let status = (state as? QueueMachine)?.stream?.status, !streams.planted(.installsWithoutRecords) else {
+        guard let snapshot = (state as? QueueMachine)?.stream, !streams.planted(.installsWithoutRecords) else {
             return done(true)
         }
-        streams.replica(of: group).repair.fetch(status, then: done)
+        streams.replica(of: group).repair.fetch(snapshot, then: done)
     }
 
     /// Returns a copy of a queue's state machine.

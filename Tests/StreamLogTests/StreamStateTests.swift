@@ -34,6 +34,15 @@ private struct Replica {
     }
 }
 
+extension Bytes {
+    fileprivate func decoded<Value>(_ decode: (inout ByteReader) throws -> Value) throws -> Value {
+        try toArray().withUnsafeBytes {
+            var reader = ByteReader($0)
+            return try decode(&reader)
+        }
+    }
+}
+
 private func member(_ session: UInt64) -> StreamMember {
     StreamMember(
         session: StreamSessionID(node: NodeID(1), loop: 0, incarnation: Incarnation(1), number: session), consumer: 7)
@@ -62,6 +71,20 @@ private func restored(_ state: StreamState) throws -> StreamState {
 }
 
 @Suite struct StreamStateTests {
+    @Test func keepsTheRetainedPartOfRangesThatWereGivenUp() throws {
+        var replica = Replica()
+        replica.publish(Array(repeating: [1, 2, 3], count: 20))
+        for command in [StreamCommand.giveUp(2..<6), .giveUp(18..<90), .trim(before: 4)] {
+            var writer = ByteWriter()
+            command.encode(into: &writer)
+            replica.apply(try writer.take().decoded { try StreamCommand(decoding: &$0) })
+        }
+        var writer = ByteWriter()
+        replica.state.encode(into: &writer)
+        let restored = try writer.take().decoded { try StreamState(decoding: &$0) }
+        #expect(restored.givenUp.ranges == [4..<6, 18..<20] && restored.role == .stream)
+    }
+
     @Test func aRestoreKeepsOffsetsAndStopsAtAPublishedMessage() {
         func restored(_ offset: UInt64, time: UInt64) -> [UInt8] {
             var chunk = StreamChunk(envelopes: Bytes([1, 2]), lengths: [2])

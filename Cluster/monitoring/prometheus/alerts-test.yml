@@ -45,6 +45,19 @@ tests:
           - exp_labels: {severity: critical, job: warren, instance: a}
             exp_annotations: {summary: 2 replicas on a have no leader.}
 
+  - name: Missing stream messages are reported unless they are repaired
+    interval: 1m
+    input_series:
+      - {series: 'warren_stream_missing_messages{job="warren", instance="a"}', values: 0 200x9}
+      - {series: 'warren_stream_missing_messages{job="warren", instance="b"}', values: 0 50 0x8}
+    alert_rule_test:
+      - {alertname: WarrenStreamMessagesMissing, eval_time: 5m}
+      - alertname: WarrenStreamMessagesMissing
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: warren, instance: a}
+            exp_annotations: {summary: The stream replicas on a lack 200 messages.}
+
   - name: A recurring memory alarm is reported, but a single short one is not
     interval: 30s
     input_series:

@@ -28,6 +28,15 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have no leader."
 
+      # A repair from another replica usually takes seconds.
+      - alert: WarrenStreamMessagesMissing
+        expr: warren_stream_missing_messages{job="warren"} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The stream replicas on {{ $labels.instance }} lack {{ $value }} messages."
+
       # The alarms switch on and off while a node stays near its limit, so the rules look at the last minute.
       - alert: WarrenMemoryAlarm
         expr: max_over_time(rabbitmq_alarms_memory_used_watermark{job="warren"}[1m]) == 1

@@ -80,6 +80,15 @@ extension Operations {
         }
     }
 
+    /// Lets readers continue behind some records, if the user may configure the stream. The caller has to make sure
+    /// that no replica has them.
+    package func giveUp(_ offsets: Range<UInt64>, of stream: QueueRecord, _ answer: @escaping Answer<Void>) {
+        withLog(stream.name, .configure, answer) { record, ifGone throws(Refusal) in
+            guard record.id == stream.id else { throw .missing(.queue(stream.name, vhost: vhost)) }
+            perform(.giveUp(offsets), on: record, answer, ifGone: ifGone) { answer(.success(())) }
+        }
+    }
+
     /// Stores a consumer's offset, or deletes it if `offset` is nil, if the user may read the stream.
     package func storeOffset(_ offset: UInt64?, of consumer: String, in name: String, _ answer: @escaping Answer<Void>)
     {

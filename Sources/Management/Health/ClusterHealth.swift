@@ -51,6 +51,8 @@ struct ClusterHealth {
         var vhost: String
         var node: String
         var missing_messages: UInt64
+        /// The first and the last offset of the first few ranges.
+        var missing_offsets: [[UInt64]]?
     }
 
     private struct Alarm: Encodable {
@@ -99,7 +101,10 @@ struct ClusterHealth {
         let incomplete = queues.flatMap { queue in
             (queue.streamGroup.flatMap { parts[$0] } ?? []).filter { $0.missing > 0 }.map {
                 IncompleteReplica(
-                    name: queue.name.name, vhost: queue.name.vhost, node: $0.node, missing_messages: $0.missing)
+                    name: queue.name.name, vhost: queue.name.vhost, node: $0.node, missing_messages: $0.missing,
+                    missing_offsets: $0.missingOffsets?.filter { !$0.isEmpty }.map {
+                        [$0.lowerBound, $0.upperBound - 1]
+                    })
             }
         }
         let (least, leaderless) = (queues.map(\.tolerance).min(), queues.filter { !$0.hasLeader })

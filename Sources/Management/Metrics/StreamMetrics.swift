@@ -83,7 +83,7 @@ struct StreamMetrics: Sendable {
             Family(
                 name: "warren_stream_missing_messages",
                 help: "Messages that this node's replicas of streams and histories have to fetch from other nodes",
-                samples: replicas.map { ($0.labels, Double($0.summary.missingRecords)) }),
+                samples: replicas.map { ($0.labels, Double($0.summary.missing.count)) }),
             Family(
                 kind: .counter, name: "warren_stream_duplicates_total",
                 help: "Messages that a stream dropped because their publishing ID was not new",

@@ -60,6 +60,8 @@ struct StreamsQuestion: PeerQuestion {
         /// The lag of each consumer that is not waiting for its turn in a group.
         var lags: [UInt64] = []
         var missing: UInt64 = 0
+        /// The first few ranges of the missing messages. Release 0.2.0 does not report them.
+        var missingOffsets: [Range<UInt64>]?
     }
 
     var groups: [UInt64]
@@ -74,7 +76,8 @@ struct StreamsQuestion: PeerQuestion {
             guard summary != nil || !own.isEmpty else { return nil }
             return Part(
                 group: group, node: Nodes.name(of: broker.nodeID, in: broker.topology), consumers: own.count,
-                lags: own.activeLags, missing: summary?.missingRecords ?? 0)
+                lags: own.activeLags, missing: summary?.missing.count ?? 0,
+                missingOffsets: summary.map { Array($0.missing.ranges.prefix(10)) })
         }.compactMap(\.self)
     }
 }

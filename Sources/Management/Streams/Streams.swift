@@ -69,6 +69,7 @@ struct Streams {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
+        LostRanges(view: view).addRoutes(to: group)
         let stream = group.group("warren/streams/:vhost/:name")
         stream.get("messages") { request, context in
             try await messages(of: try StreamPath(view, context), request.queryObject)

@@ -58,7 +58,7 @@ final class StreamRepair {
     private var isReplaying: Bool { stream.queue.map { $0.replica.isReplaying } ?? false }
 
     /// The records before the end of the files that the files lack.
-    var missingCount: UInt64 { isReplaying ? 0 : OffsetRanges(stream.gaps(before: stream.writer.writtenEnd)).count }
+    var missing: OffsetRanges { OffsetRanges(isReplaying ? [] : stream.gaps(before: stream.writer.writtenEnd)) }
 
     /// Whether the files durably hold every record that any replica can supply.
     var isExhausted: Bool {
@@ -67,13 +67,15 @@ final class StreamRepair {
     }
 
     /// Fetches and syncs the records of a leader's snapshot; see `MachineService.prepareToInstall`.
-    func fetch(_ status: StreamStatus, then done: @escaping (Bool) -> Void) {
+    func fetch(_ snapshot: StreamState, then done: @escaping (Bool) -> Void) {
+        let status = snapshot.status
         // An earlier transfer has been abandoned, so nobody waits for its answer.
         installation = Installation(
             end: status.nextOffset, deadline: host.now + StreamRepair.installTimeout, done: done)
         fetchedEnd = max(fetchedEnd, status.nextOffset)
         restartSearch()
         stream.server.refuseWaiting()
+        stream.giveUp(snapshot.givenUp)
         stream.raiseFirstOffset(to: status.firstOffset)
         stream.refreshInventory()
     }
@@ -173,7 +175,7 @@ final class StreamRepair {
             reported.lossEnd = cursor
             host.report(
                 "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of the stream; consumers wait there until "
-                    + "`warren stream truncate` removes them", about: stream.group, isFault: true)
+                    + "`warren stream give-up` lets them continue", about: stream.group, isFault: true)
         }
         stream.wake(at: host.now)
     }

@@ -23,6 +23,8 @@ final class StreamReplica {
     /// No record before this offset is needed. It may be ahead of the machine, if another replica has reported it or
     /// an earlier process has trimmed the files.
     private(set) var firstOffset: UInt64 = 0
+    /// See `StreamState.givenUp`. It is ahead of the machine while a leader's snapshot is installed.
+    private(set) var givenUp = OffsetRanges()
     private var cachedSettings: (generation: UInt64, settings: StreamSettings)?
     private var timerDeadline = Instant.distantFuture
     private var hasEnded = false
@@ -74,7 +76,7 @@ final class StreamReplica {
             isHistory: role == .history, status: status, dataBytes: files.dataBytes, diskBytes: files.diskBytes,
             segmentCount: files.segmentCount,
             firstTime: status.recordCount == 0 ? nil : files.firstTime ?? writer.firstUnwritten(from: .zero)?.time,
-            missingRecords: repair.missingCount, duplicateCount: duplicates)
+            missing: repair.missing, duplicateCount: duplicates)
     }
 
     /// Nil until the files have been opened.
@@ -85,10 +87,15 @@ final class StreamReplica {
             offsets: min(firstOffset, end)..<end, lacking: OffsetRanges(gaps(before: writer.syncedEnd)))
     }
 
-    /// Returns the first retained records from `start` to `end` that the files lack.
+    /// Returns the first retained records from `start` to `end` that the files lack and that are not given up.
     func firstGap(from start: UInt64 = 0, to end: UInt64) -> Range<UInt64>? {
-        let start = max(start, firstOffset)
-        return start < end ? inventory?.firstGap(in: start..<end) : nil
+        var start = max(start, firstOffset)
+        while start < end, let gap = inventory?.firstGap(in: start..<end) {
+            guard let skipped = givenUp.range(from: gap.lowerBound) else { return gap }
+            if skipped.lowerBound > gap.lowerBound { return gap.lowerBound..<min(gap.upperBound, skipped.lowerBound) }
+            start = skipped.upperBound
+        }
+        return nil
     }
 
     /// Returns all retained records before `end` that the files lack.
@@ -105,6 +112,7 @@ final class StreamReplica {
         self.queue = queue
         writer.restart(at: state { $0.appended.first?.chunk.firstOffset ?? $0.nextOffset } ?? 0)
         firstOffset = max(firstOffset, state { $0.firstOffset } ?? 0)
+        noteGivenUp()
         refreshInventory()
     }
 
@@ -113,6 +121,7 @@ final class StreamReplica {
         guard let status = state({ $0.status }) else { return }
         writer.restart(at: status.nextOffset)
         raiseFirstOffset(to: status.firstOffset)
+        noteGivenUp()
         server.stateChanged()
         review()
     }
@@ -124,11 +133,22 @@ final class StreamReplica {
         if start > writer.nextOffset { writer.restart(at: start) }
         if !appended.isEmpty { writer.add(appended, of: entry) }
         raiseFirstOffset(to: first)
+        noteGivenUp()
         if role != self.role {
             self.role = role
             setNeedsReview()
         }
         server.stateChanged()
+    }
+
+    private func noteGivenUp() { if let ranges = state({ $0.givenUp }) { giveUp(ranges) } }
+
+    func giveUp(_ ranges: OffsetRanges) {
+        guard ranges != givenUp, !ranges.ranges.allSatisfy(givenUp.contains) else { return }
+        let removed = OffsetRanges([0..<(state { $0.firstOffset } ?? 0)])
+        givenUp = OffsetRanges(givenUp.ranges + ranges.ranges).subtracting(removed)
+        repair.restartSearch()
+        setNeedsReview()
     }
 
     func raiseFirstOffset(to offset: UInt64) {

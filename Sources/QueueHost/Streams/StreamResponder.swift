@@ -52,7 +52,7 @@ final class StreamResponder {
         case .read(_, 0): reply(.chunks([], stream.status), to: question)
         case .read(let offset, let limit):
             lastRead = now
-            return read(from: offset, byteLimit: limit, for: question)
+            return read(from: firstReadable(from: offset), byteLimit: limit, for: question)
         case .fetch(let offset): fetch(from: offset, for: question)
         case .watch(let group, let version):
             guard let status = stream.state({ $0.groups.status(of: group) }) ?? nil, status.version > version else {
@@ -71,6 +71,11 @@ final class StreamResponder {
     }
 
     // MARK: Reading
+
+    private func firstReadable(from wanted: UInt64) -> UInt64 {
+        let offset = max(wanted, stream.firstOffset)
+        return stream.givenUp.range(from: offset).flatMap { $0.contains(offset) ? $0.upperBound : nil } ?? offset
+    }
 
     private func read(from wanted: UInt64, byteLimit: Int, for question: StreamQuestion) -> Bool {
         let offset = max(wanted, stream.firstOffset)
@@ -131,14 +136,21 @@ final class StreamResponder {
     }
 
     private func send(_ chunks: [StreamChunk], from offset: UInt64, to question: StreamQuestion) {
+        // Records that were given up stay so, even if a disk can read them again.
+        let end = stream.givenUp.range(from: offset)?.lowerBound ?? .max
         var chunks = chunks
+        while chunks.count > 1, chunks[chunks.count - 1].firstOffset >= end { chunks.removeLast() }
         chunks[0] = chunks[0].dropping(before: offset)
         reply(.chunks(chunks, stream.status), to: question)
     }
 
     private func resolve(_ position: StreamPosition, for question: StreamQuestion) {
         let status = stream.status
-        func found(_ offset: UInt64) { reply(.position(max(offset, status.firstOffset), status), to: question) }
+        func found(_ offset: UInt64) {
+            // A reader that stops at the end must not wait for last records that were given up.
+            let isAtEnd = firstReadable(from: offset) == status.nextOffset
+            reply(.position(isAtEnd ? status.nextOffset : max(offset, status.firstOffset), status), to: question)
+        }
         switch position {
         case .first: found(status.firstOffset)
         case .last: found(status.lastChunkOffset)

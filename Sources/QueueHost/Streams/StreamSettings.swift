@@ -53,7 +53,7 @@ package struct StreamSummary: Sendable {
     /// The time of the oldest message; nil if there is none.
     package let firstTime: WallTime?
     /// Records that this replica has lost, and is trying to fetch from the others.
-    package let missingRecords: UInt64
+    package let missing: OffsetRanges
     /// Messages that were dropped as duplicates since this node started.
     package let duplicateCount: UInt64
 }

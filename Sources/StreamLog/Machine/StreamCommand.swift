@@ -34,6 +34,8 @@ package enum StreamCommand: Hashable, Sendable {
     case restore(offset: UInt64)
     /// Raises the highest publishing ID of a reference to the one in a backup.
     case restoreSequence(reference: String, id: UInt64)
+    /// Lets readers continue behind records that no replica has. Needs the feature `lostStreamRanges`.
+    case giveUp(Range<UInt64>)
 
     /// The most bytes in the name of a consumer, a group or a publisher.
     package static let nameLimit = 255
@@ -59,6 +61,9 @@ extension StreamCommand {
         case .release(let group, let consumer): write(8, group, consumer)
         case .restore(let offset): write(9, nil, offset)
         case .restoreSequence(let reference, let id): write(10, reference, id)
+        case .giveUp(let offsets):
+            writer.write(11 as UInt8)
+            writer.write(offsets)
         }
     }
 
@@ -77,6 +82,7 @@ extension StreamCommand {
         case 8: self = .release(group: try reader.readName(), consumer: try reader.readVarint())
         case 9: self = .restore(offset: try reader.readOffset())
         case 10: self = .restoreSequence(reference: try reader.readName(), id: try reader.readVarint())
+        case 11: self = .giveUp(try reader.readOffsets())
         default: throw .invalid("stream command")
         }
     }

@@ -57,6 +57,11 @@ package struct StreamState: Sendable {
         case formerHistory = 2
     }
 
+    /// The most ranges in `givenUp`.
+    private static let givenUpLimit = 65_536
+    /// In a snapshot's role, announces that `givenUp` follows.
+    private static let givenUpFlag: UInt8 = 0x80
+
     package private(set) var role: Role
     /// The oldest record that is kept; equal to `nextOffset` if there is none.
     package private(set) var firstOffset: UInt64
@@ -69,6 +74,8 @@ package struct StreamState: Sendable {
     /// The highest publishing ID of each reference.
     package private(set) var sequences = NamedNumbers(limit: 4_096)
     package private(set) var groups = ConsumerGroups()
+    /// The retained offsets whose records an operator has given up. Readers skip them, and no replica fetches them.
+    package private(set) var givenUp = OffsetRanges()
 
     /// What the current entry has appended, in order. This and the next three are not part of the replicated state.
     package private(set) var appended: [StreamAppend] = []
@@ -188,7 +195,12 @@ package struct StreamState: Sendable {
         switch (command, session) {
         case (.keepHistory(let isKept), _) where role != .stream:
             role = isKept ? .history : .formerHistory
-        case (.trim(let offset), _): firstOffset = max(firstOffset, min(offset, nextOffset))
+        case (.trim(let offset), _):
+            firstOffset = max(firstOffset, min(offset, nextOffset))
+            if !givenUp.isEmpty { givenUp = givenUp.subtracting(OffsetRanges([0..<firstOffset])) }
+        case (.giveUp(let offsets), _):
+            guard givenUp.ranges.count < StreamState.givenUpLimit else { return false }
+            givenUp.insert(offsets.clamped(to: firstOffset..<nextOffset))
         case (.storeOffset(let name, let offset), _): storedOffsets.set(Bytes(name), to: offset)
         case (.deleteOffset(let name), _): storedOffsets.remove(Bytes(name))
         case (.restore(let offset), _):
@@ -220,7 +232,11 @@ package struct StreamState: Sendable {
     // MARK: Snapshots
 
     package func encode(into writer: inout ByteWriter) {
-        writer.write(role.rawValue)
+        writer.write(role.rawValue | (givenUp.isEmpty ? 0 : StreamState.givenUpFlag))
+        if !givenUp.isEmpty {
+            writer.writeVarint(UInt64(givenUp.ranges.count))
+            for offsets in givenUp.ranges { writer.write(offsets) }
+        }
         for offset in [firstOffset, nextOffset, lastChunkOffset] { writer.writeVarint(offset) }
         writer.writeOptionalVarint(restoredOffset)
         storedOffsets.encode(into: &writer)
@@ -229,8 +245,14 @@ package struct StreamState: Sendable {
     }
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        guard let role = Role(rawValue: try reader.read()) else { throw .invalid("stream role") }
+        let head = try reader.read(UInt8.self)
+        guard let role = Role(rawValue: head & ~StreamState.givenUpFlag) else { throw .invalid("stream role") }
         self.role = role
+        if head & StreamState.givenUpFlag != 0 {
+            let count = try reader.readVarint()
+            guard count <= UInt64(StreamState.givenUpLimit) else { throw .invalid("number of ranges") }
+            for _ in 0..<count { givenUp.insert(try reader.readOffsets()) }
+        }
         (firstOffset, nextOffset) = (try reader.readOffset(), try reader.readOffset())
         lastChunkOffset = try reader.readOffset()
         guard max(firstOffset, lastChunkOffset) <= nextOffset else { throw .invalid("stream offsets") }

@@ -51,3 +51,18 @@ extension OffsetRanges: CustomStringConvertible {
         return named.joined(separator: ", ") + (ranges.count > named.count ? ", …" : "")
     }
 }
+
+extension ByteWriter {
+    mutating func write(_ offsets: Range<UInt64>) {
+        writeVarint(offsets.lowerBound)
+        writeVarint(offsets.upperBound)
+    }
+}
+
+extension ByteReader {
+    mutating func readOffsets() throws(DecodingFailure) -> Range<UInt64> {
+        let (start, end) = (try readOffset(), try readOffset())
+        guard start <= end else { throw .invalid("range of offsets") }
+        return start..<end
+    }
+}

@@ -9,8 +9,9 @@ struct StatusCommand: NodeCommand {
         discussion: """
             The last two lines give the remaining fault tolerance and a summary. The exit status is 0 only if the \
             cluster is healthy: every node is up, connected to all others and has its replicas, no listener is \
-            closed, no restriction of access is misspelt, and every queue has a leader. This covers all queues, \
-            although the table shows only one page. Resource alarms are reported, but do not change the exit status.
+            closed, no restriction of access is misspelt, every queue has a leader, and no replica of a stream \
+            lacks messages. This covers all queues, although the table shows only one page. Resource alarms are \
+            reported, but do not change the exit status.
             """)
 
     @OptionGroup var connection: NodeOptions
@@ -47,6 +48,7 @@ struct StatusCommand: NodeCommand {
         }
         let wish = QueuePage.Wish(number: page ?? 1, size: pageSize)
         var report = try await ClusterReport(client, showing: format.isJSON && page == nil ? .allQueues : .page(wish))
+        try await report.findIncompleteReplicas(client)
         if !format.isJSON { await report.countFailedLinks(client) }
         if format.isJSON, let caveat = report.caveat { StandardError.write(caveat) }
         print(format.isJSON ? report.json.description : report.text)

@@ -8,10 +8,10 @@ struct StreamCommands: AsyncParsableCommand {
         commandName: "stream",
         abstract: "Lists, reads and truncates streams, and shows the offsets of their consumers.",
         discussion: """
-            Use 'warren queue' to declare or delete a stream and to manage its replicas. The commands read, offsets \
-            and truncate also work on the history of a quorum queue.
+            Use 'warren queue' to declare or delete a stream and to manage its replicas. The commands read, \
+            offsets, truncate and give-up also work on the history of a quorum queue.
             """,
-        subcommands: [List.self, Read.self, Offsets.self, Truncate.self])
+        subcommands: [List.self, Read.self, Offsets.self, Truncate.self, GiveUp.self])
 
     struct Name: ParsableArguments {
         @Argument(help: "The stream's name.")
@@ -207,6 +207,35 @@ struct StreamCommands: AsyncParsableCommand {
             let (removed, first) = (result["removed"]?.integer ?? 0, result["first_offset"]?.text ?? "")
             let text = "Removed \(removed) message\(removed == 1 ? "" : "s"). The stream now starts at offset \(first)."
             print(format.isJSON ? result.description : text)
+            return true
+        }
+    }
+
+    struct GiveUp: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "give-up", abstract: "Lets consumers continue behind messages that every replica has lost.",
+            discussion: """
+                'warren status' shows the offsets. The command fails if a replica has one of the messages or does not \
+                answer. All other messages stay, with their offsets.
+                """)
+
+        @OptionGroup var stream: Name
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: ArgumentHelp("The first lost message.", valueName: "offset"))
+        var from: Int64
+
+        @Option(help: ArgumentHelp("The last lost message.", valueName: "offset"))
+        var to: Int64
+
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let result = try await finding(stream.description) { () throws(ManagementFailure) in
+                try await client.post(
+                    stream.path + ["give-up"], ["from": .integer(from), "to": .integer(to)], isOnce: true)
+            }
+            print(format.isJSON ? result.description : "Gave up offsets \(from) to \(to). Consumers skip them.")
             return true
         }
     }

@@ -1,0 +1,49 @@
+import Gateway
+import Hummingbird
+import ManagementFormat
+import Primitives
+import StreamLog
+import Topology
+
+/// `/api/warren/streams/VHOST/NAME/give-up`: lets the readers of a stream or history continue behind lost messages.
+struct LostRanges {
+    let view: NodeView
+
+    private struct Answer: ResponseEncodable {
+        var given_up: UInt64
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.post("warren/streams/:vhost/:name/give-up") { request, context in
+            let body = try await request.json(context)
+            guard let first = try body.wholeNumber("from"), let last = try body.wholeNumber("to"), first <= last else {
+                throw HTTPError(.badRequest, message: "'from' and 'to' must be the first and the last lost offset")
+            }
+            try await giveUp(first..<last + 1, of: try StreamPath(view, context))
+            return Answer(given_up: last + 1 - first)
+        }
+    }
+
+    private func giveUp(_ offsets: Range<UInt64>, of stream: StreamPath) async throws {
+        let record: QueueRecord = try await stream.operate { operations, name, answer in
+            operations.withQueue(name, .configure, answer) { record, _ in answer(.success(record)) }
+        }
+        let topology = try await view.look { $0.topology }
+        guard topology.isEnabled(.lostStreamRanges) else {
+            throw HTTPError(.conflict, message: "messages can be given up only after all nodes have been upgraded")
+        }
+        let parts = try await view.streamHoldings(of: [record.group])[record.group] ?? []
+        if let silent = record.copies.first(where: { copy in !parts.contains { $0.node == copy.node.rawValue } }) {
+            throw HTTPError(
+                .conflict,
+                message: "\(Nodes.name(of: silent.node, in: topology)) did not answer and may have the messages; start "
+                    + "it, or force the removal of its replica")
+        }
+        let lost = parts.lost
+        guard lost.contains(offsets) else {
+            let known = lost.isEmpty ? "no messages are known to be lost" : "the lost offsets are \(lost)"
+            throw HTTPError(.conflict, message: "offsets \(OffsetRanges([offsets])) are not all lost; \(known)")
+        }
+        try await stream.operate { operations, _, answer in operations.giveUp(offsets, of: record, answer) }
+    }
+}
