@@ -95,6 +95,7 @@ package final class QueueService: MachineService {
                 output.leaderMessages.append((group, node, inner.shard, message))
             } else if case .stream(let answer) = message {
                 streams.replicas[group]?.repair.receive(answer, from: node)
+                streams.replicas[group]?.lag.receive(answer)
             }
         default: throw .invalid("peer message kind")
         }

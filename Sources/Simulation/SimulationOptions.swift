@@ -44,7 +44,8 @@ package struct SimulationOptions: Sendable {
         self.duration = duration
         self.plant = plant
         self.losesRecords = losesRecords || plant == .lostRecordsVote
-        self.hasStreams = hasStreams || plant?.streamBug != nil || scenario == .trimmedStream
+        self.hasStreams =
+            hasStreams || plant?.streamBug != nil || scenario == .trimmedStream || scenario == .stalledReplica
         self.hasShovels = hasShovels || plant?.needsShovels == true
         self.hasMQTT = hasMQTT || plant?.mqttBug != nil || scenario == .mqttCutLink
         self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true

@@ -21,7 +21,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "metadata-lease-ignored", "declared-before-fence",
         "receipt-before-confirm", "ack-across-subscriptions", "snapshot-forgets-sequences",
         "snapshot-before-stream-sync", "install-without-records", "trim-too-much", "read-past-gap",
-        "release-unverified",
+        "release-unverified", "readers-kept-waiting",
         "shovel-repeat-stored", "refused-message-overtaken", "old-shovel-consumer-kept", "shovel-ignores-refusal",
         "shovel-drops-redelivery", "puback-before-store", "packet-ids-forgotten", "pubrel-before-store",
         "deliveries-renumbered", "wills-lost-with-node", "suback-before-mesh", "claim-ignored", "link-credit-ignored",

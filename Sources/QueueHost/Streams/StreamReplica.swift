@@ -16,6 +16,7 @@ final class StreamReplica {
     private(set) lazy var server = StreamResponder(self)
     private(set) lazy var repair = StreamRepair(self)
     private lazy var trimmer = StreamTrimmer(self)
+    private(set) lazy var lag = StreamLagCheck(self)
     private(set) lazy var handover = StreamHandover(self)
 
     /// What the files held after the last job; nil until they have been opened.

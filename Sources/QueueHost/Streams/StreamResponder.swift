@@ -13,14 +13,23 @@ final class StreamResponder {
     /// refused request is repeated after a pause.
     private static let limits = (reading: 64, waiting: 65_536)
 
+    /// A consumer tries another replica if the files take this long. It still accepts the late answer.
+    private static let fileTimeout = Interval.seconds(2)
+
+    private typealias Waiting = (question: StreamQuestion, expiry: Instant)
+
     private unowned let stream: StreamReplica
-    /// Reads and watches that cannot be answered yet, oldest first.
-    private var waiting: [(question: StreamQuestion, expiry: Instant)] = []
+    /// The reads and the watches that cannot be answered yet, oldest first. They are kept apart, so that an append
+    /// costs nothing for the inactive members of consumer groups.
+    private var reads: [Waiting] = []
+    private var watches: [Waiting] = []
     /// What the waiting requests were last compared with.
     private var seen = (end: UInt64(0), groups: UInt64(0))
     private var lastRead: Instant?
-    /// The reads of the files that are under way.
-    private var readCount = 0
+    /// The reads of the files that are under way, oldest first.
+    private var fileReads = Ring<Waiting>()
+    /// How many of those have taken too long. Their senders have been told to ask another replica.
+    private var lateCount = 0
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
@@ -39,11 +48,17 @@ final class StreamResponder {
     /// Answers a request, now or later. For those that need the leader, a quorum has confirmed this one.
     func answer(_ question: StreamQuestion) {
         guard !answersNow(question) else { return }
-        guard !stream.repair.isInstalling, waiting.count < StreamResponder.limits.waiting else {
-            return refuse(question)
+        guard !stream.repair.isInstalling, !stream.lag.isBehind,
+            reads.count + watches.count < StreamResponder.limits.waiting
+        else { return refuse(question) }
+        let expiry = now + StreamRequest.pollTime
+        if case .watch = question.request {
+            watches.append((question, expiry))
+        } else {
+            reads.append((question, expiry))
+            stream.lag.start()
         }
-        waiting.append((question, now + StreamRequest.pollTime))
-        stream.wake(at: waiting[0].expiry)
+        stream.wake(at: expiry)
     }
 
     /// Returns false if the request has to wait for the stream.
@@ -112,11 +127,13 @@ final class StreamResponder {
     }
 
     private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for question: StreamQuestion) {
-        guard readCount < StreamResponder.limits.reading else { return refuse(question) }
-        readCount += 1
+        guard fileReads.count < StreamResponder.limits.reading else { return refuse(question) }
+        fileReads.append((question, now + StreamResponder.fileTimeout))
+        stream.wake(at: now + StreamResponder.fileTimeout)
         let offset = offsets.lowerBound
         stream.submit(.read(from: offset, byteLimit: byteLimit)) { [unowned self] result in
-            readCount -= 1
+            fileReads.popFirst()
+            lateCount = max(0, lateCount - 1)
             guard offset >= stream.firstOffset else { return answer(question) }
             var chunks = Array(result.chunks.prefix { $0.endOffset <= offsets.upperBound })
             // A reader with a small share of its gateway's memory must not hold whole blocks.
@@ -175,36 +192,55 @@ final class StreamResponder {
 
     /// Answers the waiting requests that new records or a changed consumer group satisfy.
     func stateChanged() {
-        guard !waiting.isEmpty else { return }
-        let current = (end: stream.writer.availableEnd, groups: stream.state { $0.groups.version } ?? 0)
-        guard current != seen else { return }
-        seen = current
-        var requests = waiting
-        waiting = []
+        if !reads.isEmpty, stream.writer.availableEnd != seen.end {
+            seen.end = stream.writer.availableEnd
+            retry(\.reads)
+        }
+        if !watches.isEmpty, let version = stream.state({ $0.groups.version }), version != seen.groups {
+            seen.groups = version
+            retry(\.watches)
+        }
+    }
+
+    private func retry(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>) {
+        var requests = self[keyPath: list]
+        self[keyPath: list] = []
         requests.removeAll { answersNow($0.question) }
-        waiting = requests
+        self[keyPath: list] = requests
     }
 
     func expireWaiting() {
-        let count = waiting.partitioningIndex { $0.expiry > now }
+        if stream.lag.isCutOff(hasReaders: !reads.isEmpty) { refuseAll(\.reads) }
+        expire(\.reads, with: .chunks([], stream.status))
+        expire(\.watches, with: .group(nil))
+        while lateCount < fileReads.count {
+            let (question, expiry) = fileReads[lateCount]
+            guard expiry <= now else { return stream.wake(at: expiry) }
+            // A replica that fetches adapts its own timeout, and would drop the late answer.
+            if case .read = question.request { refuse(question) }
+            lateCount += 1
+        }
+    }
+
+    private func expire(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>, with answer: StreamReply) {
+        let count = self[keyPath: list].partitioningIndex { $0.expiry > now }
         // Without a leader this replica may be cut off, and the gateway should try another.
         let isCutOff = stream.queue?.replica.leader == nil
-        for (question, _) in waiting[..<count] {
-            if isCutOff {
-                refuse(question)
-            } else if case .watch = question.request {
-                reply(.group(nil), to: question)
-            } else {
-                reply(.chunks([], stream.status), to: question)
-            }
+        for (question, _) in self[keyPath: list][..<count] {
+            if isCutOff { refuse(question) } else { reply(answer, to: question) }
         }
-        waiting.removeFirst(count)
-        if let next = waiting.first { stream.wake(at: next.expiry) }
+        self[keyPath: list].removeFirst(count)
+        if let next = self[keyPath: list].first { stream.wake(at: next.expiry) }
     }
 
     /// Sends the waiting requests to other replicas.
     func refuseWaiting() {
-        for (question, _) in waiting { refuse(question) }
-        waiting = []
+        refuseAll(\.reads)
+        refuseAll(\.watches)
+    }
+
+    private func refuseAll(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>) {
+        for (question, _) in self[keyPath: list] { refuse(question) }
+        self[keyPath: list] = []
     }
 }

@@ -51,6 +51,7 @@ extension PlantedBug {
         case .trimTooMuch: "stream retention"
         case .readPastGap: "stream offsets"
         case .releaseUnverified: "last copy"
+        case .readersKeptWaiting: "consumer progress"
         case .shovelRepeatStored: "links move once"
         case .refusedMessageOvertaken, .oldShovelConsumerKept: "links keep order"
         case .shovelIgnoresRefusal, .shovelDropsRedelivery: "links lose nothing"

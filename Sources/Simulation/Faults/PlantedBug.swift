@@ -147,6 +147,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case readPastGap = "read-past-gap"
     /// A member that leaves a stream deletes its files before the leader has verified its own.
     case releaseUnverified = "release-unverified"
+    /// A follower that gets no entries of a stream keeps its consumers waiting.
+    case readersKeptWaiting = "readers-kept-waiting"
     /// A queue stores a message again that a shovel repeats.
     case shovelRepeatStored = "shovel-repeat-stored"
     /// A queue that has refused a shovel's message accepts its next one.
@@ -230,6 +232,7 @@ extension PlantedBug {
         case .trimTooMuch: .trimsTooMuch
         case .readPastGap: .readsPastGaps
         case .releaseUnverified: .releasesUnverified
+        case .readersKeptWaiting: .keepsReadersWaiting
         default: nil
         }
     }

@@ -19,6 +19,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case uncommittedPromotion = "uncommitted-promotion"
     case unreadableSegment = "unreadable-segment"
     case trimmedStream = "trimmed-stream"
+    case stalledReplica = "stalled-replica"
     case mqttCutLink = "mqtt-cut-link"
 
     /// The coverage point that shows that a run has produced the intended situation.
@@ -36,6 +37,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .uncommittedPromotion: .uncommittedPromotion
         case .unreadableSegment: .unreadableSegment
         case .trimmedStream: .trimAfterSnapshot
+        case .stalledReplica: .streamDelivery
         case .mqttCutLink: .mqttAcrossCut
         }
     }
@@ -52,6 +54,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .damagedLeader: try StorageScenarios(script: script).damageLeader()
         case .unreadableSegment: try StorageScenarios(script: script).retireUnreadableSegments()
         case .trimmedStream: try StorageScenarios(script: script).restartAfterTrim()
+        case .stalledReplica: try StorageScenarios(script: script).stallStreamFollower()
         case .interruptedTransfer: try MemberScenarios(script: script).electAfterInterruptedTransfers()
         case .survivorInTransfer: try MemberScenarios(script: script).loseMajorityDuringTransfer()
         case .survivorAheadOfMetadata: try MemberScenarios(script: script).loseMajorityDuringMove()
@@ -70,6 +73,7 @@ extension PlantedBug {
         case .unpacedElections: .massPause
         case .damagedLeaderCampaigns: .damagedLeader
         case .unconfirmedRead: .deposedLeader
+        case .readersKeptWaiting: .stalledReplica
         default: nil
         }
     }
@@ -107,7 +111,7 @@ extension FaultPlan {
             disks.majority = .seconds(1)
         case .trimmedStream: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
-            .shortFaults, .deposedLeader:
+            .shortFaults, .deposedLeader, .stalledReplica:
             break
         }
     }

@@ -63,6 +63,29 @@ struct StorageScenarios {
         return try script.unwrap(large.max { $0.index < $1.index }, "entry with a message")
     }
 
+    /// A follower gets no entries, because its disk stalls or its link to the leader is cut. Its consumers have to read
+    /// from the other replicas meanwhile.
+    func stallStreamFollower() throws {
+        let streams = try script.unwrap(simulation.streams, "stream workload")
+        try script.wait("the stream is read") { streams.slowestConsumer(of: "stream-0") ?? 0 > 0 }
+        let group = try script.unwrap(simulation.checker.topology.queue("stream-0", vhost: "/"), "stream").group
+        let (leader, others) = try script.roles(in: group)
+        let isCut = simulation.options.seed.isMultiple(of: 2)
+        try script.wait("a consumer reads from the follower") { streams.holdConsumers(of: "stream-0", on: others[0]) }
+        let end = simulation.now + .seconds(25)
+        if isCut { script.cut(leader, others[0]) } else { try script.process(others[0]).diskStalledUntil = end }
+        while simulation.now < end {
+            let offset = streams.checker.models[group]?.status.nextOffset ?? 0
+            try script.wait("all consumers reach \(offset)", invariant: "consumer progress", within: .seconds(5)) {
+                streams.slowestConsumer(of: "stream-0") ?? 0 >= offset
+            }
+            try script.sleep(.milliseconds(500))
+        }
+        guard isCut else { return }
+        simulation.network.heal(leader, others[0])
+        simulation.network.heal(others[0], leader)
+    }
+
     /// A restarted leader has deleted records that its snapshot still names, and needs for its quorum a follower that
     /// has to install that snapshot.
     func restartAfterTrim() throws {

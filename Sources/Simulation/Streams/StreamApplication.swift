@@ -27,6 +27,8 @@ final class StreamApplication {
     /// The offset after the last message that it received.
     private(set) var nextOffset: UInt64 = 0
     var isActiveMember = false
+    /// Whether it never reconnects of its own accord.
+    var staysConnected = false
 
     init(
         _ simulation: Simulation, _ workload: StreamWorkload, number: UInt64, stream: String, role: Role,
@@ -40,6 +42,8 @@ final class StreamApplication {
 
     /// The name under which a stream deduplicates its messages.
     var reference: String { "publisher-\(number)" }
+
+    var node: NodeID? { link?.process.node }
 
     var unfinishedWork: String? {
         guard link != nil else { return "a client of \(stream) is not connected" }
@@ -68,7 +72,7 @@ final class StreamApplication {
         guard let link else { return connect(to: process) }
         guard link.process === process else { return }
         guard link.client.isOpen else { return disconnect() }
-        guard !simulation.isDraining else { return }
+        guard !simulation.isDraining, !staysConnected else { return }
         simulation.countOperation()
         if random.oneIn(role == .publisher ? 200 : 40) {
             disconnect()

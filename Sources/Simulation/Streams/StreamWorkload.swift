@@ -91,6 +91,25 @@ final class StreamWorkload {
         for application in applications { application.crashed(process) }
     }
 
+    // MARK: Consumers
+
+    private func consumers(of stream: String) -> [StreamApplication] {
+        applications.filter { $0.stream == stream && $0.role == .consumer }
+    }
+
+    /// The offset after the last message that all consumers of a stream have received.
+    func slowestConsumer(of stream: String) -> UInt64? { consumers(of: stream).map(\.nextOffset).min() }
+
+    /// If a consumer of a stream is on a node and all have caught up, makes them keep their connections from now on.
+    func holdConsumers(of stream: String, on node: NodeID) -> Bool {
+        let consumers = consumers(of: stream)
+        guard consumers.contains(where: { $0.node == node }), consumers.allSatisfy({ $0.unfinishedWork == nil }) else {
+            return false
+        }
+        for consumer in consumers { consumer.staysConnected = true }
+        return true
+    }
+
     // MARK: Members
 
     /// Removes a member of a stream or adds one, without the check that the HTTP API makes first.

@@ -42,6 +42,8 @@ package enum StreamBug: Sendable {
     case readsPastGaps
     /// A leaving member deletes its files before the leader has verified its own.
     case releasesUnverified
+    /// A follower that gets no entries keeps its readers waiting.
+    case keepsReadersWaiting
 }
 
 /// The replicated state of a stream, or of a queue's history. It holds no messages, so its size does not depend on the

@@ -1,0 +1,59 @@
+import Primitives
+import QueueClient
+import Replication
+import StreamLog
+
+/// Finds out whether a follower's readers wait because the stream is idle, or because this replica gets no entries.
+///
+/// The follower cannot tell from its own log, because a leader stops sending to a stalled disk and a cut link brings
+/// nothing. It therefore asks the leader where the stream ends.
+final class StreamLagCheck {
+    /// How long readers wait without a new record before the leader is asked, and how long it may take to answer.
+    private static let interval = Interval.seconds(1)
+
+    private unowned let stream: StreamReplica
+    /// The end of the stream in the leader's last answer.
+    private var leaderEnd: UInt64 = 0
+    /// The request that the leader has not answered yet.
+    private var question: UInt64?
+    /// The next check, and the replica's end when it was scheduled; nil while no reader waits.
+    private var next: (time: Instant, end: UInt64)?
+
+    init(_ stream: StreamReplica) { self.stream = stream }
+
+    /// Whether the leader is known to have records that this replica does not have yet.
+    var isBehind: Bool { stream.writer.availableEnd < leaderEnd }
+
+    /// A reader has begun to wait.
+    func start() {
+        guard next == nil, !stream.service.planted(.keepsReadersWaiting) else { return }
+        let time = stream.host.now + StreamLagCheck.interval
+        next = (time, stream.writer.availableEnd)
+        stream.wake(at: time)
+    }
+
+    /// Makes the check that is due, and returns whether waiting readers should try another replica.
+    func isCutOff(hasReaders: Bool) -> Bool {
+        guard let (time, end) = next else { return false }
+        guard stream.host.now >= time else {
+            stream.wake(at: time)
+            return false
+        }
+        let isUnanswered = question.take() != nil
+        next = nil
+        guard hasReaders else { return false }
+        start()
+        guard stream.writer.availableEnd == end, stream.queue?.replica.leaderSince == nil else { return false }
+        guard let leader = stream.host.leaderHint(for: stream.group).node, leader != stream.host.node else {
+            return true
+        }
+        question = stream.service.ask(leader, .read(from: 0, byteLimit: 0), group: stream.group)
+        return isUnanswered
+    }
+
+    func receive(_ answer: StreamAnswer) {
+        guard answer.id == question, case .chunks(_, let status) = answer.reply else { return }
+        (question, leaderEnd) = (nil, status.nextOffset)
+        if isBehind { stream.server.refuseWaiting() }
+    }
+}
