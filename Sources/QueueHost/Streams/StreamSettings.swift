@@ -6,7 +6,6 @@ package import Topology
 package struct StreamSettings: Sendable {
     /// Larger segments would only delay the freeing of space, whatever `stream-max-segment-size-bytes` allows.
     private static let largestSegment: UInt64 = 64 << 20
-    private static let smallestSegment: UInt64 = 4 << 10
 
     /// `formerHistory` for a queue that is to keep no history.
     package private(set) var role = StreamState.Role.formerHistory
@@ -31,13 +30,13 @@ package struct StreamSettings: Sendable {
         requestedSegment = number("stream-max-segment-size-bytes") ?? requestedSegment
     }
 
-    /// Files are deleted whole, so each holds at most an eighth of what is retained.
+    /// Files are deleted whole, so each holds at most an eighth of what is retained, unless that is below `least`.
     ///
-    /// - Parameter least: the smallest size that the stream can ask for, because every file costs memory and a sync.
+    /// - Parameter least: the smallest size, because every file costs memory and a sync.
     func segmentLimits(least: Int) -> SegmentLimits {
-        let share = max((retention.maxBytes ?? .max) / 8, StreamSettings.smallestSegment)
+        let wanted = min(requestedSegment, (retention.maxBytes ?? .max) / 8)
         return SegmentLimits(
-            bytes: Int(min(max(requestedSegment, UInt64(least)), share, StreamSettings.largestSegment)),
+            bytes: Int(min(max(wanted, UInt64(least)), StreamSettings.largestSegment)),
             duration: retention.maxAge.map { max($0 / 8, 1_000) })
     }
 }
