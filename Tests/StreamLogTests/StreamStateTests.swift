@@ -71,6 +71,15 @@ private func restored(_ state: StreamState) throws -> StreamState {
 }
 
 @Suite struct StreamStateTests {
+    @Test(arguments: [UInt32(5), 6]) func forgetsOffsetsBeforeTheFirstOneFirst(version: UInt32) {
+        var state = StreamState(role: .stream, initialOffset: 100)
+        state.begin(time: .zero, term: Term(1), version: version)
+        _ = state.apply(.storeOffset(name: "nightly", offset: 99), from: nil)
+        for number in 0..<65_536 { _ = state.apply(.storeOffset(name: "\(number)", offset: 7), from: nil) }
+        #expect(state.storedOffsets[Bytes("nightly")] == (version == 6 ? 99 : nil))
+        #expect(state.storedOffsets.evictedCount == (version == 6 ? 0 : 16_384))
+    }
+
     @Test func keepsTheRetainedPartOfRangesThatWereGivenUp() throws {
         var replica = Replica()
         replica.publish(Array(repeating: [1, 2, 3], count: 20))

@@ -31,6 +31,8 @@ final class StreamReplica {
     private var hasEnded = false
     /// The role after the last entry.
     private var role: StreamState.Role?
+    /// The names that the machine had forgotten after the last entry.
+    private var evicted = (offsets: 0, sequences: 0)
     /// The failure that was logged last; nil after a successful write.
     private var reportedFailure: DiskFailure?
 
@@ -120,6 +122,7 @@ final class StreamReplica {
     /// The machine has taken the state of a snapshot, whose records are in the files.
     func restored() {
         guard let status = state({ $0.status }) else { return }
+        evicted = (0, 0)
         writer.restart(at: status.nextOffset)
         raiseFirstOffset(to: status.firstOffset)
         noteGivenUp()
@@ -135,11 +138,27 @@ final class StreamReplica {
         if !appended.isEmpty { writer.add(appended, of: entry) }
         raiseFirstOffset(to: first)
         noteGivenUp()
+        reportEvictions()
         if role != self.role {
             self.role = role
             setNeedsReview()
         }
         server.stateChanged()
+    }
+
+    private func reportEvictions() {
+        guard let counts = state({ ($0.storedOffsets.evictedCount, $0.sequences.evictedCount) }), counts != evicted
+        else { return }
+        let news = [
+            (counts.0 - evicted.offsets, "stored offsets of consumers"),
+            (counts.1 - evicted.sequences, "sequences of publishers"),
+        ]
+        evicted = counts
+        for (count, kind) in news where count > 0 && queue?.replica.isReplaying == false {
+            host.report(
+                "the stream has too many names, and forgot the \(count) \(kind) that were written longest ago",
+                about: group, isFault: true)
+        }
     }
 
     private func noteGivenUp() { if let ranges = state({ $0.givenUp }) { giveUp(ranges) } }

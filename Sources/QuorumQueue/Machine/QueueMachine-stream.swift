@@ -40,7 +40,7 @@ extension QueueMachine {
             case .keepHistory(true): stream = StreamState(role: .history)
             default: return true
             }
-            stream?.begin(time: time, term: entry.term)
+            stream?.begin(time: time, term: entry.term, version: version)
         }
         return stream?.apply(embedded.command, from: session.map { StreamSessionID($0) }) ?? true
     }

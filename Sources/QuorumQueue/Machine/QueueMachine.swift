@@ -118,7 +118,7 @@ public struct QueueMachine: Sendable {
         }
         appliedIndex = entry.index
         time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
-        stream?.begin(time: time, term: entry.term)
+        stream?.begin(time: time, term: entry.term, version: version)
         guard entry.header.kind == .commands else { return }
         let formerlyActive = activeCreditConsumer
         wake()

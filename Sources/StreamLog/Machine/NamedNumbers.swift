@@ -6,12 +6,15 @@ package struct NamedNumber: Hashable, Sendable {
     package let value: UInt64
 }
 
-/// A bounded table of numbers by name. When it is full, the quarter that was written longest ago is forgotten.
+/// A bounded table of numbers by name. When it is full, up to a quarter is forgotten: the obsolete numbers first, and
+/// otherwise those that were written longest ago.
 package struct NamedNumbers: Sendable {
     private let limit: Int
     /// By bytes, because different strings can compare equal.
     private var items: [Bytes: (value: UInt64, written: UInt64)] = [:]
     private var writeCount: UInt64 = 0
+    /// How many numbers that were not obsolete this process has forgotten. It is not part of the replicated state.
+    package private(set) var evictedCount = 0
 
     init(limit: Int) { self.limit = limit }
 
@@ -26,15 +29,25 @@ package struct NamedNumbers: Sendable {
         }
     }
 
-    mutating func set(_ name: Bytes, to value: UInt64) {
+    /// - Parameter floor: numbers below it are obsolete.
+    mutating func set(_ name: Bytes, to value: UInt64, obsoleteBelow floor: UInt64 = 0) {
         writeCount += 1
         if let index = items.index(forKey: name) { return items.values[index] = (value, writeCount) }
-        if items.count >= limit {
-            let oldestKept = items.values.map(\.written).sorted()[limit / 4]
-            items = items.filter { $0.value.written >= oldestKept }
-        }
+        if items.count >= limit { evict(obsoleteBelow: floor) }
         // The name may be a slice of a log entry, which must not stay in memory.
         items[name.compacted()] = (value, writeCount)
+    }
+
+    private mutating func evict(obsoleteBelow floor: UInt64) {
+        func rank(_ item: (value: UInt64, written: UInt64)) -> (Int, UInt64) {
+            (item.value < floor ? 0 : 1, item.written)
+        }
+        let obsolete = items.values.count { $0.value < floor }
+        // Making room for only a few names would sort the table again and again.
+        let count = obsolete > limit / 64 ? min(obsolete, limit / 4) : limit / 4
+        let firstKept = items.values.map(rank).sorted { $0 < $1 }[count]
+        items = items.filter { rank($0.value) >= firstKept }
+        evictedCount += max(0, count - obsolete)
     }
 
     mutating func remove(_ name: Bytes) { items[name] = nil }

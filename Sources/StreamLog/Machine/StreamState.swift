@@ -79,12 +79,13 @@ package struct StreamState: Sendable {
     /// The retained offsets whose records an operator has given up. Readers skip them, and no replica fetches them.
     package private(set) var givenUp = OffsetRanges()
 
-    /// What the current entry has appended, in order. This and the next three are not part of the replicated state.
+    /// What the current entry has appended, in order. This and the next four are not part of the replicated state.
     package private(set) var appended: [StreamAppend] = []
     /// Messages that were dropped as duplicates since this process started.
     package private(set) var duplicateCount: UInt64 = 0
     private var time = WallTime.zero
     private var epoch: UInt64 = 0
+    private var evictsObsoleteOffsetsFirst = false
 
     package init(role: Role, initialOffset: UInt64 = 0) {
         self.role = role
@@ -101,7 +102,10 @@ package struct StreamState: Sendable {
     // MARK: Applying
 
     /// Starts the next log entry.
-    package mutating func begin(time: WallTime, term: Term) {
+    ///
+    /// - Parameter version: the machine version of the queue.
+    package mutating func begin(time: WallTime, term: Term, version: UInt32 = 1) {
+        evictsObsoleteOffsetsFirst = version >= 6
         appended.removeAll(keepingCapacity: appended.capacity <= 16)
         (self.time, epoch) = (time, term.rawValue)
     }
@@ -203,7 +207,10 @@ package struct StreamState: Sendable {
         case (.giveUp(let offsets), _):
             guard givenUp.ranges.count < StreamState.givenUpLimit else { return false }
             givenUp.insert(offsets.clamped(to: firstOffset..<nextOffset))
-        case (.storeOffset(let name, let offset), _): storedOffsets.set(Bytes(name), to: offset)
+        case (.storeOffset(let name, let offset), _):
+            // A stored offset is that of the last message processed, so the one before the first is still of use.
+            let floor = evictsObsoleteOffsetsFirst ? max(firstOffset, 1) - 1 : 0
+            storedOffsets.set(Bytes(name), to: offset, obsoleteBelow: floor)
         case (.deleteOffset(let name), _): storedOffsets.remove(Bytes(name))
         case (.restore(let offset), _):
             if role == .stream, firstOffset == nextOffset, offset >= nextOffset {
