@@ -157,10 +157,12 @@ final class StreamRepair {
     private func skip(_ gap: Range<UInt64>, peers: [NodeID]) {
         let answers = refusals.compactMapValues { $0 }
         refusals = [:]
-        let isLost = peers.allSatisfy { answers[$0] != nil }
+        // Metadata that is still being replayed may not name all replicas.
+        let knowsAllPeers = host.isMetadataCurrent && host.topology.queue(group: stream.group) != nil
+        let isLost = knowsAllPeers && peers.allSatisfy { answers[$0] != nil }
         if !isLost && installation != nil {
             let leader = host.leaderHint(for: stream.group).node
-            if leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reported.waitEnd {
+            if knowsAllPeers, leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reported.waitEnd {
                 reported.waitEnd = gap.upperBound
                 host.report(
                     "the leader has lost offset \(gap.lowerBound) of the stream; this replica catches up only after "
