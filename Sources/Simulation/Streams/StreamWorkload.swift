@@ -123,6 +123,8 @@ final class StreamWorkload {
             let others = record.members.filter { $0 != node }
             let members = others == record.members ? (others + [node]).sorted() : others
             guard let leader = simulation.pick(members) else { return }
+            // Readers and the scrub find most damage within a second, which is too soon to meet a removal by chance.
+            if members.count < record.members.count { damage(simulation.damagedNode, in: record.group) }
             simulation.trace.tell("\(name) is to have the members \(members)")
             _ = process.propose(.setQueueMembers(record.id, members, preferredLeader: leader))
         }
@@ -131,9 +133,11 @@ final class StreamWorkload {
     // MARK: Damage
 
     /// Overwrites, loses or makes unreadable a part of one of a node's stream files.
-    func damage(_ node: NodeID) {
+    func damage(_ node: NodeID, in only: GroupID? = nil) {
         let disk = simulation.disk(of: node)
-        let names = ((try? disk.list()) ?? []).filter { StreamFileName($0) != nil }
+        let names = ((try? disk.list()) ?? []).filter { name in
+            StreamFileName(name).map { $0.group == only ?? $0.group } ?? false
+        }
         guard !names.isEmpty, let store = simulation.volume(of: node).store else { return }
         let name = names[Int(random.next(below: UInt64(names.count)))]
         guard let file = disk.find(name), disk.count(of: file) > 0, let group = StreamFileName(name)?.group,
