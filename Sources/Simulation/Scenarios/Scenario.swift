@@ -109,9 +109,11 @@ extension FaultPlan {
         case .survivorAheadOfMetadata:
             nodes = 5
             disks.majority = .seconds(1)
+        // A follower that is offered a snapshot sends its readers away in any case.
+        case .stalledReplica: shard = ShardConfiguration()
         case .trimmedStream: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
-            .shortFaults, .deposedLeader, .stalledReplica:
+            .shortFaults, .deposedLeader:
             break
         }
     }
