@@ -7,7 +7,7 @@ public struct StreamQuestion: Sendable {
     package let gateway: GatewayID
     /// Comes back with the answer.
     package let id: UInt64
-    package let request: StreamRequest
+    package var request: StreamRequest
 
     /// - Parameter serial: a number that the sender uses once in this incarnation. A replica may still hold a request
     ///   of the previous process, whose answer must not be taken for this one's.

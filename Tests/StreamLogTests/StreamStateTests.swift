@@ -3,7 +3,7 @@ import StreamLog
 import Testing
 
 /// Applies entries to a `StreamState`, and collects the complete chunks.
-private struct Replica {
+struct Replica {
     var state = StreamState(role: .stream)
     var chunks: [StreamChunk] = []
     private var index: UInt64 = 0
@@ -63,7 +63,7 @@ private func encoded(_ state: StreamState) -> Bytes {
     return writer.take()
 }
 
-private func restored(_ state: StreamState) throws -> StreamState {
+func restored(_ state: StreamState) throws -> StreamState {
     try encoded(state).withUnsafeBytes {
         var reader = ByteReader($0)
         return try StreamState(decoding: &reader)

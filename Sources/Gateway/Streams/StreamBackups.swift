@@ -2,6 +2,7 @@ package import Primitives
 import QueueClient
 import QuorumQueue
 package import StreamLog
+package import Topology
 
 /// Why a part of a stream's backup was not read or restored.
 package enum StreamBackupFailure: Error, Sendable {
@@ -13,67 +14,155 @@ package enum StreamBackupFailure: Error, Sendable {
     /// Publishers are blocked for this reason.
     case alarm(String)
     case tooLarge(limit: Int)
+    /// The cluster lacks the feature `streamCopies`.
+    case needsUpgrade
 }
 
-/// Saves and restores streams through one event loop.
+/// Saves, restores and copies streams and the histories of queues through one event loop.
 package struct StreamBackups {
+    package typealias Answer<Value> = (Result<Value, StreamBackupFailure>) -> Void
+
+    /// How long all running replicas have to lack a record before a backup goes on without it. A replica that has just
+    /// started may lack records only because it has not yet applied the trim that removed them.
+    private static let lossDelay = Interval.seconds(3)
+
     private let broker: BrokerLoop
 
     package init(_ broker: BrokerLoop) { self.broker = broker }
 
-    /// Reads a part of a stream for a backup.
-    ///
-    /// - Parameter offset: where the part starts, unless retention has removed that record. With nil, the part lies at
-    ///   the stream's end and holds the stored offsets and the publisher sequences instead of chunks.
-    package func backUp(
-        stream group: GroupID, from offset: UInt64?,
-        _ answer: @escaping (Result<StreamBackupPart, StreamBackupFailure>) -> Void
-    ) {
-        func ask(_ request: StreamRequest, _ use: @escaping (StreamReply) -> Void) {
-            broker.streams.ask(request, of: group, timeout: broker.configuration.operationTimeout) { result in
-                switch result {
-                case .success(let reply): use(reply)
-                case .failure(.streamDeleted): answer(.failure(.streamDeleted))
-                case .failure(.timedOut): answer(.failure(.unavailable))
-                }
-            }
-        }
-        guard let offset else {
-            // The sequences are read first, so that they never cover a message that the backup lacks.
-            return ask(.tracking) { tracking in
-                ask(.resolve(.next)) { reply in
-                    guard case .tracking(let offsets, let sequences) = tracking, case .position(let end, _) = reply
-                    else { return answer(.failure(.unavailable)) }
-                    var part = StreamBackupPart([], orAt: end)
-                    (part.storedOffsets, part.sequences) = (offsets, sequences)
-                    answer(.success(part))
-                }
-            }
-        }
-        ask(.resolve(.offsetOrNext(offset))) { reply in
-            guard case .position(let start, let status) = reply else { return answer(.failure(.unavailable)) }
-            guard start < status.nextOffset else { return answer(.success(StreamBackupPart([], orAt: start))) }
-            ask(.read(from: start, byteLimit: StreamRequest.readLimit)) { reply in
-                guard case .chunks(let chunks, _) = reply, let first = chunks.first, first.endOffset > start else {
-                    return answer(.failure(.unavailable))
-                }
-                answer(.success(StreamBackupPart(chunks.map { $0.dropping(before: start) }, orAt: start)))
+    private var hasCopies: Bool { broker.node.topology.isEnabled(.streamCopies) }
+
+    @discardableResult
+    private func ask<Value>(
+        _ request: StreamRequest, of group: GroupID, _ answer: @escaping Answer<Value>,
+        onMissing: ((NodeID, UInt64) -> Void)? = nil, _ use: @escaping (StreamReply) -> Void
+    ) -> UInt64 {
+        broker.streams.ask(request, of: group, timeout: broker.configuration.operationTimeout, onMissing: onMissing) {
+            switch $0 {
+            case .success(let reply): use(reply)
+            case .failure(.streamDeleted): answer(.failure(.streamDeleted))
+            case .failure: answer(.failure(.unavailable))
             }
         }
     }
 
+    // MARK: Reading
+
+    /// Reads the state of a stream at one moment.
+    package func checkpoint(of group: GroupID, withNames: Bool, _ answer: @escaping Answer<StreamCheckpoint>) {
+        guard hasCopies else { return answer(.failure(.needsUpgrade)) }
+        ask(.checkpoint(withNames: withNames), of: group, answer) { reply in
+            if case .checkpoint(let state) = reply { answer(.success(state)) } else { answer(.failure(.unavailable)) }
+        }
+    }
+
+    /// Reads the last part of a backup. It lies at the stream's end, and holds the stored offsets and the publisher
+    /// sequences instead of chunks.
+    package func backUpEnd(of group: GroupID, _ answer: @escaping Answer<StreamBackupPart>) {
+        func part(at end: UInt64, _ offsets: [NamedNumber], _ sequences: [NamedNumber]) -> StreamBackupPart {
+            var part = StreamBackupPart([], orAt: end)
+            (part.storedOffsets, part.sequences) = (offsets, sequences)
+            return part
+        }
+        guard !hasCopies else {
+            return checkpoint(of: group, withNames: true) { result in
+                answer(result.map { part(at: $0.offsets.upperBound, $0.storedOffsets, $0.sequences) })
+            }
+        }
+        // An older leader needs two requests. In this order, the sequences never cover a message that the backup lacks.
+        ask(.tracking, of: group, answer) { tracking in
+            ask(.resolve(.next), of: group, answer) { reply in
+                guard case .tracking(let offsets, let sequences) = tracking, case .position(let end, _) = reply
+                else { return answer(.failure(.unavailable)) }
+                answer(.success(part(at: end, offsets, sequences)))
+            }
+        }
+    }
+
+    /// Reads the part that starts at an offset, unless retention has removed that record.
+    package func backUp(stream group: GroupID, from offset: UInt64, _ answer: @escaping Answer<StreamBackupPart>) {
+        ask(.resolve(.offsetOrNext(offset)), of: group, answer) { reply in
+            guard case .position(let start, let status) = reply else { return answer(.failure(.unavailable)) }
+            let first = max(offset, status.firstOffset)
+            // The position lies behind the stream's last records if they were given up.
+            guard start <= first else { return answer(.success(StreamBackupPart(lost: first..<start, .givenUp))) }
+            guard start < status.nextOffset else { return answer(.success(StreamBackupPart([], orAt: start))) }
+            read(group, from: start, answer)
+        }
+    }
+
+    private func read(_ group: GroupID, from start: UInt64, _ answer: @escaping Answer<StreamBackupPart>) {
+        var (request, lacking) = (UInt64(0), [NodeID: (until: UInt64, since: Instant)]())
+        func note(_ node: NodeID, lacksUntil end: UInt64) {
+            lacking[node] = (end, lacking[node]?.since ?? broker.now)
+            let running = (broker.node.topology.queue(group: group)?.members ?? []).filter(broker.node.isUp)
+            let reports = running.compactMap { lacking[$0] }
+            guard reports.count == running.count, let end = reports.map(\.until).min(), end > start,
+                reports.allSatisfy({ broker.now - $0.since >= StreamBackups.lossDelay })
+            else { return }
+            broker.streams.cancel(request)
+            answer(.success(StreamBackupPart(lost: start..<end, .missing)))
+        }
+        request = ask(.read(from: start, byteLimit: StreamRequest.readLimit), of: group, answer, onMissing: note) {
+            guard case .chunks(let chunks, let status) = $0, let first = chunks.first, first.endOffset > start else {
+                return answer(.failure(.unavailable))
+            }
+            if first.firstOffset > start, status.firstOffset <= start {
+                return answer(.success(StreamBackupPart(lost: start..<first.firstOffset, .givenUp)))
+            }
+            answer(.success(StreamBackupPart(chunks.map { $0.dropping(before: start) }, orAt: start)))
+        }
+    }
+
+    // MARK: Writing
+
     /// Stores a part of a backup in a stream that is empty or holds the preceding parts. It can be repeated.
-    package func restore(
-        _ part: StreamBackupPart, into group: GroupID, _ answer: @escaping (Result<Void, StreamBackupFailure>) -> Void
+    package func restore(_ part: StreamBackupPart, into group: GroupID, _ answer: @escaping Answer<Void>) {
+        guard hasCopies || !part.hasGaps else { return answer(.failure(.needsUpgrade)) }
+        let names: [StreamCommand] =
+            part.storedOffsets.map { .storeOffset(name: $0.name, offset: $0.value) }
+            + part.sequences.map { .restoreSequence(reference: $0.name, id: $0.value) }
+        // The stream refuses the last command if it has ignored a chunk that it did not have already.
+        send(
+            [.restore(offset: part.offsets.lowerBound)], part.chunks, from: .backup,
+            names + [.restore(offset: part.offsets.upperBound)], to: group, answer)
+    }
+
+    /// Adds a part to the `StreamCopy` of a stream or a history, which begins if that is empty. It can be repeated.
+    ///
+    /// - Parameters:
+    ///   - isOpen: whether the source may still get records.
+    ///   - takesSequences: false if publishers may have read their sequences before the copy began.
+    package func copy(
+        _ part: StreamBackupPart, into queue: QueueRecord, isOpen: Bool, takesSequences: Bool,
+        _ answer: @escaping Answer<Void>
     ) {
-        if let alarm = broker.alarms.reason { return answer(.failure(.alarm(alarm))) }
+        guard hasCopies else { return answer(.failure(.needsUpgrade)) }
+        // The leader of a new queue may not have started its history yet.
+        var first: [StreamCommand] = queue.type == .stream ? [] : [.keepHistory(true)]
+        first += [.copy(.begin(isOpen: isOpen))] + (takesSequences ? [] : [.copy(.freezeSequences)])
+        let names: [StreamCommand] =
+            part.storedOffsets.map { .copy(.storeOffset(name: $0.name, offset: $0.value)) }
+            + part.sequences.map {
+                .copy(.raiseSequence(reference: $0.name, id: $0.value, at: part.offsets.upperBound))
+            }
+        let last = names + [.copy(.check(offset: part.offsets.upperBound))]
+        send(first, part.chunks, from: .copy, last, to: queue.group, answer)
+    }
+
+    private func send(
+        _ first: [StreamCommand], _ chunks: [StreamChunk], from origin: RestoredChunk.Origin, _ last: [StreamCommand],
+        to group: GroupID, _ answer: @escaping Answer<Void>
+    ) {
+        if !chunks.isEmpty, let alarm = broker.alarms.reason { return answer(.failure(.alarm(alarm))) }
         let limit = broker.configuration.maxMessageSize
         // A chunk holds one large message with its properties, or the small messages of one log entry.
-        guard part.chunks.allSatisfy({ $0.data.count <= limit + EntryHeader.sizeLimit }) else {
+        guard chunks.allSatisfy({ $0.data.count <= limit + EntryHeader.sizeLimit }) else {
             return answer(.failure(.tooLarge(limit: limit)))
         }
         guard let handle = broker.existing(group) else { return answer(.failure(.streamDeleted)) }
-        handle.open { StreamRestoration(handle, $0, answer) }.send(part)
+        handle.open { StreamRestoration(handle, $0, answer) }
+            .send(first, chunks.map { RestoredChunk.body(of: $0, from: origin) }, last)
     }
 }
 
@@ -89,17 +178,14 @@ private final class StreamRestoration: QueueUser {
         (self.handle, self.session, self.answer) = (handle, session, answer)
     }
 
-    func send(_ part: StreamBackupPart) {
-        perform(.restore(offset: part.offsets.lowerBound))
-        for chunk in part.chunks {
-            RestoredChunk.body(of: chunk).withUnsafeBytes { body in
+    func send(_ first: [StreamCommand], _ bodies: [Bytes], _ last: [StreamCommand]) {
+        first.forEach(perform)
+        for body in bodies {
+            body.withUnsafeBytes { body in
                 _ = handle.client.publish(session, length: body.count) { $0.copyMemory(from: body) }
             }
         }
-        for stored in part.storedOffsets { perform(.storeOffset(name: stored.name, offset: stored.value)) }
-        for sequence in part.sequences { perform(.restoreSequence(reference: sequence.name, id: sequence.value)) }
-        // The stream refuses this if it has ignored a chunk that it did not have already.
-        perform(.restore(offset: part.offsets.upperBound))
+        last.forEach(perform)
         if lastSequence == 0 { finish(.failure(.unavailable)) }
     }
 

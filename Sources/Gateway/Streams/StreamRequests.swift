@@ -24,9 +24,10 @@ final class StreamRequests {
 
     private struct Pending {
         let group: GroupID
-        let question: StreamQuestion
+        var question: StreamQuestion
         let deadline: Instant
         let answer: Answer
+        let onMissing: ((NodeID, _ until: UInt64) -> Void)?
         /// The node that was asked; nil while the request waits for its next round.
         var node: NodeID?
         var repeatAt = Instant.distantFuture
@@ -50,15 +51,19 @@ final class StreamRequests {
     // MARK: Asking
 
     /// Sends a request, and returns a number for `cancel`. The answer comes once, and never before this returns.
+    ///
+    /// - Parameter onMissing: called each time a replica lacks the requested records, before the request is repeated.
+    ///   Only a read with this callback gets the chunks that are gaps. For others, the offsets jump.
     @discardableResult
-    func ask(_ request: StreamRequest, of group: GroupID, timeout: Interval? = nil, _ answer: @escaping Answer)
-        -> UInt64
-    {
+    func ask(
+        _ request: StreamRequest, of group: GroupID, timeout: Interval? = nil,
+        onMissing: ((NodeID, _ until: UInt64) -> Void)? = nil, _ answer: @escaping Answer
+    ) -> UInt64 {
         let question = StreamQuestion(
             request, from: broker.gateway, broker.node.incarnation, serial: broker.nextNumber())
         pending[question.id] = Pending(
             group: group, question: question, deadline: timeout.map { broker.now + $0 } ?? .distantFuture,
-            answer: answer)
+            answer: answer, onMissing: onMissing)
         send(question.id)
         return question.id
     }
@@ -107,7 +112,16 @@ final class StreamRequests {
         switch answer.reply {
         case .unavailable(let leader):
             if request.node == node { send(answer.id, hint: request.question.request.needsLeader ? leader : nil) }
-        case .missing: if request.node == node { send(answer.id) }
+        case .missing(let end):
+            request.onMissing?(node, end)
+            if request.node == node { send(answer.id) }
+        case .chunks(let chunks, let status) where request.onMissing == nil && chunks.contains { $0.format == .gap }:
+            let rest = chunks.filter { $0.format != .gap }
+            guard rest.isEmpty, case .read(_, let limit) = request.question.request, let end = chunks.last?.endOffset
+            else { return finish(answer.id, .success(.chunks(rest, status))) }
+            pending[answer.id]?.question.request = .read(from: end, byteLimit: limit)
+            pending[answer.id]?.tried = []
+            send(answer.id, hint: node)
         default: finish(answer.id, .success(answer.reply))
         }
     }

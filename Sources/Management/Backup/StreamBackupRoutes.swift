@@ -3,14 +3,23 @@ import Hummingbird
 import ManagementFormat
 import NIOCore
 import Primitives
+import QueueHost
+import Replication
 import StreamLog
 import Topology
 
-/// The routes through which `warren backup` and `warren restore` copy streams. Any node answers an administrator.
+/// The routes through which `warren backup`, `warren restore` and `warren migrate` copy streams and histories. Any node
+/// answers an administrator.
 ///
 /// `GET /api/queues/VHOST/NAME/chunks?from=OFFSET` returns a `StreamBackupPart` with the chunks from that offset on.
-/// Without `from`, the part lies at the stream's end and holds the stored offsets and the publisher sequences. A `POST`
-/// of a part to the same path restores it, and can be repeated.
+/// Lost messages are an error unless `skip_lost=true` asks for a gap in their place. Without `from`, the part lies at
+/// the stream's end and holds the stored offsets and the publisher sequences. A `POST` of a part to the same path
+/// restores it.
+///
+/// `GET …/copy` says how far a `StreamCopy` has got, and a `POST` of a part continues it. With `open=true`, the source
+/// may still get messages. `sequences=false` keeps the copy from changing publisher sequences.
+///
+/// Every `POST` can be repeated.
 struct StreamBackupRoutes {
     let view: NodeView
 
@@ -18,56 +27,94 @@ struct StreamBackupRoutes {
         var messages: Int
     }
 
+    private struct CopyState: ResponseEncodable {
+        var first_offset: UInt64
+        var next_offset: UInt64
+        /// The source's offset at which the copy continues; nil if the stream is no copy.
+        var copied_offset: UInt64?
+        /// Whether clients have published to the copy.
+        var mixed: Bool
+    }
+
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("queues/:vhost/:name/chunks") { request, context in
-            let stream = try await stream(context)
+            let stream = try await stream(context, orHistory: true)
             let from = request.query["from"]
             let offset = from.flatMap { UInt64($0) }
             guard (from == nil) == (offset == nil) else {
                 throw HTTPError(.badRequest, message: "the 'from' parameter must be an offset")
             }
-            return try await read(stream, from: offset)
+            return try await read(stream, from: offset, skipsLost: request.query["skip_lost"] == "true")
         }
         group.post("queues/:vhost/:name/chunks") { request, context in
-            let stream = try await stream(context)
-            let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
-            return try await restore(body.withUnsafeReadableBytes { Bytes(copying: $0) }, into: stream)
+            let (stream, part) = (try await stream(context, orHistory: false), try await part(request, context))
+            try await perform(on: stream) { $0.restore(part, into: stream.group, $1) }
+            return Restored(messages: part.messageCount)
+        }
+        group.get("queues/:vhost/:name/copy") { _, context in
+            let stream = try await stream(context, orHistory: true)
+            let state = try await perform(on: stream) { $0.checkpoint(of: stream.group, withNames: false, $1) }
+            return CopyState(
+                first_offset: state.offsets.lowerBound, next_offset: state.offsets.upperBound,
+                copied_offset: state.copiedOffset, mixed: state.isMixed)
+        }
+        group.post("queues/:vhost/:name/copy") { request, context in
+            let (stream, part) = (try await stream(context, orHistory: true), try await part(request, context))
+            let (isOpen, takesSequences) = (request.query["open"] == "true", request.query["sequences"] != "false")
+            try await perform(on: stream) {
+                $0.copy(part, into: stream, isOpen: isOpen, takesSequences: takesSequences, $1)
+            }
+            return Restored(messages: part.messageCount)
         }
     }
 
-    private func stream(_ context: ManagementContext) async throws -> QueueRecord {
+    private func stream(_ context: ManagementContext, orHistory: Bool) async throws -> QueueRecord {
         try context.principal.checkAdministrator()
         let (vhost, name) = (try context.part("vhost"), try context.part("name"))
-        let queue = try await view.look { try Membership.queue(name, vhost: vhost, $0) }
-        guard queue.type == .stream else { throw HTTPError(.badRequest, message: "queue '\(name)' is not a stream") }
-        return queue
+        return try await view.look { broker in
+            let (queue, topology) = (try Membership.queue(name, vhost: vhost, broker), broker.topology)
+            guard queue.type != .stream else { return queue }
+            guard orHistory, StreamSettings(of: queue, in: topology).role == .history else {
+                throw HTTPError(.badRequest, message: "queue '\(name)' is not a stream")
+            }
+            guard topology.isEnabled(.streamCopies) else {
+                throw StreamBackupFailure.needsUpgrade.response(about: queue)
+            }
+            return queue
+        }
     }
 
-    private func read(_ stream: QueueRecord, from offset: UInt64?) async throws -> ByteBuffer {
-        let result: Result<StreamBackupPart, StreamBackupFailure> = try await view.ask(within: NodeView.changeLimit) {
+    private func perform<Value: Sendable>(
+        on stream: QueueRecord,
+        _ work: @escaping @Sendable (StreamBackups, @escaping StreamBackups.Answer<Value>) -> Void
+    ) async throws -> Value {
+        let result: Result<Value, StreamBackupFailure> = try await view.ask(within: NodeView.changeLimit) {
             broker, done in
             guard let loop = broker.loop else { return done(.success(.failure(.unavailable))) }
-            StreamBackups(loop).backUp(stream: stream.group, from: offset) { done(.success($0)) }
+            work(StreamBackups(loop)) { done(.success($0)) }
         }
-        var writer = ByteWriter()
-        try result.mapError { $0.response(about: stream) }.get().encode(into: &writer)
-        return writer.withUnsafeBytes { ByteBuffer(bytes: $0) }
+        return try result.mapError { $0.response(about: stream) }.get()
     }
 
-    private func restore(_ bytes: Bytes, into stream: QueueRecord) async throws -> Restored {
-        let part: StreamBackupPart
+    private func read(_ stream: QueueRecord, from offset: UInt64?, skipsLost: Bool) async throws -> ByteBuffer {
+        let part: StreamBackupPart = try await perform(on: stream) { backups, answer in
+            guard let offset else { return backups.backUpEnd(of: stream.group, answer) }
+            backups.backUp(stream: stream.group, from: offset, answer)
+        }
+        guard skipsLost || part.loss == nil else {
+            let range = "\(part.offsets.lowerBound) to \(part.offsets.upperBound - 1)"
+            throw HTTPError(.gone, message: "no running replica has offsets \(range) of stream '\(stream.name)'")
+        }
+        return part.encoded.withUnsafeBytes { ByteBuffer(bytes: $0) }
+    }
+
+    private func part(_ request: Request, _ context: ManagementContext) async throws -> StreamBackupPart {
+        let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
         do {
-            part = try StreamBackupPart(decoding: bytes)
+            return try StreamBackupPart(decoding: body.withUnsafeReadableBytes { Bytes(copying: $0) })
         } catch {
             throw HTTPError(.badRequest, message: "the body is not a valid part of a stream's backup: \(error)")
         }
-        let result: Result<Void, StreamBackupFailure> = try await view.ask(within: NodeView.changeLimit) {
-            broker, done in
-            guard let loop = broker.loop else { return done(.success(.failure(.unavailable))) }
-            StreamBackups(loop).restore(part, into: stream.group) { done(.success($0)) }
-        }
-        try result.mapError { $0.response(about: stream) }.get()
-        return Restored(messages: part.offsets.count)
     }
 }
 
@@ -80,6 +127,8 @@ extension StreamBackupFailure {
         case .alarm(let reason): HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
         case .conflict:
             HTTPError(.conflict, message: "\(name) has received other messages at the backup's offsets; delete it")
+        case .needsUpgrade:
+            HTTPError(.badRequest, message: "\(name) needs the feature stream_copies; upgrade all nodes first")
         case .tooLarge(let limit):
             HTTPError(.badRequest, message: "a message of \(name) is larger than max_message_size (\(limit) bytes)")
         }

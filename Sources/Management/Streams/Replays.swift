@@ -120,7 +120,11 @@ struct Replays {
             let limit = Int(min(progress.end_offset - progress.next_offset, Replays.readLimit))
             let portion = try await source.read(from: .offset(progress.next_offset), limit: limit)
             guard let first = portion.records.first else { return progress.skip(to: progress.end_offset) }
-            progress.skip(to: first.offset)
+            if first.offset > progress.next_offset {
+                // Retention removes only the oldest messages. Any other jump is a gap, which held none.
+                progress.skip(to: min(first.offset, try await source.resolve(.first).offset))
+                progress.next_offset = min(first.offset, progress.end_offset)
+            }
             var records = portion.records.prefix { [end = progress.end_offset] in $0.offset < end }
             while let last = records.prefix(Replays.batchSize).last {
                 let batch = records.prefix(Replays.batchSize)

@@ -77,7 +77,14 @@ final class StreamResponder {
         case .resolve(let position): resolve(position, for: question)
         case .storedOffset(let name):
             reply(.number(stream.state { $0.storedOffsets[Bytes(name)] } ?? nil), to: question)
+        case .sequence where stream.state({ $0.copying?.takesSequences == true }) == true:
+            // A copy must not raise a sequence that a publisher has read. The gateway asks again.
+            stream.queue?.propose { $0.stream(.copy(.freezeSequences), isLeaders: true) }
+            refuse(question)
         case .sequence(let name): reply(.number(stream.state { $0.sequences[Bytes(name)] } ?? nil), to: question)
+        case .checkpoint(let withNames):
+            let checkpoint = stream.state { StreamCheckpoint($0, withNames: withNames) }
+            if let checkpoint { reply(.checkpoint(checkpoint), to: question) } else { refuse(question) }
         case .tracking:
             let (offsets, sequences) = stream.state { ($0.storedOffsets.all, $0.sequences.all) } ?? ([], [])
             reply(.tracking(offsets: offsets, sequences: sequences), to: question)

@@ -41,7 +41,8 @@ extension QueueMachine.Turn {
                 machine.appendToStream(run, last: 1, endingAt: messages.bodiesEnd, of: entry)
                 return true
             }
-        case .enqueue(let run) where machine.isStream:
+        case .enqueue(let run)
+        where machine.isStream || machine.stream != nil && entry.hasCopy(run, messages.bodiesEnd):
             machine.appendToStream(run, last: accepted, endingAt: messages.bodiesEnd, of: entry)
         case .stream(let embedded):
             guard !machine.apply(embedded, from: id, of: entry) else { break }

@@ -11,7 +11,7 @@ extension QueueMachine {
     var keepsHistory: Bool { stream?.role == .history }
 
     /// The number that clients and operators see as ready messages. For a stream, that is all of its messages.
-    package var listedMessages: Int { isStream ? Int(stream?.status.recordCount ?? 0) : messagesReady }
+    package var listedMessages: Int { isStream ? Int(stream?.messageCount ?? 0) : messagesReady }
 
     /// Appends the last `count` messages of a run, whose bodies end at `end`.
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
@@ -19,8 +19,8 @@ extension QueueMachine {
             guard !publishers.know(id) else { return }
             publishers.taken(id, at: appliedIndex, version: version)
         }
-        traffic.published +=
-            stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0
+        let added = stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0
+        if isStream { traffic.published += added }
     }
 
     mutating func settleIntoHistory(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
@@ -65,6 +65,15 @@ extension QueueMachine {
         /// The planted bug `StreamBug.forgetsSequences`.
         package mutating func forgetStreamSequences() { stream?.forgetSequences() }
     #endif
+}
+
+extension Entry {
+    /// Whether a run, whose bodies end at `end`, holds chunks for a queue's history instead of messages.
+    func hasCopy(_ run: EnqueueRun, _ end: Int) -> Bool {
+        bodies.withUnsafeBytes {
+            RestoredChunk.origin(of: UnsafeRawBufferPointer(rebasing: $0[end - run.length..<end]))
+        } == .copy
+    }
 }
 
 extension StreamSessionID {

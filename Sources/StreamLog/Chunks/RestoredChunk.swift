@@ -1,19 +1,25 @@
 package import Primitives
 
-/// A chunk from a backup as an enqueued body: `00 00 02` and the encoded chunk. It keeps its offsets and its time.
+/// A chunk with its offsets and its time as an enqueued body: `00 00`, the `Origin`, and the encoded chunk.
 package enum RestoredChunk {
-    private static let format: UInt8 = 2
+    /// The raw values are formats of stored messages.
+    package enum Origin: UInt8, Sendable {
+        case backup = 2
+        /// The source of a `StreamCopy`.
+        case copy = 5
+    }
 
-    package static func body(of chunk: StreamChunk) -> Bytes {
+    package static func body(of chunk: StreamChunk, from origin: Origin = .backup) -> Bytes {
         var writer = ByteWriter(capacity: chunk.footprint)
         writer.write(UInt16(0))
-        writer.write(format)
+        writer.write(origin.rawValue)
         chunk.encode(into: &writer)
         return writer.take()
     }
 
-    static func isRestored(_ body: UnsafeRawBufferPointer) -> Bool {
-        body.count >= 3 && body[0] == 0 && body[1] == 0 && body[2] == format
+    /// Returns nil for any other body.
+    package static func origin(of body: UnsafeRawBufferPointer) -> Origin? {
+        body.count >= 3 && body[0] == 0 && body[1] == 0 ? Origin(rawValue: body[2]) : nil
     }
 
     /// Returns nil if the body is malformed. The chunk's data is the end of the body.

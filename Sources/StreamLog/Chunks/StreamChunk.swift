@@ -8,6 +8,8 @@ package struct StreamChunk: Hashable, Sendable {
         case envelopes = 0
         /// The data section of a stream protocol chunk; see `StreamEntry`.
         case amqp10 = 1
+        /// Offsets without messages, in a stream that was copied or restored. It has no data and no entries.
+        case gap = 2
     }
 
     /// No offset exceeds this, so that sums cannot overflow and every offset fits a signed integer.
@@ -19,7 +21,7 @@ package struct StreamChunk: Hashable, Sendable {
     package var time = WallTime.zero
     /// The term of the log entry.
     package var epoch: UInt64 = 0
-    /// The number of messages, each of which has an offset; at least 1.
+    /// The number of offsets, each of which has a message unless the chunk is a gap; at least 1.
     package var recordCount: Int
     /// The number of entries in `data`; at most 65,535. A sub-batch is one entry with many records.
     package var entryCount: Int
@@ -45,6 +47,12 @@ package struct StreamChunk: Hashable, Sendable {
         (self.recordCount, self.entryCount) = (recordCount, entryCount)
     }
 
+    /// Creates a gap of at least one offset.
+    package init(gap offsets: Range<UInt64>, time: WallTime) {
+        (format, data, firstOffset, self.time) = (.gap, Bytes(), offsets.lowerBound, time)
+        (recordCount, entryCount) = (offsets.count, 0)
+    }
+
     /// The offset after the last record.
     package var endOffset: UInt64 { firstOffset + UInt64(recordCount) }
 
@@ -63,6 +71,11 @@ package struct StreamChunk: Hashable, Sendable {
     /// Returns the chunk without its records before `offset`, which is below `endOffset`. A sub-batch is never split.
     package func dropping(before offset: UInt64) -> StreamChunk {
         guard offset > firstOffset else { return self }
+        if format == .gap {
+            var rest = self
+            (rest.firstOffset, rest.recordCount) = (offset, Int(endOffset - offset))
+            return rest
+        }
         let unwanted = Int(offset - firstOffset)
         return dropping { _, records in records <= unwanted }
     }
@@ -112,6 +125,7 @@ extension StreamChunk {
             writer.write(checksum)
             writer.write(referenceLength)
             writer.writeLengthPrefixed(filter)
+        case .gap: writer.writeVarint(UInt64(recordCount))
         }
         writer.writeLengthPrefixed(data)
     }
@@ -121,9 +135,8 @@ extension StreamChunk {
         guard let format = Format(rawValue: try reader.read()) else { throw .invalid("chunk format") }
         let (offset, time, epoch) = (try reader.readVarint(), try reader.readVarint(), try reader.readVarint())
         let entries = try reader.readVarint()
-        guard (1...UInt64(min(Int(UInt16.max), reader.remaining + 1))).contains(entries) else {
-            throw .invalid("number of entries")
-        }
+        let entryCounts = format == .gap ? 0...0 : 1...UInt64(min(Int(UInt16.max), reader.remaining + 1))
+        guard entryCounts.contains(entries) else { throw .invalid("number of entries") }
         switch format {
         case .envelopes:
             var lengths: [UInt32] = []
@@ -143,6 +156,10 @@ extension StreamChunk {
             referenceLength = try reader.read()
             filter = try reader.readSlice(of: bytes, limit: 255)
             data = try reader.readSlice(of: bytes)
+        case .gap:
+            let count = try reader.readOffset()
+            guard count > 0, try reader.readVarint() == 0 else { throw .invalid("gap") }
+            self.init(gap: 0..<count, time: .zero)
         }
         guard offset <= StreamChunk.offsetLimit - UInt64(recordCount) else { throw .invalid("chunk offset") }
         (firstOffset, self.time, self.epoch) = (offset, WallTime(milliseconds: time), epoch)

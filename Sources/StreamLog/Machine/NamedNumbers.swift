@@ -4,6 +4,8 @@ package import Primitives
 package struct NamedNumber: Hashable, Sendable {
     package let name: String
     package let value: UInt64
+
+    package init(name: String, value: UInt64) { (self.name, self.value) = (name, value) }
 }
 
 /// A bounded table of numbers by name. When it is full, up to a quarter is forgotten: the obsolete numbers first, and

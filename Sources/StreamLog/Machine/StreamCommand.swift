@@ -36,6 +36,7 @@ package enum StreamCommand: Hashable, Sendable {
     case restoreSequence(reference: String, id: UInt64)
     /// Lets readers continue behind records that no replica has. Needs the feature `lostStreamRanges`.
     case giveUp(Range<UInt64>)
+    case copy(StreamCopyCommand)
 
     /// The most bytes in the name of a consumer, a group or a publisher.
     package static let nameLimit = 255
@@ -64,6 +65,9 @@ extension StreamCommand {
         case .giveUp(let offsets):
             writer.write(11 as UInt8)
             writer.write(offsets)
+        case .copy(let step):
+            write(12, nil, nil)
+            step.encode(into: &writer)
         }
     }
 
@@ -83,6 +87,7 @@ extension StreamCommand {
         case 9: self = .restore(offset: try reader.readOffset())
         case 10: self = .restoreSequence(reference: try reader.readName(), id: try reader.readVarint())
         case 11: self = .giveUp(try reader.readOffsets())
+        case 12: self = .copy(try StreamCopyCommand(decoding: &reader))
         default: throw .invalid("stream command")
         }
     }

@@ -63,6 +63,9 @@ package struct StreamState: Sendable {
     private static let givenUpLimit = 65_536
     /// In a snapshot's role, announces that `givenUp` follows.
     private static let givenUpFlag: UInt8 = 0x80
+    static let storedOffsetLimit = 65_536
+    /// Starts the part of a snapshot that only a stream with a copy or a gap has.
+    private static let copyMarker: UInt8 = 0x43
 
     package private(set) var role: Role
     /// The oldest record that is kept; equal to `nextOffset` if there is none.
@@ -72,17 +75,22 @@ package struct StreamState: Sendable {
     private var lastChunkOffset: UInt64
     /// How far a restore has got. It cannot continue once a client has published after this offset.
     private var restoredOffset: UInt64?
-    package private(set) var storedOffsets = NamedNumbers(limit: 65_536)
+    package private(set) var storedOffsets = NamedNumbers(limit: StreamState.storedOffsetLimit)
     /// The highest publishing ID of each reference.
     package private(set) var sequences = NamedNumbers(limit: 4_096)
     package private(set) var groups = ConsumerGroups()
     /// The retained offsets whose records an operator has given up. Readers skip them, and no replica fetches them.
     package private(set) var givenUp = OffsetRanges()
+    package private(set) var copying: StreamCopy?
+    /// Only the widest gap is left out of `messageCount`, so that the state does not grow with the number of gaps.
+    private var widestGap: Range<UInt64> = 0..<0
 
-    /// What the current entry has appended, in order. This and the next four are not part of the replicated state.
+    /// What the current entry has appended, in order. This and the next five are not part of the replicated state.
     package private(set) var appended: [StreamAppend] = []
     /// Messages that were dropped as duplicates since this process started.
     package private(set) var duplicateCount: UInt64 = 0
+    /// The offsets that the current `publish` has left without messages.
+    private var skippedCount: UInt64 = 0
     private var time = WallTime.zero
     private var epoch: UInt64 = 0
     private var evictsObsoleteOffsetsFirst = false
@@ -97,7 +105,13 @@ package struct StreamState: Sendable {
             firstOffset: firstOffset, nextOffset: nextOffset, lastChunkOffset: max(firstOffset, lastChunkOffset))
     }
 
-    package var approximateSnapshotSize: Int { 64 + 32 * (storedOffsets.count + sequences.count + groups.memberCount) }
+    package var messageCount: UInt64 {
+        nextOffset - firstOffset - UInt64(widestGap.clamped(to: firstOffset..<nextOffset).count)
+    }
+
+    package var approximateSnapshotSize: Int {
+        64 + 32 * (storedOffsets.count + sequences.count + groups.memberCount + (copying?.storedOffsets.count ?? 0))
+    }
 
     // MARK: Applying
 
@@ -115,25 +129,34 @@ package struct StreamState: Sendable {
     /// - Returns: the number of new records.
     package mutating func publish(count: Int, length: Int, at start: Int, of entry: Entry) -> UInt64 {
         let (before, bodies) = (nextOffset, entry.bodies)
+        skippedCount = 0
         bodies.withUnsafeBytes { buffer in
             for ordinal in 0..<count {
                 let range = start + ordinal * length..<start + (ordinal + 1) * length
                 if StreamBatch.isBatch(UnsafeRawBufferPointer(rebasing: buffer[range])) {
                     appendBatch(bodies[range], endingAt: range.upperBound, of: entry.index)
-                } else if RestoredChunk.isRestored(UnsafeRawBufferPointer(rebasing: buffer[range])) {
-                    appendRestored(bodies[range], endingAt: range.upperBound, of: entry.index)
+                } else if let origin = RestoredChunk.origin(of: UnsafeRawBufferPointer(rebasing: buffer[range])) {
+                    guard var chunk = RestoredChunk.chunk(in: bodies[range]) else { continue }
+                    let source = StreamAppend.Source.bodies(range.upperBound - chunk.data.count..<range.upperBound)
+                    // A time in the future would be later than that of the next published message.
+                    (chunk.data, chunk.filter, chunk.time) = (Bytes(), chunk.filter.compacted(), min(chunk.time, time))
+                    switch origin {
+                    case .backup: appendRestored(chunk, entry.index, source)
+                    case .copy: appendCopied(chunk, entry.index, source)
+                    }
                 } else {
                     appendEnvelope(at: range, of: entry.index)
                 }
             }
         }
-        return nextOffset - before
+        return nextOffset - before - skippedCount
     }
 
     private mutating func appendEnvelope(at range: Range<Int>, of index: LogIndex) {
         let last = appended.count - 1
         guard last >= 0, appended[last].chunk.format == .envelopes, case .bodies(let open) = appended[last].source,
-            open.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit, restoredOffset != nextOffset
+            open.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit, restoredOffset != nextOffset,
+            copying?.isMixed != false
         else { return append(StreamChunk(envelopes: Bytes(), lengths: [UInt32(range.count)]), index, .bodies(range)) }
         appended[last].source = .bodies(open.lowerBound..<range.upperBound)
         appended[last].chunk.lengths.append(UInt32(range.count))
@@ -167,15 +190,10 @@ package struct StreamState: Sendable {
     }
 
     /// Ignores a chunk that does not continue the restore, so that a repeated request stores nothing twice.
-    private mutating func appendRestored(_ body: Bytes, endingAt end: Int, of index: LogIndex) {
-        guard var chunk = RestoredChunk.chunk(in: body), chunk.firstOffset == nextOffset, restoredOffset == nextOffset
-        else { return }
-        let range = end - chunk.data.count..<end
-        // A time in the future would be later than that of the next published message.
-        (chunk.data, chunk.filter, chunk.time) = (Bytes(), chunk.filter.compacted(), min(chunk.time, time))
-        chunk.epoch = epoch
-        (lastChunkOffset, nextOffset, restoredOffset) = (nextOffset, chunk.endOffset, chunk.endOffset)
-        appended.append(StreamAppend(chunk: chunk, index: index, source: .bodies(range)))
+    private mutating func appendRestored(_ chunk: StreamChunk, _ index: LogIndex, _ source: StreamAppend.Source) {
+        guard chunk.firstOffset == nextOffset, restoredOffset == nextOffset else { return }
+        place(chunk, at: chunk.time, index, source)
+        restoredOffset = nextOffset
     }
 
     /// Appends acknowledged messages of a queue to its history.
@@ -186,17 +204,34 @@ package struct StreamState: Sendable {
     }
 
     private mutating func append(_ chunk: StreamChunk, _ index: LogIndex, _ source: StreamAppend.Source) {
+        if copying?.isMixed == false {
+            reserveOffsets(at: time, index)
+            copying?.isMixed = true
+        }
+        place(chunk, at: time, index, source)
+    }
+
+    /// Gives a chunk the next offsets.
+    private mutating func place(
+        _ chunk: StreamChunk, at time: WallTime, _ index: LogIndex, _ source: StreamAppend.Source
+    ) {
         guard UInt64(chunk.recordCount) <= StreamChunk.offsetLimit - nextOffset else { return }
         var chunk = chunk
         (chunk.firstOffset, chunk.time, chunk.epoch) = (nextOffset, time, epoch)
-        (lastChunkOffset, nextOffset) = (nextOffset, chunk.endOffset)
+        if chunk.format == .gap {
+            if chunk.recordCount >= widestGap.count { widestGap = nextOffset..<chunk.endOffset }
+            skippedCount += UInt64(chunk.recordCount)
+        } else {
+            lastChunkOffset = nextOffset
+        }
+        nextOffset = chunk.endOffset
         appended.append(StreamAppend(chunk: chunk, index: index, source: source))
     }
 
     /// Applies a command of a session, or of the leader if `session` is nil.
     ///
     /// - Returns: false if a consumer could not join its group because of `ConsumerGroups.memberLimit`, or if a
-    ///   restore has not reached the offset.
+    ///   restore or a copy has not reached the offset.
     package mutating func apply(_ command: StreamCommand, from session: StreamSessionID?) -> Bool {
         switch (command, session) {
         case (.keepHistory(let isKept), _) where role != .stream:
@@ -215,10 +250,12 @@ package struct StreamState: Sendable {
         case (.restore(let offset), _):
             if role == .stream, firstOffset == nextOffset, offset >= nextOffset {
                 (firstOffset, nextOffset, lastChunkOffset, restoredOffset) = (offset, offset, offset, offset)
+                copying = nil
             }
             return restoredOffset.map { $0 >= offset } ?? false
         case (.restoreSequence(let reference, let id), _):
             sequences.set(Bytes(reference), to: max(id, sequences[Bytes(reference)] ?? 0))
+        case (.copy(let step), _): return apply(step)
         case (.join(let group, let consumer, let partition), let session?):
             return groups.join(Bytes(group), StreamMember(session: session, consumer: consumer), partition: partition)
         case (.leave(let group, let consumer), let session?):
@@ -232,6 +269,67 @@ package struct StreamState: Sendable {
 
     /// Removes the consumers of a session that has ended from their groups.
     package mutating func endSession(_ session: StreamSessionID) { groups.endSession(session) }
+
+    // MARK: Copies
+
+    /// Ignores a chunk that does not continue the copy, so that a repeated request stores nothing twice.
+    private mutating func appendCopied(_ chunk: StreamChunk, _ index: LogIndex, _ source: StreamAppend.Source) {
+        guard let expected = copying?.nextOffset, let isMixed = copying?.isMixed, expected < chunk.endOffset,
+            chunk.format == .gap ? chunk.firstOffset <= expected : chunk.firstOffset == expected
+        else { return }
+        // The files are searched by time, so it must not decrease.
+        let chunkTime = isMixed ? time : max(chunk.time, copying?.time ?? .zero)
+        copying?.nextOffset = chunk.endOffset
+        copying?.time = chunkTime
+        if chunk.format == .gap {
+            if !isMixed { skip(to: chunk.endOffset, at: chunkTime, index) }
+            return
+        }
+        if chunk.firstOffset != nextOffset { reserveOffsets(at: chunkTime, index) }
+        place(chunk, at: chunkTime, index, source)
+    }
+
+    /// Leaves the offsets unused that the source of an open copy may still give to its records.
+    private mutating func reserveOffsets(at time: WallTime, _ index: LogIndex) {
+        guard copying?.isOpen == true, copying?.hasReserved == false else { return }
+        copying?.hasReserved = true
+        if StreamCopy.reserve < StreamChunk.offsetLimit - nextOffset {
+            skip(to: nextOffset + StreamCopy.reserve, at: time, index)
+        }
+    }
+
+    private mutating func skip(to offset: UInt64, at time: WallTime, _ index: LogIndex) {
+        guard offset > nextOffset else { return }
+        // A replica can move its start only before the first chunk of an entry.
+        guard firstOffset == nextOffset, appended.isEmpty else {
+            return place(StreamChunk(gap: nextOffset..<offset, time: time), at: time, index, .bodies(0..<0))
+        }
+        skippedCount += offset - nextOffset
+        (firstOffset, nextOffset, lastChunkOffset) = (offset, offset, offset)
+    }
+
+    private mutating func apply(_ step: StreamCopyCommand) -> Bool {
+        switch step {
+        case .begin(let isOpen):
+            if copying == nil, firstOffset == nextOffset { (copying, restoredOffset) = (StreamCopy(), nil) }
+            if !isOpen { copying?.close() } else if copying?.isMixed == false { copying?.isOpen = true }
+        case .check(let offset): return copying.map { $0.nextOffset >= offset } ?? false
+        case .storeOffset(let text, let offset):
+            let name = Bytes(text)
+            // Without the reserve, an offset of the source could lie behind messages that only this stream has.
+            guard
+                copying.map({ ($0.hasReserved || !$0.isMixed) && $0.storedOffsets[name] == storedOffsets[name] })
+                    == true
+            else { break }
+            storedOffsets.set(name, to: offset)
+            copying?.storedOffsets.set(name, to: offset)
+        case .raiseSequence(let reference, let id, let offset):
+            guard copying.map({ $0.takesSequences && !$0.isMixed && $0.nextOffset >= offset }) == true else { break }
+            sequences.set(Bytes(reference), to: max(id, sequences[Bytes(reference)] ?? 0))
+        case .freezeSequences: copying?.takesSequences = false
+        }
+        return true
+    }
 
     #if TEST_HOOKS
         /// The planted bug `forgetsSequences`.
@@ -251,6 +349,11 @@ package struct StreamState: Sendable {
         storedOffsets.encode(into: &writer)
         sequences.encode(into: &writer)
         groups.encode(into: &writer)
+        guard copying != nil || !widestGap.isEmpty else { return }
+        writer.write(StreamState.copyMarker)
+        for offset in [widestGap.lowerBound, widestGap.upperBound] { writer.writeVarint(offset) }
+        writer.write(copying == nil ? 0 : 1 as UInt8)
+        copying?.encode(into: &writer)
     }
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
@@ -269,5 +372,11 @@ package struct StreamState: Sendable {
         try storedOffsets.restore(from: &reader)
         try sequences.restore(from: &reader)
         try groups.restore(from: &reader)
+        guard !reader.isAtEnd else { return }
+        guard try reader.read(UInt8.self) == StreamState.copyMarker else { throw .invalid("bytes behind the stream") }
+        let (start, end) = (try reader.readOffset(), try reader.readOffset())
+        guard start <= end else { throw .invalid("gap of the stream") }
+        widestGap = start..<end
+        if try reader.readBool() { copying = try StreamCopy(decoding: &reader) }
     }
 }

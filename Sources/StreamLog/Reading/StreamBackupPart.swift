@@ -3,15 +3,23 @@ package import Primitives
 /// A piece of a stream in a backup: in the management API's answers and requests, and in the backup file.
 ///
 ///     u64 first offset, u64 end offset, varint count and chunks,
-///     varint count and stored offsets, varint count and publisher sequences (each a name and a varint)
-///
-/// The command-line tool reads only the two offsets.
+///     varint count and stored offsets, varint count and publisher sequences (each a name and a varint),
+///     [u8 `Loss`]
 package struct StreamBackupPart: Sendable {
+    /// Why a part is a gap although the stream had messages at its offsets.
+    package enum Loss: UInt8, Sendable {
+        /// No running replica has the messages.
+        case missing = 1
+        /// An operator has given them up.
+        case givenUp = 2
+    }
+
     /// The offsets of `chunks`. A part without chunks marks where the stream starts.
     package let offsets: Range<UInt64>
     package let chunks: [StreamChunk]
     package var storedOffsets: [NamedNumber] = []
     package var sequences: [NamedNumber] = []
+    package private(set) var loss: Loss?
 
     /// Creates a part of consecutive chunks, or an empty one at `offset` if there are none.
     package init(_ chunks: [StreamChunk], orAt offset: UInt64) {
@@ -19,7 +27,22 @@ package struct StreamBackupPart: Sendable {
         offsets = (chunks.first?.firstOffset ?? offset)..<(chunks.last?.endOffset ?? offset)
     }
 
-    package func encode(into writer: inout ByteWriter) {
+    package init(lost offsets: Range<UInt64>, _ loss: Loss) {
+        self.init([StreamChunk(gap: offsets, time: .zero)], orAt: offsets.lowerBound)
+        self.loss = loss
+    }
+
+    /// The number of offsets that have a message.
+    package var messageCount: Int { chunks.reduce(0) { $0 + ($1.format == .gap ? 0 : $1.recordCount) } }
+    package var hasGaps: Bool { chunks.contains { $0.format == .gap } }
+
+    package var encoded: Bytes {
+        var writer = ByteWriter(capacity: chunks.reduce(64) { $0 + $1.footprint })
+        encode(into: &writer)
+        return writer.take()
+    }
+
+    private func encode(into writer: inout ByteWriter) {
         writer.write(offsets.lowerBound)
         writer.write(offsets.upperBound)
         writer.writeVarint(UInt64(chunks.count))
@@ -33,6 +56,7 @@ package struct StreamBackupPart: Sendable {
                 writer.writeVarint(item.value)
             }
         }
+        if let loss { writer.write(loss.rawValue) }
     }
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
@@ -50,6 +74,10 @@ package struct StreamBackupPart: Sendable {
             guard chunks.allSatisfy(\.hasValidEntries) else { throw .invalid("entries of a chunk") }
             var part = StreamBackupPart(chunks, orAt: first)
             (part.storedOffsets, part.sequences) = (try reader.readList(named), try reader.readList(named))
+            if !reader.isAtEnd {
+                part.loss = Loss(rawValue: try reader.read())
+                guard part.loss != nil, chunks.map(\.format) == [.gap] else { throw .invalid("bytes after the part") }
+            }
             guard reader.isAtEnd else { throw .invalid("bytes after the part") }
             return part
         }

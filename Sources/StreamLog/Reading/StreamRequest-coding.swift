@@ -22,6 +22,7 @@ extension StreamRequest {
         case .resolve(.offset(let offset)): write(10, number: offset)
         case .resolve(.offsetOrNext(let offset)): write(11, number: offset)
         case .resolve(.time(let time)): write(12, number: time.milliseconds)
+        case .checkpoint(let withNames): write(16, number: withNames ? 1 : 0)
         }
     }
 
@@ -42,6 +43,7 @@ extension StreamRequest {
         case 10: self = .resolve(.offset(try reader.readVarint()))
         case 11: self = .resolve(.offsetOrNext(try reader.readVarint()))
         case 12: self = .resolve(.time(WallTime(milliseconds: try reader.readVarint())))
+        case 16: self = .checkpoint(withNames: try reader.readVarint() != 0)
         default: throw .invalid("stream request")
         }
     }
@@ -80,6 +82,9 @@ extension StreamReply {
                     writer.writeVarint(item.value)
                 }
             }
+        case .checkpoint(let checkpoint):
+            writer.write(16 as UInt8)
+            checkpoint.encode(into: &writer)
         case .unavailable(let leader):
             writer.write(6 as UInt8)
             writer.write(leader?.rawValue ?? 0)
@@ -112,6 +117,7 @@ extension StreamReply {
             self = .unavailable(leader: leader == 0 ? nil : NodeID(leader))
         // Release 0.2.0 sends 8 for records that it may have trimmed.
         case 7, 8: self = .missing(until: try reader.readOffset())
+        case 16: self = .checkpoint(try StreamCheckpoint(decoding: &reader))
         default: throw .invalid("stream reply")
         }
     }

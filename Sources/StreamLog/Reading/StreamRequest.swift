@@ -45,6 +45,8 @@ package enum StreamRequest: Hashable, Sendable {
     case storedOffset(name: String)
     case sequence(reference: String)
     case tracking
+    /// Needs the feature `streamCopies`.
+    case checkpoint(withNames: Bool)
 
     /// How long a replica keeps a request that it cannot answer yet. This bounds what abandoned requests cost.
     package static let pollTime = Interval.seconds(20)
@@ -54,7 +56,7 @@ package enum StreamRequest: Hashable, Sendable {
     package var needsLeader: Bool {
         switch self {
         case .read, .watch, .fetch: false
-        case .resolve, .storedOffset, .sequence, .tracking: true
+        case .resolve, .storedOffset, .sequence, .tracking, .checkpoint: true
         }
     }
 }
@@ -67,6 +69,7 @@ package enum StreamReply: Sendable {
     /// A stored offset or a publisher's sequence; nil if there is none under that name.
     case number(UInt64?)
     case tracking(offsets: [NamedNumber], sequences: [NamedNumber])
+    case checkpoint(StreamCheckpoint)
     /// This node cannot answer, because it does not lead, has no replica, or is behind.
     case unavailable(leader: NodeID?)
     /// This replica lacks the records from the requested offset up to this one, and can get them only from another.

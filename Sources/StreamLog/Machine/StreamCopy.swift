@@ -1,0 +1,91 @@
+import Primitives
+
+/// How far a stream has been filled from another one: a stream of RabbitMQ, or a history in a backup.
+///
+/// Copied records keep their offsets until a client publishes. The source may use the following offsets too, and its
+/// consumers may bring one of them along. The stream therefore leaves `reserve` offsets unused at that point, so that
+/// such a consumer continues with the client's first message instead of skipping it. Later copies get new offsets.
+package struct StreamCopy: Sendable {
+    /// More offsets than a source will use during a migration. Offsets stay exact in JavaScript's numbers.
+    package static let reserve: UInt64 = 1_000_000_000_000
+
+    /// The source's offset of the next record to copy.
+    package internal(set) var nextOffset: UInt64 = 0
+    /// Whether the stream has records that are not copies.
+    package internal(set) var isMixed = false
+    /// Whether the source may still get records.
+    var isOpen = false
+    var hasReserved = false
+    /// False once a publisher may have read its sequence. It numbers its new messages from there, and they would be
+    /// dropped as duplicates if the copy raised the sequence afterwards.
+    package internal(set) var takesSequences = true
+    /// The time of the newest copied chunk.
+    var time = WallTime.zero
+    /// The stored offsets as they were last copied. One that differs from the stream's has been changed by a client.
+    var storedOffsets = NamedNumbers(limit: StreamState.storedOffsetLimit)
+
+    init() {}
+
+    mutating func close() {
+        (isOpen, takesSequences) = (false, false)
+        storedOffsets = NamedNumbers(limit: StreamState.storedOffsetLimit)
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(nextOffset)
+        writer.writeVarint(time.milliseconds)
+        for flag in [isMixed, isOpen, hasReserved, takesSequences] { writer.write(flag ? 1 : 0 as UInt8) }
+        storedOffsets.encode(into: &writer)
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        (nextOffset, time) = (try reader.readOffset(), WallTime(milliseconds: try reader.readVarint()))
+        (isMixed, isOpen) = (try reader.readBool(), try reader.readBool())
+        (hasReserved, takesSequences) = (try reader.readBool(), try reader.readBool())
+        try storedOffsets.restore(from: &reader)
+    }
+}
+
+/// A step of a `StreamCopy`. Its records arrive as `RestoredChunk`s. All steps need the feature `streamCopies`.
+package enum StreamCopyCommand: Hashable, Sendable {
+    /// Starts a copy if the stream is empty and has none, and says whether the source may still get records.
+    case begin(isOpen: Bool)
+    /// Is refused unless the copy has reached this offset of the source.
+    case check(offset: UInt64)
+    /// Stores a consumer's offset, unless a client has stored another one here.
+    case storeOffset(name: String, offset: UInt64)
+    /// Is ignored unless the copy has reached `at`, so that no sequence covers a message that the stream lacks.
+    case raiseSequence(reference: String, id: UInt64, at: UInt64)
+    /// Makes the copy ignore `raiseSequence` from now on.
+    case freezeSequences
+
+    func encode(into writer: inout ByteWriter) {
+        func write(_ tag: UInt8, _ name: String?, _ number: UInt64?) {
+            writer.write(tag)
+            if let name { writer.writeLengthPrefixed(name) }
+            if let number { writer.writeVarint(number) }
+        }
+        switch self {
+        case .begin(let isOpen): write(1, nil, isOpen ? 1 : 0)
+        case .check(let offset): write(2, nil, offset)
+        case .storeOffset(let name, let offset): write(3, name, offset)
+        case .raiseSequence(let reference, let id, let offset):
+            write(4, reference, id)
+            writer.writeVarint(offset)
+        case .freezeSequences: write(5, nil, nil)
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        switch try reader.read(UInt8.self) {
+        case 1: self = .begin(isOpen: try reader.readVarint() != 0)
+        case 2: self = .check(offset: try reader.readVarint())
+        case 3: self = .storeOffset(name: try reader.readName(), offset: try reader.readVarint())
+        case 4:
+            self = .raiseSequence(
+                reference: try reader.readName(), id: try reader.readVarint(), at: try reader.readVarint())
+        case 5: self = .freezeSequences
+        default: throw .invalid("stream copy command")
+        }
+    }
+}

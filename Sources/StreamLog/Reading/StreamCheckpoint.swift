@@ -1,0 +1,44 @@
+import Primitives
+
+/// The state of a stream after one log entry, so that its sequences cover exactly the records before its end.
+package struct StreamCheckpoint: Sendable {
+    package let offsets: Range<UInt64>
+    /// See `StreamCopy.nextOffset`; nil if the stream is no copy.
+    package let copiedOffset: UInt64?
+    /// See `StreamCopy.isMixed`.
+    package let isMixed: Bool
+    package let storedOffsets: [NamedNumber]
+    package let sequences: [NamedNumber]
+
+    /// - Parameter withNames: false leaves the stored offsets and the sequences out.
+    package init(_ state: borrowing StreamState, withNames: Bool) {
+        offsets = state.firstOffset..<state.nextOffset
+        (copiedOffset, isMixed) = (state.copying?.nextOffset, state.copying?.isMixed ?? false)
+        (storedOffsets, sequences) = withNames ? (state.storedOffsets.all, state.sequences.all) : ([], [])
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(offsets.lowerBound)
+        writer.writeVarint(offsets.upperBound)
+        writer.writeOptionalVarint(copiedOffset)
+        writer.write(isMixed ? 1 : 0 as UInt8)
+        for list in [storedOffsets, sequences] {
+            writer.writeVarint(UInt64(list.count))
+            for item in list {
+                writer.writeLengthPrefixed(item.name)
+                writer.writeVarint(item.value)
+            }
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        func named(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
+            NamedNumber(name: try reader.readString(), value: try reader.readVarint())
+        }
+        let (first, next) = (try reader.readOffset(), try reader.readOffset())
+        guard first <= next else { throw .invalid("stream offsets") }
+        offsets = first..<next
+        (copiedOffset, isMixed) = (try reader.readOptionalVarint(), try reader.readBool())
+        (storedOffsets, sequences) = (try reader.readList(named), try reader.readList(named))
+    }
+}
