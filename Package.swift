@@ -172,9 +172,14 @@ let package = Package(
         module("ManagementFormat", ["Primitives"], offMessagePath),
         module(
             "ManagementClient",
-            ["ManagementFormat", "Networking", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix],
+            ["ManagementFormat", "Networking", "Primitives", "StreamLog", "Topology", nioCore, nioHTTP1, nioPosix],
             offMessagePath),
-        module("Migration", ["ManagementClient", "ManagementFormat", "Primitives", "Topology"], offMessagePath),
+        module(
+            "Migration",
+            [
+                "ManagementClient", "ManagementFormat", "Networking", "Primitives", "StreamLog", "StreamProtocol",
+                "Topology", nioCore, nioPosix,
+            ], offMessagePath),
         .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
         module(
             "Management",
@@ -258,7 +263,7 @@ let package = Package(
                 nioPosix,
             ]),
         tests("MessagesTests", ["AMQP", "AMQP10", "MQTT", "Messages", "Primitives"]),
-        tests("MigrationTests", ["ManagementClient", "ManagementFormat", "Migration"]),
+        tests("MigrationTests", ["ManagementClient", "ManagementFormat", "Migration", "Primitives", "StreamLog"]),
         tests("MQTTTests", ["MQTT", "Primitives"]),
         tests("MQTTStoreTests", ["MQTT", "MQTTStore", "Primitives", "QuorumQueue"]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),

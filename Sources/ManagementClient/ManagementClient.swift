@@ -4,6 +4,8 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import Networking
+import Primitives
+package import StreamLog
 
 /// Why a node's management API did not do what was asked.
 package enum ManagementFailure: Error, CustomStringConvertible {
@@ -265,7 +267,12 @@ package actor ManagementClient {
 
     /// Reads a part of a stream; see `StreamBackupRoutes`.
     func chunks(of stream: [String], from offset: UInt64?) async throws(ManagementFailure) -> [UInt8] {
-        try await ask(.GET, stream + ["chunks"], query: offset.map { "from=\($0)" } ?? "", .change)
+        try await ask(.GET, stream + ["chunks"], query: offset.map { "from=\($0)&skip_lost=true" } ?? "", .change)
+    }
+
+    /// Sends a part to a stream or a history; see `StreamBackupRoutes`.
+    package func send(_ part: StreamBackupPart, to path: [String], query: String = "") async throws(ManagementFailure) {
+        _ = try await restore(part.encoded.withUnsafeBytes { ByteBuffer(bytes: $0) }, to: path, query: query)
     }
 
     /// Reads a page of an MQTT store; see `MQTTBackupRoutes`. The first page has an empty cursor.

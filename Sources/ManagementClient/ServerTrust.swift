@@ -1,4 +1,4 @@
-import Networking
+package import Networking
 
 /// Which server certificates a client accepts.
 package enum ServerTrust: Hashable, Sendable {
@@ -9,7 +9,7 @@ package enum ServerTrust: Hashable, Sendable {
     /// All. The connection is encrypted, but the server is not authenticated.
     case anybody
 
-    var options: ClientTLSOptions {
+    package var options: ClientTLSOptions {
         var options = ClientTLSOptions()
         options.verifiesPeer = self != .anybody
         if case .authorities(let file) = self { options.authorityFile = file }

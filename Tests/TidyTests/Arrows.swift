@@ -16,8 +16,11 @@ enum Arrows {
     static let clientSide: [String: Set<String>] = [
         "Networking": [],
         "AMQPClient": ["Primitives", "AMQP", "Networking"],
-        "ManagementClient": ["Networking", "Primitives", "Topology", "ManagementFormat"],
-        "Migration": ["Primitives", "Topology", "ManagementFormat", "ManagementClient"],
+        "ManagementClient": ["Networking", "Primitives", "StreamLog", "Topology", "ManagementFormat"],
+        "Migration": [
+            "Networking", "Primitives", "StreamLog", "StreamProtocol", "Topology", "ManagementFormat",
+            "ManagementClient",
+        ],
         "Bench": [
             "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "STOMP", "StreamLog",
             "StreamProtocol",
@@ -85,6 +88,7 @@ enum Arrows {
         "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],
         "Discovery": ["Foundation", "Glibc", "Logging", "Synchronization"],
         "Links": ["NIOCore", "NIOPosix"],
+        "Migration": ["NIOCore", "NIOPosix"],
         "Networking": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL"],
         "Gateway": ["Glibc", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]

@@ -10,6 +10,8 @@ package enum BackupSection: Sendable {
     case messages(Bytes)
     /// A `StreamBackupPart` of the stream that the last `queue` section names.
     case chunks(Bytes)
+    /// A `StreamBackupPart` of the history of the queue that the last `queue` section names.
+    case history(Bytes)
     /// A page of records of a virtual host's MQTT store.
     case mqtt(vhost: String, page: Bytes)
     /// Nothing is missing: so many messages were written.
@@ -24,6 +26,7 @@ package enum BackupSection: Sendable {
         case .end: 4
         case .chunks: 5
         case .mqtt: 6
+        case .history: 7
         }
     }
 }
@@ -38,8 +41,8 @@ package struct BackupFailure: Error, CustomStringConvertible {
 /// u32 length, the CRC32C of its content and the content. A backup ends with a section that says how much there is.
 package struct BackupFile {
     private static let magic = Bytes("WARRENBK")
-    /// Only a backup with streams or MQTT stores has version 2, so that earlier releases can restore all others.
-    private static let versions: ClosedRange<UInt32> = 1...2
+    /// A backup has the lowest version that its contents allow, so that earlier releases can restore it.
+    private static let versions: ClosedRange<UInt32> = 1...3
     /// Definitions may be longer than messages.
     private static let sectionLimit = 1 << 30
     private static let nameLimit = 1 << 10
@@ -50,6 +53,7 @@ package struct BackupFile {
     package private(set) var offset: UInt64 = 0
     /// Of the checksums of all sections that were read.
     package private(set) var checksum: UInt32 = 0
+    private var version = BackupFile.versions.lowerBound
 
     /// Where a backup to this path goes: a link's target.
     ///
@@ -89,10 +93,12 @@ package struct BackupFile {
         }
     }
 
-    /// Marks the file as one that has `chunks` or `mqtt` sections.
-    func requireVersion2() throws(BackupFailure) {
-        var version = BackupFile.versions.upperBound.littleEndian
-        guard pwrite(handle.fileDescriptor, &version, 4, off_t(BackupFile.magic.count)) == 4 else {
+    /// Raises the file's version: to 2 for `chunks` and `mqtt` sections, and to 3 for `history` sections and gaps.
+    mutating func require(version needed: UInt32) throws(BackupFailure) {
+        guard needed > version else { return }
+        version = needed
+        var field = needed.littleEndian
+        guard pwrite(handle.fileDescriptor, &field, 4, off_t(BackupFile.magic.count)) == 4 else {
             throw BackupFailure(path, "cannot be written: \(String(cString: strerror(errno)))")
         }
     }
@@ -100,7 +106,8 @@ package struct BackupFile {
     package mutating func append(_ section: BackupSection) throws(BackupFailure) {
         var content = ByteWriter()
         switch section {
-        case .definitions(let bytes), .messages(let bytes), .chunks(let bytes): content.write(bytes)
+        case .definitions(let bytes), .messages(let bytes), .chunks(let bytes), .history(let bytes):
+            content.write(bytes)
         case .queue(let vhost, let name):
             content.writeLengthPrefixed(vhost)
             content.writeLengthPrefixed(name)
@@ -141,6 +148,7 @@ package struct BackupFile {
             case 6:
                 let vhost = try reader.readString(limit: BackupFile.nameLimit)
                 return .mqtt(vhost: vhost, page: content[reader.offset..<content.count])
+            case 7: return .history(content)
             default: throw DecodingFailure.invalid("section")
             }
         }

@@ -17,6 +17,12 @@ package struct BackupSummary: Hashable, Sendable {
     package var mqtt: MQTTContents?
     /// The MQTT sessions that a restore has left as they were, because they existed.
     package var existingSessions = 0
+    /// The messages in the histories of queues. They are not part of `messages`.
+    package var historyMessages: UInt64 = 0
+    /// One line for each history that was left out, and for each range of offsets whose messages are lost.
+    package var omissions: [String] = []
+    /// Whether a stream or a history lacks messages that no operator has given up.
+    package var lacksMessages = false
 }
 
 /// How much of MQTT a backup holds.
@@ -42,9 +48,6 @@ package struct ClusterBackup: Sendable {
     /// - Parameter client: of any node, as an administrator.
     package init(_ client: ManagementClient) { self.client = client }
 
-    /// How long a queue may give nothing or take nothing.
-    private static let patience = Duration.seconds(60)
-    private static let pause = Duration.milliseconds(200)
     /// How many images of a queue may be lost, with their leaders mostly.
     private static let imageLimit = 5
 
@@ -66,7 +69,7 @@ package struct ClusterBackup: Sendable {
     }
 
     private func writeAll(to file: inout BackupFile) async throws -> BackupSummary {
-        let definitions = try await patiently { try await client.definitions(of: nil, isCurrent: true) }
+        let definitions = try await client.patiently { try await client.definitions(of: nil, isCurrent: true) }
         try file.append(.definitions(Bytes("\(definitions)")))
         // Queues with names of the server's are not defined anew, as their clients declare others.
         let queues = try await listed((definitions["queues"]?.array ?? []).compactMap { QueuePlace($0) })
@@ -74,17 +77,21 @@ package struct ClusterBackup: Sendable {
         var summary = BackupSummary()
         var nodes = NodeClients(client)
         let streams = Set(queues.filter(\.isStreamType).compactMap { QueuePlace($0) })
+        let histories = Set(queues.filter(\.hasHistoryPolicy).compactMap { QueuePlace($0) })
         for queue in DeadLetterOrder(definitions).sort(queues) {
+            let log = StreamBackup(queue, client: client)
             let count =
                 streams.contains(queue)
-                ? try await write(stream: queue, to: &file) : try await write(queue, to: &file, asking: &nodes)
+                ? try await log.writeStream(to: &file, &summary) : try await write(queue, to: &file, asking: &nodes)
             guard let count else { continue }
+            // In this order, a message that is acknowledged in between is in the backup twice instead of missing.
+            if histories.contains(queue) { try await log.writeHistory(to: &file, &summary) }
             summary.queues += 1
             summary.messages += count
         }
         // A release without MQTT does not have the route.
         let defined = Set((definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string })
-        let stores = try await patiently { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
+        let stores = try await client.patiently { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
             summary.mqtt = total ?? summary.mqtt
@@ -103,7 +110,7 @@ package struct ClusterBackup: Sendable {
         // A list is read in parts, and what is deleted in between moves the others.
         for queue in defined where missing.contains(queue) {
             do {
-                queues.append(try await patiently { try await client.get(queue.path, query: Queries.current) })
+                queues.append(try await client.patiently { try await client.get(queue.path, query: Queries.current) })
             } catch ManagementFailure.refused(status: 404, _) {}
         }
         return queues
@@ -116,7 +123,7 @@ package struct ClusterBackup: Sendable {
         _ queue: QueuePlace, to file: inout BackupFile, asking nodes: inout NodeClients
     ) async throws -> UInt64? {
         let start = file.offset
-        var deadline = ContinuousClock.now + ClusterBackup.patience
+        var deadline = ContinuousClock.now + ManagementClient.patience
         var images = 0
         while true {
             do {
@@ -130,7 +137,7 @@ package struct ClusterBackup: Sendable {
                 try await copy(queue.path + ["image", id], from: leader, to: &file)
                 return UInt64(clamping: count)
             } catch let failure as ManagementFailure {
-                if file.offset > start { deadline = ContinuousClock.now + ClusterBackup.patience }
+                if file.offset > start { deadline = ContinuousClock.now + ManagementClient.patience }
                 try file.truncate(to: start)
                 if case .unauthorized = failure { throw failure }
                 nodes.forget()
@@ -138,59 +145,18 @@ package struct ClusterBackup: Sendable {
                 guard ContinuousClock.now < deadline, images < ClusterBackup.imageLimit else { throw failure }
             }
             // Two backups that take each other's images away must not go on in step.
-            try await Task.sleep(for: ClusterBackup.pause * Int.random(in: 1...1 + images * 5))
+            try await Task.sleep(for: ManagementClient.pause * Int.random(in: 1...1 + images * 5))
         }
     }
 
     private func copy(_ image: [String], from leader: ManagementClient, to file: inout BackupFile) async throws {
         var place: UInt64 = 0
         repeat {
-            let part = Bytes(try await patiently { try await leader.image(image, from: place) })
+            let part = Bytes(try await client.patiently { try await leader.image(image, from: place) })
             guard part.count >= 8 else { throw ManagementFailure.malformed("a part of a queue image is too short") }
             place = part.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
             if part.count > 8 { try file.append(.messages(part[8..<part.count])) }
         } while place != 0
-    }
-
-    /// Writes the messages that a stream has now, and then its stored offsets and publisher sequences.
-    ///
-    /// - Returns: the number of messages; nil if the stream was deleted.
-    private func write(stream: QueuePlace, to file: inout BackupFile) async throws -> UInt64? {
-        func part(from offset: UInt64?) async throws -> (bytes: Bytes, offsets: Range<UInt64>) {
-            let bytes = Bytes(try await patiently { try await client.chunks(of: stream.path, from: offset) })
-            let bounds = try? bytes.withUnsafeBytes { buffer in
-                var reader = ByteReader(buffer)
-                return (try reader.read(UInt64.self), try reader.read(UInt64.self))
-            }
-            guard let (first, end) = bounds, first <= end else { throw ManagementFailure.malformed("no stream part") }
-            return (bytes, first..<end)
-        }
-        let start = file.offset
-        do {
-            let last = try await part(from: nil)
-            try file.requireVersion2()
-            try file.append(.queue(vhost: stream.vhost, name: stream.name))
-            let firstPart = file.offset
-            var written: Range<UInt64> = 0..<0
-            while written.upperBound < last.offsets.upperBound {
-                let (bytes, offsets) = try await part(from: written.upperBound)
-                guard offsets.upperBound > written.upperBound else {
-                    throw BackupFailure(description: "\(stream) was declared again during the backup")
-                }
-                if offsets.lowerBound != written.upperBound {
-                    // Retention has overtaken the backup, and has removed the earlier messages from the stream too.
-                    try file.truncate(to: firstPart)
-                    written = offsets
-                }
-                try file.append(.chunks(bytes))
-                written = written.lowerBound..<offsets.upperBound
-            }
-            try file.append(.chunks(last.bytes))
-            return written.upperBound - written.lowerBound
-        } catch ManagementFailure.refused(status: 404, _) {
-            try file.truncate(to: start)
-            return nil
-        }
     }
 
     /// - Returns: the totals including this store; nil if it was deleted.
@@ -201,33 +167,19 @@ package struct ClusterBackup: Sendable {
         var (cursor, total) = ("", earlier)
         do {
             repeat {
-                let answer = try await patiently { try await client.mqttBackupPage(of: vhost, from: cursor) }
+                let answer = try await client.patiently { try await client.mqttBackupPage(of: vhost, from: cursor) }
                 guard let end = answer.firstIndex(of: UInt8(ascii: "\n")) else {
                     throw ManagementFailure.malformed("a page of an MQTT store has no cursor")
                 }
                 let head = try ManagementClient.decode(Array(answer[..<end]))
                 (cursor, total) = (head["next"]?.string ?? "", total.adding(head["contents"]))
-                try file.requireVersion2()
+                try file.require(version: 2)
                 try file.append(.mqtt(vhost: vhost, page: Bytes(Array(answer[(end + 1)...]))))
             } while !cursor.isEmpty
             return total
         } catch ManagementFailure.refused(status: 404, _) {
             try file.truncate(to: start)
             return nil
-        }
-    }
-
-    /// Asks again while the answer is that it cannot be done now.
-    private func patiently<Answer>(_ ask: () async throws -> Answer) async throws -> Answer {
-        let deadline = ContinuousClock.now + ClusterBackup.patience
-        while true {
-            do {
-                return try await ask()
-            } catch let failure as ManagementFailure {
-                guard case .refused(status: 503, _) = failure, ContinuousClock.now < deadline else { throw failure }
-                await client.passOver()
-            }
-            try await Task.sleep(for: ClusterBackup.pause)
         }
     }
 
@@ -255,14 +207,14 @@ package struct ClusterBackup: Sendable {
         let name = attempt ?? RestoreAttempt(of: content.checksum).number
         if attempt == nil { onBegin(name) }
         do {
-            return try await putAll(from: path, name)
+            return try await putAll(from: path, name, hasHistories: content.hasHistories)
         } catch {
             throw BackupFailure(
                 description: "\(error). To resume, run: warren restore \(path) --continue \(name)")
         }
     }
 
-    private func putAll(from path: String, _ attempt: UInt64) async throws -> BackupSummary {
+    private func putAll(from path: String, _ attempt: UInt64, hasHistories: Bool) async throws -> BackupSummary {
         var file = try BackupFile(reading: path)
         var summary = BackupSummary()
         var queue = QueuePlace(vhost: "", name: "")
@@ -281,6 +233,8 @@ package struct ClusterBackup: Sendable {
                 definitions["parameters"] = .array(parameters.map(\.pausedIfLink))
                 _ = try await client.take(Array("\(JSON.object(definitions))".utf8), into: nil)
                 summary.pausedLinks = try await countPaused(parameters.filter(\.isLink))
+                // A consumer could otherwise start a history with the restored messages, and leave no room for it.
+                if hasHistories { try await StreamBackup.restoreHistories(from: path, client: client, &summary) }
             case .queue(let vhost, let name):
                 queue = QueuePlace(vhost: vhost, name: name)
                 next = 0
@@ -288,7 +242,7 @@ package struct ClusterBackup: Sendable {
             case .messages(let bytes):
                 let messages = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 // An answer may be lost with its node. The queue drops what is sent again.
-                let answer = try await patiently {
+                let answer = try await client.patiently {
                     try await client.restore(
                         messages, to: queue.path + ["restore"], query: "publisher=\(attempt)&first=\(next)")
                 }
@@ -297,15 +251,16 @@ package struct ClusterBackup: Sendable {
                 if refused > 0 { summary.refused["\(queue)", default: 0] += refused }
             case .chunks(let bytes):
                 let part = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
-                _ = try await patiently { try await client.restore(part, to: queue.path + ["chunks"]) }
+                _ = try await client.patiently { try await client.restore(part, to: queue.path + ["chunks"]) }
             case .mqtt(let vhost, let page):
                 let body = page.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 let path = ["warren", "mqtt", vhost, "backup"]
-                let answer = try await patiently { try await client.restore(body, to: path) }
+                let answer = try await client.patiently { try await client.restore(body, to: path) }
                 let refused = Int(clamping: answer["refused"]?.integer ?? 0)
                 if refused > 0 { summary.refused["the MQTT store of virtual host '\(vhost)'", default: 0] += refused }
                 summary.mqtt = (summary.mqtt ?? MQTTContents()).adding(answer["contents"])
                 summary.existingSessions += Int(clamping: answer["existing_sessions"]?.integer ?? 0)
+            case .history: break
             case .end(let messages): summary.messages = messages
             }
         }
@@ -319,18 +274,18 @@ package struct ClusterBackup: Sendable {
         guard !links.isEmpty else { return 0 }
         func name(_ link: JSON) -> [JSON?] { [link["component"], link["vhost"], link["name"]] }
         let restored = Set(links.map(name))
-        let stored = try await patiently { try await client.get(["parameters"], query: Queries.current) }
+        let stored = try await client.patiently { try await client.get(["parameters"], query: Queries.current) }
         return (stored.array ?? []).count { $0["paused"]?.bool == true && restored.contains(name($0)) }
     }
 
     /// Reads all of a file.
     ///
-    /// - Returns: its queues with their arguments, and a checksum of all that it has.
-    private func check(_ path: String) throws -> (queues: [QueuePlace: JSON], checksum: UInt32) {
+    /// - Returns: its queues with their arguments, a checksum of all that it has, and whether it has histories.
+    private func check(_ path: String) throws -> (queues: [QueuePlace: JSON], checksum: UInt32, hasHistories: Bool) {
         var file = try BackupFile(reading: path)
         var arguments: [QueuePlace: JSON] = [:]
         var queues: [QueuePlace: JSON] = [:]
-        var isComplete = false
+        var (isComplete, hasHistories) = (false, false)
         while let section = try file.next() {
             switch section {
             case .definitions(let text):
@@ -341,11 +296,12 @@ package struct ClusterBackup: Sendable {
                 let place = QueuePlace(vhost: vhost, name: name)
                 queues[place] = arguments[place] ?? [:]
             case .messages, .chunks, .mqtt: break
+            case .history: hasHistories = true
             case .end: isComplete = true
             }
         }
         guard isComplete else { throw BackupFailure(path, "is incomplete: the backup was interrupted") }
-        return (queues, file.checksum)
+        return (queues, file.checksum, hasHistories)
     }
 
     private func checkQueues(_ queues: [QueuePlace: JSON]) async throws {
@@ -357,7 +313,7 @@ package struct ClusterBackup: Sendable {
             guard let queue = QueuePlace(listed), let arguments = queues[queue] else { continue }
             if listed["arguments"] != arguments { others.append(queue) }
             // A node without a replica of the queue does not know its messages.
-            guard let state = try await patiently({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
+            guard let state = try await client.patiently({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
                 continue
             }
             if listed.isStreamType {
@@ -383,6 +339,11 @@ package struct ClusterBackup: Sendable {
 
 extension JSON {
     fileprivate var isStreamType: Bool { self["type"]?.string == "stream" }
+
+    fileprivate var hasHistoryPolicy: Bool {
+        self["type"]?.string == "quorum"
+            && ["history-max-age", "history-max-bytes"].contains { self["effective_policy_definition"]?[$0] != nil }
+    }
 
     fileprivate var isLink: Bool { ["shovel", "federation-upstream"].contains(self["component"]?.string ?? "") }
 

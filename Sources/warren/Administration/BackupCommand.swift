@@ -7,8 +7,9 @@ struct BackupCommand: NodeCommand {
         abstract: "Writes the definitions and the messages of all durable queues to a file. Clients keep running.",
         discussion: """
             The file holds a point-in-time snapshot of each queue: every message that was confirmed and not yet \
-            acknowledged at that time. A stream is saved with its offsets, but the history of a queue is not \
-            saved. Persistent MQTT sessions and retained messages are saved too. Only the file's owner can read it.
+            acknowledged at that time. Streams and the histories of queues are saved with their offsets. \
+            Persistent MQTT sessions and retained messages are saved too. Only the file's owner can read it. If a \
+            stream has lost messages, the command names them, saves everything else and exits with 1.
             """)
 
     @Argument(help: "The file to write.")
@@ -56,6 +57,8 @@ extension NodeCommand {
         do {
             let summary = try await work()
             print("\(summary.queues) queues, \(summary.messages) messages")
+            if summary.historyMessages > 0 { print("Histories: \(summary.historyMessages) messages") }
+            for line in summary.omissions { complain(line) }
             if let mqtt = summary.mqtt {
                 print("MQTT: \(mqtt.sessions) sessions, \(mqtt.queued) queued messages, \(mqtt.retained) retained")
             }
@@ -70,7 +73,7 @@ extension NodeCommand {
                     "shovels and federation upstreams restored as paused: \(summary.pausedLinks). When no other "
                         + "cluster runs them, use 'warren shovel resume' and 'warren federation resume'")
             }
-            return summary.refused.isEmpty
+            return summary.refused.isEmpty && !summary.lacksMessages
         } catch let failure as ManagementFailure {
             throw failure
         } catch {

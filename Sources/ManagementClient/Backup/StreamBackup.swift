@@ -1,0 +1,144 @@
+import ManagementFormat
+import Primitives
+import StreamLog
+
+/// Writes a stream, or the history of a queue, to a backup, and restores histories.
+struct StreamBackup {
+    private let queue: QueuePlace
+    private let client: ManagementClient
+
+    /// What has been written of one stream.
+    private struct Written {
+        var end: UInt64 = 0
+        var messages: UInt64 = 0
+        /// The time of the newest chunk; nil before the first.
+        var time: WallTime?
+        var losses: [(offsets: Range<UInt64>, kind: StreamBackupPart.Loss)] = []
+    }
+
+    init(_ queue: QueuePlace, client: ManagementClient) { (self.queue, self.client) = (queue, client) }
+
+    // MARK: Writing
+
+    /// - Returns: the number of messages; nil if the stream was deleted.
+    func writeStream(to file: inout BackupFile, _ summary: inout BackupSummary) async throws -> UInt64? {
+        let start = file.offset
+        do {
+            try file.append(.queue(vhost: queue.vhost, name: queue.name))
+            let written = try await write(to: &file, as: BackupSection.chunks)
+            try file.require(version: 2)
+            report(written, of: "\(queue)", in: &summary)
+            return written.messages
+        } catch ManagementFailure.refused(status: 404, _) {
+            try file.truncate(to: start)
+            return nil
+        }
+    }
+
+    /// Writes the history behind the queue's messages. It is left out if the cluster cannot read it.
+    func writeHistory(to file: inout BackupFile, _ summary: inout BackupSummary) async throws {
+        let start = file.offset
+        do {
+            let written = try await write(to: &file, as: BackupSection.history)
+            try file.require(version: 3)
+            report(written, of: "the history of \(queue)", in: &summary)
+            summary.historyMessages += written.messages
+        } catch ManagementFailure.refused(let status, _) where status == 400 || status == 404 {
+            try file.truncate(to: start)
+            if status == 400 { summary.omissions.append("the history of \(queue) was not saved: \(Self.unavailable)") }
+        }
+    }
+
+    private static let unavailable = "its policy no longer applies, or not all nodes are upgraded"
+
+    /// Writes the messages that the stream has now, and then its stored offsets and publisher sequences.
+    private func write(to file: inout BackupFile, as section: (Bytes) -> BackupSection) async throws -> Written {
+        let (last, start) = (try await part(from: nil), file.offset)
+        let end = last.offsets.upperBound
+        var written = Written()
+        while written.end < end {
+            let part = try await part(from: written.end)
+            guard part.offsets.upperBound > written.end else {
+                throw BackupFailure(description: "\(queue) was declared again during the backup")
+            }
+            if part.offsets.lowerBound != written.end {
+                // Retention has overtaken the backup, and has removed the earlier messages from the stream too.
+                try file.truncate(to: start)
+                written = Written()
+            }
+            written.end = part.offsets.upperBound
+            // The sequences do not cover what was published after they were read.
+            var chunks = Array(part.chunks.prefix { $0.firstOffset < end })
+            if let kind = part.loss, !chunks.isEmpty {
+                let offsets = part.offsets.clamped(to: 0..<end)
+                written.losses.append((offsets, kind))
+                chunks = written.time.map { [StreamChunk(gap: offsets, time: $0)] } ?? []
+            }
+            guard let newest = chunks.last else { continue }
+            let kept = StreamBackupPart(chunks, orAt: end)
+            if kept.hasGaps { try file.require(version: 3) }
+            try file.append(section(kept.encoded))
+            (written.messages, written.time) = (written.messages + UInt64(kept.messageCount), newest.time)
+        }
+        try file.append(section(last.encoded))
+        return written
+    }
+
+    private func part(from offset: UInt64?) async throws -> StreamBackupPart {
+        let bytes = Bytes(try await client.patiently { try await client.chunks(of: queue.path, from: offset) })
+        guard let part = try? StreamBackupPart(decoding: bytes) else {
+            throw ManagementFailure.malformed("no stream part")
+        }
+        return part
+    }
+
+    private func report(_ written: Written, of subject: String, in summary: inout BackupSummary) {
+        for (offsets, kind) in written.losses {
+            let reason = kind == .missing ? "no running replica has them" : "they were given up"
+            summary.omissions.append(
+                "the backup lacks offsets \(offsets.lowerBound) to \(offsets.upperBound - 1) of \(subject): \(reason)")
+            if kind == .missing { summary.lacksMessages = true }
+        }
+    }
+
+    // MARK: Restoring
+
+    /// Restores the histories of a backup whose definitions have been imported. A history that has other messages
+    /// already stays as it is, because the queue's own messages matter more.
+    static func restoreHistories(
+        from path: String, client: ManagementClient, _ summary: inout BackupSummary
+    ) async throws {
+        var file = try BackupFile(reading: path)
+        // Nil after the queue has refused its history.
+        var current: StreamBackup?
+        var isFirst = true
+        while let section = try file.next() {
+            if case .queue(let vhost, let name) = section {
+                (current, isFirst) = (StreamBackup(QueuePlace(vhost: vhost, name: name), client: client), true)
+            }
+            guard case .history(let bytes) = section, let history = current else { continue }
+            let part = try StreamBackupPart(decoding: bytes)
+            do {
+                if isFirst { try await history.beginCopy(at: part.offsets.lowerBound) }
+                try await history.copy(part)
+                isFirst = false
+                summary.historyMessages += UInt64(part.messageCount)
+            } catch ManagementFailure.refused(let status, let reason) where [400, 404, 405, 409].contains(status) {
+                let reason = status == 409 ? "it has other messages" : status == 400 ? reason : unavailable
+                summary.omissions.append("the history of \(history.queue) was not restored: \(reason)")
+                current = nil
+            }
+        }
+    }
+
+    private func beginCopy(at offset: UInt64) async throws {
+        // A history that an earlier restore has filled may have recorded the backup's newer messages itself.
+        let state = try await client.patiently { try await client.get(queue.path + ["copy"]) }
+        guard state["mixed"] != true else { throw ManagementFailure.refused(status: 409, reason: "") }
+        if offset > 0 { try await copy(StreamBackupPart([StreamChunk(gap: 0..<offset, time: .zero)], orAt: 0)) }
+    }
+
+    private func copy(_ part: StreamBackupPart) async throws {
+        try await client.patiently { try await client.send(part, to: queue.path + ["copy"]) }
+    }
+}

@@ -1,0 +1,103 @@
+"""Backups of streams and histories: their sequences, their offsets, and the messages that they have lost."""
+import concurrent.futures
+import itertools
+import random
+import subprocess
+import threading
+
+from peers import wait_for
+from single import BINARY, free_port
+from stream_clients import read, send, stream_client, tracking
+
+STREAM = {"x-queue-type": "stream"}
+
+
+def warren(node, *arguments, status=0):
+    command = [BINARY, *map(str, arguments), "--node", f"127.0.0.1:{node.http}"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done
+
+
+def test_the_sequences_of_a_backup_match_its_messages(warren_cluster, tmp_path):
+    port = free_port()
+    source, target = warren_cluster(1, f"stream.listeners.tcp.1=127.0.0.1:{port}")[0], warren_cluster()[0]
+    source.declare("log", STREAM)
+    stop = threading.Event()
+
+    def publish(reference):
+        with stream_client(port) as client:
+            assert client.declare_publisher(0, "log", reference) == 1
+            for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
+                send(client, [(number, b"")])
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        publishers = [pool.submit(publish, reference) for reference in "abc"]
+        try:
+            wait_for(lambda: len(tracking(source, "log")["writers"]) == 3)
+            for number in range(3):
+                warren(source, "backup", tmp_path / f"{number}")
+        finally:
+            stop.set()
+        for publisher in publishers:
+            publisher.result()
+    for number in range(3):
+        warren(target, "restore", tmp_path / f"{number}")
+        # Each publisher counts from 1, so the sequences add up to the number of messages.
+        assert sum(tracking(target, "log")["writers"].values()) == target.get("warren/streams/%2F/log/offsets")["next_offset"]
+        target.delete("queues/%2F/log")
+
+
+def test_a_history_is_restored_with_its_offsets_and_times(warren_cluster, tmp_path):
+    source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"
+    source.put("policies/%2F/history", {"pattern": "^jobs$", "definition": {"history-max-age": "1h"}})
+    source.declare("jobs")
+    wait_for(lambda: "history" in source.get("queues/%2F/jobs"))
+    source.publish("jobs", [b"%d" % number for number in range(10)])
+    source.take("jobs", 10)
+    source.publish("jobs", [b"waiting"])
+    source.require("POST", "warren/streams/%2F/jobs/truncate", {"offset": 3})
+    path = "warren/streams/%2F/jobs/messages"
+    history = source.get(path)
+    assert warren(source, "backup", file).stdout == "1 queues, 1 messages\nHistories: 7 messages\n"
+
+    done = warren(target, "restore", file)
+    warren(target, "restore", file, "--continue", done.stderr.split()[-1])
+    target.kill()
+    target.start()
+    assert (target.get(path), target.depth("jobs")) == (history, 1)
+    assert target.take("jobs", 1)[0][2] == b"waiting"
+    assert read(target, "jobs", 8) == [*((number, b"%d" % number) for number in range(3, 10)), (10, b"waiting")]
+
+    source.delete("queues/%2F/jobs/contents")
+    assert "history of queue 'jobs' in vhost '/' was not restored" in warren(source, "restore", file).stderr
+    assert (source.get(path), source.depth("jobs")) == (history, 1)
+
+
+def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_path):
+    source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"
+    bodies = [random.Random(number).randbytes(50_000) for number in range(40)]
+    source.declare("log", STREAM)
+    for body in bodies:
+        source.publish("log", [body])
+    source.declare("jobs")
+    source.publish("jobs", [b"job"])
+    wait_for(lambda: source.get("queues/%2F/log").get("disk_bytes", 0) > sum(map(len, bodies)))
+    # The node keeps the newest chunks in memory only while it has readers, so the backup reads the file.
+    segment, = (source.directory / "data").glob("stream-*.seg")
+    with segment.open("r+b") as damaged:
+        damaged.seek(1_000_000)
+        damaged.write(bytes(16))
+
+    errors = warren(source, "backup", file, status=1).stderr
+    first, last = (int(word) for word in errors.partition("lacks offsets")[2].split()[:3:2])
+    assert 0 < first <= last < 39 and "of queue 'log' in vhost '/'" in errors
+    wait_for(lambda: source.get("queues/%2F/log").get("missing_messages"))
+    warren(source, "stream", "give-up", "log", "--from", first, "--to", last)
+    assert f"lacks offsets {first} to {last}" in warren(source, "backup", tmp_path / "later").stderr
+    kept = [(offset, body) for offset, body in enumerate(bodies) if not first <= offset <= last]
+    assert warren(target, "restore", file).stdout == f"2 queues, {len(kept) + 1} messages\n"
+    target.publish("log", [b"new"])
+    assert read(target, "log", len(kept) + 1) == [*kept, (40, b"new")]
+    assert target.take("jobs", 1)[0][2] == b"job"
+    assert warren(target, "backup", file).stdout == f"2 queues, {len(kept) + 1} messages\n"
