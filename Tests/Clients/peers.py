@@ -37,11 +37,11 @@ def quote(name):
 
 
 class Broker:
-    """A node of Warren or RabbitMQ, used as guest. `amqp` and `http` are its ports."""
+    """A node of Warren or RabbitMQ, used as guest. `amqp`, `http` and `stream` are its ports."""
 
     def __init__(self, name, directory):
         self.name, self.directory = name, directory
-        self.amqp, self.http, self.peer = free_port(), free_port(), free_port()
+        self.amqp, self.http, self.peer, self.stream = free_port(), free_port(), free_port(), free_port()
         self.command, self.environment, self.process = [], None, None
         directory.mkdir(parents=True)
 
@@ -239,7 +239,8 @@ def rabbitmq_command():
 class RabbitMQCluster(Cluster):
     """RabbitMQ with its own ports, data and port mapper. Each setting is a line of rabbitmq.conf."""
 
-    PLUGINS = ("management", "shovel", "shovel_management", "federation", "federation_management")
+    PLUGINS = ("management", "shovel", "shovel_management", "federation", "federation_management", "stream",
+               "stream_management")
 
     def __init__(self, directory, size=1, *settings, name="rabbit"):
         command, environment = rabbitmq_command()
@@ -253,6 +254,7 @@ class RabbitMQCluster(Cluster):
             own = [
                 f"cluster_name = {name}", f"listeners.tcp.1 = 127.0.0.1:{node.amqp}", "management.tcp.ip = 127.0.0.1",
                 f"management.tcp.port = {node.http}", "distribution.listener.interface = 127.0.0.1",
+                f"stream.listeners.tcp.1 = 127.0.0.1:{node.stream}",
                 "collect_statistics_interval = 500", "log.console = true", "log.file = false"]
             (home / "rabbitmq.conf").write_text("\n".join([*own, *(members if size > 1 else ()), *settings, ""]))
             (home / "plugins").write_text(f"[{','.join('rabbitmq_' + plugin for plugin in self.PLUGINS)}].\n")

@@ -32,7 +32,7 @@ class Migration:
 
     def __init__(self, source, target, name, directory):
         self.source, self.target, self.name, self.directory = source, target, name, directory
-        self.processes = []
+        self.processes, self.timeout = [], TIMEOUT
         source.add_vhost(name)
         source.put(f"users/{name}", {"password": PASSWORD, "tags": "administrator"})
         source.put(f"permissions/{name}/{name}", EVERYTHING)
@@ -54,7 +54,7 @@ class Migration:
         return text
 
     def wait(self, condition):
-        return wait_for(condition, TIMEOUT, self.output)
+        return wait_for(condition, self.timeout, self.output)
 
     def result(self):
         self.wait(lambda: self.processes[-1].poll() is not None)
@@ -99,7 +99,7 @@ def test_the_check_changes_nothing_and_names_what_differs(migration):
 
     report = json.loads(migration.run("--check", "--format", "json"))
     found = {finding["code"]: finding["objects"] for finding in report["findings"]}
-    assert found["streams"] == [f"queue 'events' in vhost '{vhost}'"]
+    assert found["copied-streams"] == [f"queue 'events' in vhost '{vhost}'"]
     assert found["temporary-queues"] == [f"queue 'replies' in vhost '{vhost}'"]
     assert "queue-version has no effect" in found["no-effect"][0]
     assert (report["queues"], report["amqp_addresses"]) == (1, [f"amqp://127.0.0.1:{rabbit.amqp}"])

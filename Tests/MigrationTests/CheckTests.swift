@@ -24,7 +24,7 @@ import Testing
 
     @Test(
         arguments: [
-            ("streams", ["type": "stream"]), ("temporary-queues", ["auto_delete": true]),
+            ("temporary-queues", ["auto_delete": true]),
             ("queue-types", ["type": "rabbit_mqtt_qos0_queue"]),
             ("expiring-queues", ["effective_policy_definition": ["expires": .integer(5)]]),
             ("expiring-messages", ["arguments": ["x-max-length": .integer(5)]]),

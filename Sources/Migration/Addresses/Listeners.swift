@@ -58,6 +58,14 @@ package struct Listeners: Sendable {
         }.withoutRepeats
     }
 
+    /// The likely stream protocol addresses of all running nodes. TLS is chosen as for AMQP.
+    package func streamAddresses(management: NodeAddress) -> [StreamAddress] {
+        let isEncrypted = has("stream/ssl") && (management.isEncrypted || !has("stream"))
+        return endpoints(isEncrypted ? "stream/ssl" : "stream", isEncrypted: isEncrypted, management: management).map {
+            StreamAddress(host: $0.host, port: $0.port, isEncrypted: isEncrypted, node: $0.node)
+        }.withoutRepeats
+    }
+
     /// The likely management addresses of the other nodes, each with the name of the node that should answer there.
     package func managementAddresses(beside management: NodeAddress) -> [(node: String, address: NodeAddress)] {
         let scheme = management.isEncrypted ? "https" : "http"

@@ -32,10 +32,6 @@ package struct QueueChecks {
                 .unsupported, "queue-types", names(.unknownType),
                 "Warren does not have the type of these queues. They are neither created nor moved."),
             MigrationFinding(
-                .warning, "streams", names(.stream),
-                "These streams are created empty. Their messages and stored offsets are not moved, so let their "
-                    + "consumers finish on RabbitMQ."),
-            MigrationFinding(
                 .warning, "temporary-queues", names(.exclusive, .autoDelete, .serverNamed),
                 "Exclusive, auto-delete and server-named queues are neither created nor moved. Their clients declare "
                     + "them again on Warren, and until then receive only what is published to RabbitMQ."),

@@ -13,6 +13,10 @@ package struct MigrationProgress: Sendable {
     private let shovels: Int
     /// One line for each queue that is not being moved, with the reason.
     let problems: [String]
+    /// The streams that are copied, and the offsets that remain.
+    private let streams: (count: Int, complete: Int, remaining: Int64)
+    /// The streams whose consumers may find no stored offset on Warren.
+    private let unlisted: [String]
     /// The queues that are not moved and hold messages.
     private let leftBehind: [String]
     /// The clients that are connected to RabbitMQ. They are read only when the queues are empty.
@@ -20,7 +24,10 @@ package struct MigrationProgress: Sendable {
 
     /// - Parameter needsShovels: whether a shovel that does not work keeps RabbitMQ from counting as drained. It
     ///   would not move a message that is published later.
-    package init(_ state: MigrationState, phase: DrainWatch.Phase, moved: Int64, needsShovels: Bool) {
+    package init(
+        _ state: MigrationState, streams: [QueueName: StreamProgress] = [:], phase: DrainWatch.Phase, moved: Int64,
+        needsShovels: Bool
+    ) {
         let isBroken = state.rows.contains { ["starting", "failed"].contains($0.shovel?.state ?? "") }
         self.phase = phase == .drained && needsShovels && (isBroken || !state.starts.isEmpty) ? .settling : phase
         self.moved = moved
@@ -28,8 +35,22 @@ package struct MigrationProgress: Sendable {
         queues = state.rows.count
         emptyQueues = state.rows.count { $0.isEmpty }
         shovels = state.rows.count { $0.shovel?.state == "running" }
-        problems = state.rows.compactMap { row in MigrationProgress.problem(row).map { "\(row.id): \($0)" } }
+        let sorted = streams.sorted { $0.key < $1.key }
+        let copied = streams.values.filter { $0.exclusion == nil }
+        self.streams = (
+            copied.count, copied.count { !$0.isPending }, copied.reduce(0) { $0 &+ Int64(clamping: $1.remaining ?? 0) }
+        )
+        unlisted = sorted.filter(\.value.hasUnlistedNames).map(\.key.description)
+        problems =
+            state.rows.compactMap { row in MigrationProgress.problem(row).map { "\(row.id): \($0)" } }
+            + sorted.compactMap { name, stream in
+                stream.failure.map { "\(name): its copy is interrupted: \($0.withoutCredentials)" }
+            }
         leftBehind = state.excluded.compactMap { queue in
+            if let stream = streams[queue.id] {
+                // RabbitMQ's count of a stream's messages lags, so a stream is listed whatever that says.
+                return stream.exclusion.map { "\(queue.id) (stream, not copied: \($0.withoutCredentials))" }
+            }
             guard let exclusion = queue.exclusion, let messages = queue.messages, messages > 0 else { return nil }
             return "\(queue.id) (\(exclusion.rawValue), messages: \(messages))"
         }
@@ -53,15 +74,19 @@ package struct MigrationProgress: Sendable {
             "phase": .string(phase.rawValue), "remaining": .integer(remaining), "moved": .integer(moved),
             "queues": .integer(Int64(queues)), "empty_queues": .integer(Int64(emptyQueues)),
             "running_shovels": .integer(Int64(shovels)), "problems": list(problems), "not_moved": list(leftBehind),
-            "clients": list(clients),
+            "clients": list(clients), "streams": .integer(Int64(streams.count)),
+            "copied_streams": .integer(Int64(streams.complete)), "remaining_in_streams": .integer(streams.remaining),
+            "unlisted_offsets": list(unlisted),
         ]
     }
 
     /// The figures, in one line.
     package var headline: String {
-        let figures =
+        var figures =
             "\(remaining.counting("message")) on RabbitMQ, \(moved) moved by this run, "
             + "\(emptyQueues) of \(queues.counting("queue")) empty, \(shovels.counting("shovel")) running"
+        if streams.count > 0 { figures += ", \(streams.complete) of \(streams.count.counting("stream")) copied" }
+        if streams.remaining > 0 { figures += " with \(streams.remaining.counting("offset")) to go" }
         return switch phase {
         case .moving: "Moving: \(figures)."
         case .publishing: "Waiting for RabbitMQ's publishers to stop: \(figures)."
@@ -79,6 +104,10 @@ package struct MigrationProgress: Sendable {
         }
         if isDrained && !leftBehind.isEmpty {
             lines += ["Queues that are not moved and still hold messages:"] + leftBehind.indented(limit: .max)
+        }
+        if isDrained && !unlisted.isEmpty {
+            lines += ["Streams whose stored offsets were copied only for the names in --stream-client:"]
+            lines += unlisted.indented(limit: .max)
         }
         return lines
     }

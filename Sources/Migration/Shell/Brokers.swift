@@ -1,5 +1,6 @@
 package import ManagementClient
 import ManagementFormat
+import Topology
 
 /// How the command reaches RabbitMQ's management API.
 package struct SourceLogin: Sendable {
@@ -18,12 +19,15 @@ package struct SourceLogin: Sendable {
     }
 }
 
-/// Reads RabbitMQ's management API. This type sends only GET requests, and no other has a client for RabbitMQ.
+/// Reads RabbitMQ's management API. This type sends only GET requests, and no other has a client for that API.
 struct SourceBroker: Sendable {
     private let client: ManagementClient
     let overview: JSON
     /// The AMQP addresses that follow from the overview.
     let derivedAddresses: [SourceAddress]
+    let derivedStreamAddresses: [StreamAddress]
+    /// Without the plugin, no client stores offsets in a stream.
+    let hasStreamPlugin: Bool
 
     /// Finds the cluster's other nodes too, so that the command survives the loss of the one that it was given.
     init(_ login: SourceLogin) async throws(ManagementFailure) {
@@ -36,6 +40,8 @@ struct SourceBroker: Sendable {
         let listeners = Listeners(overview: overview)
         derivedAddresses = listeners.amqpAddresses(
             management: management, user: login.user, password: login.password, verifiesPeer: login.trust != .anybody)
+        derivedStreamAddresses = listeners.streamAddresses(management: management)
+        hasStreamPlugin = listeners.has("stream") || listeners.has("stream/ssl")
         var nodes = [management] + login.nodes
         for (node, address) in listeners.managementAddresses(beside: management) where !nodes.contains(address) {
             // Another broker at a derived address would report its own queues as RabbitMQ's.
@@ -95,6 +101,16 @@ struct SourceBroker: Sendable {
         return queues
     }
 
+    /// Lists the stored offsets and the publisher sequences of a stream; nil if RabbitMQ does not offer that.
+    func names(in stream: QueueName) async throws(ManagementFailure) -> StreamNames? {
+        guard hasStreamPlugin else { return nil }
+        do {
+            return StreamNames(tracking: try await client.get(["stream", stream.vhost, stream.name, "tracking"]))
+        } catch .refused(let status, _) where status != 503 {
+            return nil
+        }
+    }
+
     func vhosts() async throws(ManagementFailure) -> [JSON] { try await list("vhosts") }
 
     func connections() async throws(ManagementFailure) -> [ClientConnection] {
@@ -123,6 +139,12 @@ struct TargetBroker: Sendable {
 
     func queues() async throws(ManagementFailure) -> [QueueSnapshot] {
         try await (client.get(["queues"], query: QueueSnapshot.query).array ?? []).map(QueueSnapshot.init)
+    }
+
+    func hasStreamCopies() async throws(ManagementFailure) -> Bool {
+        try await (client.get(["feature-flags"]).array ?? []).contains {
+            $0.string("name") == ClusterFeature.streamCopies.rawValue && $0["state"] == "enabled"
+        }
     }
 
     func shovels() async throws(ManagementFailure) -> [MigrationShovel] {

@@ -14,7 +14,9 @@ package struct Migrator: Sendable {
     private let options: MigrationOptions
     private let report: @Sendable (Event) -> Void
     private let start = ContinuousClock.now
+    private let copier: StreamCopier
     private var watch: DrainWatch
+    private var streamWatch: StreamWatch
     /// When each queue that Warren lacks was last offered for import.
     private var offered: [QueueName: Duration] = [:]
     private var hasUpdatedShovels = false
@@ -29,8 +31,11 @@ package struct Migrator: Sendable {
         let source = try await SourceBroker(login)
         var options = options
         if options.sources.isEmpty { options.sources = source.derivedAddresses }
+        if options.streamSources.isEmpty { options.streamSources = source.derivedStreamAddresses }
         (self.source, self.target, self.options, self.report) = (source, target, options, report)
         watch = DrainWatch(quietPeriod: options.quietPeriod)
+        streamWatch = StreamWatch(quietPeriod: options.quietPeriod)
+        copier = StreamCopier(from: source, login, to: target, options: options)
     }
 
     private var now: Duration { ContinuousClock.now - start }
@@ -45,10 +50,11 @@ package struct Migrator: Sendable {
         let cluster = ClusterChecks(
             source: old, target: new, options: options, transfer: transfer, rehearsal: rehearsal, targetHosts: hosts)
         let queues = QueueChecks(source: old, target: new, options: options)
-        return CheckReport(cluster.findings + queues.findings, source: old, options: options)
+        let streams = StreamChecks(try await copier.visit(old.queues, existing: new.queues, .check))
+        return CheckReport(cluster.findings + queues.findings + streams.findings, source: old, options: options)
     }
 
-    /// Imports the definitions that Warren lacks.
+    /// Imports the definitions that Warren lacks, and prepares its streams for RabbitMQ's consumers.
     package func importDefinitions() async throws(ManagementFailure) {
         if try await importDefinitions(skipsUnsupported: options.skipsUnsupported) { return }
         report(.notice("Warren already has all definitions."))
@@ -60,23 +66,48 @@ package struct Migrator: Sendable {
         let old = try await source.snapshot()
         let new = try await target.snapshot()
         let transfer = DefinitionsTransfer(from: old, to: new, selection: options.selection, user: target.client.user)
-        guard !transfer.isEmpty else { return false }
-        let result = try await target.client.take(
-            Array(transfer.document.description.utf8), into: nil, skipsUnsupported: skipsUnsupported)
-        report(.notice("Imported definitions (\(transfer.summary))."))
-        for line in result.skipped { report(.notice("Skipped \(line.withoutCredentials.printable)")) }
-        return true
+        if !transfer.isEmpty {
+            let result = try await target.client.take(
+                Array(transfer.document.description.utf8), into: nil, skipsUnsupported: skipsUnsupported)
+            report(.notice("Imported definitions (\(transfer.summary))."))
+            for line in result.skipped { report(.notice("Skipped \(line.withoutCredentials.printable)")) }
+            await copier.noteImport(of: old.queues, beside: new.queues)
+        }
+        try await prepareStreams(old.queues)
+        return !transfer.isEmpty
     }
 
-    /// Creates the shovels and reports their progress until RabbitMQ is drained, or forever if `follows` is set.
+    /// A stream that gets a message before this step has the offsets that RabbitMQ gave to other messages.
+    private func prepareStreams(_ queues: [QueueSnapshot]) async throws(ManagementFailure) {
+        var pending = queues.filter { $0.exclusion == .stream }
+        let deadline = now + Migrator.importRetryDelay
+        while !pending.isEmpty {
+            let streams = try await copier.visit(pending, existing: try await target.queues(), .prepare)
+            pending = pending.filter { streams[$0.id]?.failure != nil }
+            guard now < deadline else {
+                for stream in pending {
+                    let reason = (streams[stream.id]?.failure ?? "").withoutCredentials
+                    let text = "\(stream.id) is not ready for clients until a later run has reached it: \(reason)"
+                    report(.notice(text.printable))
+                }
+                return
+            }
+            if !pending.isEmpty { await pause(after: .zero) }
+        }
+    }
+
+    /// Creates the shovels, copies the streams and reports the progress until RabbitMQ is drained, or forever if
+    /// `follows` is set.
     /// Failures of either broker are reported and retried, unless it refuses the login or a shovel.
     package mutating func move(follows: Bool) async throws(ManagementFailure) {
         var lastFailure: String?
         while !Task.isCancelled {
             let began = now
+            var isCopying = false
             do throws(ManagementFailure) {
-                let state = try await observe()
-                let progress = try await progress(of: state, needsShovels: true)
+                let (state, streams) = try await observe(.copy)
+                let progress = try await progress(of: state, streams, needsShovels: true)
+                isCopying = streams.values.contains { $0.remaining != nil }
                 try await adjust(to: state)
                 lastFailure = nil
                 if progress.isDrained && !follows {
@@ -93,19 +124,21 @@ package struct Migrator: Sendable {
                 lastFailure = text
                 _ = await target.client.preferMajority()
             }
-            await pause(after: now - began)
+            if !isCopying { await pause(after: now - began) }
         }
     }
 
-    /// Watches RabbitMQ for the quiet period, and removes the shovels if it is drained.
+    /// Watches RabbitMQ for the quiet period. If it is drained, ends the copies of streams and removes the shovels.
     ///
     /// - Returns: false, without a change, as soon as a message or a publisher is seen.
     package mutating func finish() async throws(ManagementFailure) -> Bool {
         while !Task.isCancelled {
             let (began, moved) = (now, watch.moved)
-            let progress = try await progress(of: try await observe(), needsShovels: false)
+            let (state, streams) = try await observe(.finish)
+            let progress = try await progress(of: state, streams, needsShovels: false)
             report(.progress(progress))
             if progress.isDrained {
+                try await copier.close(streams)
                 try await Migrator.removeShovels(of: options.selection, at: target.client, report: report)
                 return true
             }
@@ -132,22 +165,26 @@ package struct Migrator: Sendable {
         try? await Task.sleep(for: min(max(work * 2, .milliseconds(500)), .seconds(5)))
     }
 
-    private func observe() async throws(ManagementFailure) -> MigrationState {
+    private func observe(
+        _ step: StreamCopier.Step
+    ) async throws(ManagementFailure) -> (MigrationState, [QueueName: StreamProgress]) {
         let queues = try await source.queues()
         let vhosts = try await source.vhosts()
         let existing = try await target.queues()
         let shovels = try await target.shovels()
-        return MigrationState(
+        let state = MigrationState(
             source: queues, vhosts: vhosts, target: existing, shovels: shovels, idle: watch.idleQueues(at: now),
             options: options)
+        return (state, try await copier.visit(queues, existing: existing, step))
     }
 
     private mutating func progress(
-        of state: MigrationState, needsShovels: Bool
+        of state: MigrationState, _ streams: [QueueName: StreamProgress], needsShovels: Bool
     ) async throws(ManagementFailure) -> MigrationProgress {
         let time = now
-        let phase = watch.observe(state, at: time)
-        var progress = MigrationProgress(state, phase: phase, moved: watch.moved, needsShovels: needsShovels)
+        let phase = streamWatch.observe(streams, queues: watch.observe(state, at: time), at: time)
+        var progress = MigrationProgress(
+            state, streams: streams, phase: phase, moved: watch.moved, needsShovels: needsShovels)
         guard phase != .moving else { return progress }
         let selection = options.selection
         let clients = try await source.connections().filter { selection.contains(vhost: $0.vhost) && !$0.isFromWarren }

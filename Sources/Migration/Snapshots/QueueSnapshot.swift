@@ -29,7 +29,7 @@ package struct QueueSnapshot: Sendable {
         case federation
         /// The queue is a session of RabbitMQ's MQTT plugin. On Warren, no client would ever consume from it.
         case mqttSession = "mqtt-session"
-        /// Consuming does not drain a stream, and a shovel that restarts would copy it again.
+        /// A shovel would not keep the offsets, so the command copies a stream itself.
         case stream
         case unknownType = "unknown-type"
     }
@@ -37,11 +37,14 @@ package struct QueueSnapshot: Sendable {
     /// The query that selects the members which are read here.
     static let query =
         "columns=vhost,name,type,state,durable,auto_delete,exclusive,arguments,effective_policy_definition,consumers,"
-        + "exclusive_consumer_tag,messages,messages_ready,messages_unacknowledged,messages_dlx,message_stats.publish"
+        + "exclusive_consumer_tag,messages,messages_ready,messages_unacknowledged,messages_dlx,message_stats.publish,"
+        + "leader"
 
     package let id: QueueName
     let type: String
     let isDurable: Bool
+    /// The node that leads a replicated queue.
+    let leader: String
     let arguments: [String: JSON]
     let consumers: Int64
     /// False for a new queue, whose consumers RabbitMQ has not counted yet.
@@ -57,6 +60,7 @@ package struct QueueSnapshot: Sendable {
     package init(_ item: JSON) {
         id = QueueName(vhost: item.string("vhost"), name: item.string("name"))
         type = item["type"]?.string ?? "classic"
+        leader = item.string("leader")
         isDurable = item["durable"]?.bool ?? true
         arguments = item["arguments"]?.members ?? [:]
         policy = item["effective_policy_definition"]?.members ?? [:]
@@ -85,7 +89,7 @@ package struct QueueSnapshot: Sendable {
         }
     }
 
-    /// Whether Warren gets a queue of this name. A stream is created, although it starts empty.
+    /// Whether Warren gets a queue of this name.
     var isImported: Bool { exclusion == nil || exclusion == .stream }
 
     /// The value of a policy key, or of the argument that corresponds to it.

@@ -12,8 +12,8 @@ struct MigrateCommand: NodeCommand {
         discussion: """
             The command imports the definitions that Warren lacks, creates one shovel per queue on Warren, and shows \
             the progress until RabbitMQ is drained. The shovels keep running when the command ends or is killed, and \
-            running it again resumes. It deletes no queue or definition on RabbitMQ. Start with --check, and end \
-            with --finish.
+            running it again resumes. Streams are copied with their offsets, but only while the command runs. It \
+            deletes no queue or definition on RabbitMQ. Start with --check, and end with --finish.
             """)
 
     @OptionGroup(title: "RabbitMQ") var source: MigrationSourceOptions
@@ -45,6 +45,16 @@ struct MigrateCommand: NodeCommand {
     @Flag(help: "Do not wait for a consumer on Warren before moving a queue with an expiry, a TTL or a length limit.")
     var withoutConsumers = false
 
+    @Flag(help: "Do not copy the messages of streams. Give it to every run, including --finish.")
+    var emptyStreams = false
+
+    @Option(
+        help: ArgumentHelp(
+            "Copy the stored offset and the publisher sequence of this name. Can be repeated.",
+            discussion: "It is needed only if RabbitMQ does not list the names, which the check says.",
+            valueName: "name"))
+    var streamClient: [String] = []
+
     @Option(help: ArgumentHelp("The most shovels that run at once. Further queues take turns.", valueName: "count"))
     var maxShovels = 100
 
@@ -69,6 +79,9 @@ struct MigrateCommand: NodeCommand {
         guard (1...65_535).contains(prefetch) else { throw ValidationError("--prefetch must be between 1 and 65535.") }
         guard (1...86_400).contains(quietPeriod) else {
             throw ValidationError("--quiet-period must be between 1 and 86400 seconds.")
+        }
+        guard streamClient.allSatisfy({ (1...255).contains($0.utf8.count) }) else {
+            throw ValidationError("--stream-client must be 1 to 255 bytes long.")
         }
         _ = try selection()
         if !force { try source.checkAddresses() }
@@ -102,7 +115,8 @@ struct MigrateCommand: NodeCommand {
             return true
         }
         let (login, addresses) = try source.resolve()
-        options.sources = addresses
+        (options.sources, options.streamSources) = (addresses, try source.streamAddresses())
+        (options.copiesStreams, options.streamClients) = (!emptyStreams, streamClient)
         (options.maxShovels, options.prefetch, options.quietPeriod) = (maxShovels, prefetch, .seconds(quietPeriod))
         (options.waitsForConsumers, options.skipsUnsupported) = (!withoutConsumers, skipUnsupported)
         var migrator = try await Migrator(from: login, to: client, options: options) { output.show($0) }
@@ -145,7 +159,16 @@ struct MigrationSourceOptions: ParsableArguments {
             valueName: "uri[,uri…]"))
     var fromAmqp: String?
 
-    @Option(help: ArgumentHelp("PEM file with the CA certificates to trust for --from.", valueName: "file"))
+    @Option(
+        help: ArgumentHelp(
+            "The addresses at which this command reaches RabbitMQ's nodes with the stream protocol.",
+            discussion: "By default, they are derived from RabbitMQ's listeners. The login is that of --from.",
+            valueName: "uri[,uri…]"))
+    var fromStream: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "PEM file with the CA certificates to trust for --from and --from-stream.", valueName: "file"))
     var fromCacert: String?
 
     @Flag(help: "Skip the verification of RabbitMQ's certificates, also in the derived AMQP addresses.")
@@ -154,6 +177,17 @@ struct MigrationSourceOptions: ParsableArguments {
     func checkAddresses() throws {
         _ = try managementURLs()
         _ = try amqpAddresses(user: "", password: "")
+        _ = try streamAddresses()
+    }
+
+    func streamAddresses() throws -> [StreamAddress] {
+        guard let fromStream else { return [] }
+        let parts = fromStream.split(separator: ",", omittingEmptySubsequences: false)
+        let addresses = parts.compactMap { LoginURL($0).flatMap(StreamAddress.init) }
+        guard addresses.count == parts.count else {
+            throw ValidationError("--from-stream must be [rabbitmq-stream[+tls]://]HOST[:PORT].")
+        }
+        return addresses
     }
 
     func resolve() throws -> (SourceLogin, [SourceAddress]) {

@@ -1,0 +1,42 @@
+import StreamLog
+
+/// Says what happens to the messages and the stored offsets of the selected streams.
+package struct StreamChecks {
+    private let streams: [(name: QueueName, progress: StreamProgress)]
+
+    package init(_ streams: [QueueName: StreamProgress]) {
+        self.streams = streams.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    private func names(where isMeant: (StreamProgress) -> Bool) -> [String] {
+        streams.filter { isMeant($0.progress) }.map(\.name.description)
+    }
+
+    package var findings: [MigrationFinding] {
+        let reasons = streams.filter { $0.progress.state != .inUse }.compactMap(\.progress.exclusion).withoutRepeats
+        let uncopied = reasons.map { reason in
+            MigrationFinding(
+                .warning, "streams", names { $0.state == .notCopied(reason) },
+                "The messages of these streams are not copied, because \(reason.withoutCredentials). Let their "
+                    + "consumers finish on RabbitMQ. On Warren, their first message gets an offset of at least "
+                    + "\(StreamCopy.reserve), so a consumer that resumes at an offset of RabbitMQ skips nothing.")
+        }
+        return uncopied + [
+            MigrationFinding(
+                .warning, "streams-in-use", names { $0.state == .inUse },
+                "These streams already have messages on Warren, so they are not copied. A consumer that resumes at an "
+                    + "offset of RabbitMQ SKIPS MESSAGES there. Start such consumers at 'first', or delete the stream "
+                    + "on Warren and run the command again."),
+            MigrationFinding(
+                .warning, "stream-offsets", names(where: \.hasUnlistedNames), StreamChecks.unlistedNames),
+            MigrationFinding(
+                .note, "copied-streams", names { $0.exclusion == nil },
+                "These streams are copied with their offsets, but only while the command runs."),
+        ]
+    }
+
+    private static let unlistedNames =
+        "RabbitMQ does not list the stored offsets and publisher sequences of these streams; that needs version 3.13 "
+        + "with the plugin rabbitmq_stream_management. Only those named with --stream-client are copied. Any other "
+        + "consumer finds no stored offset on Warren, and SKIPS MESSAGES unless it then starts at 'first'."
+}

@@ -1,0 +1,131 @@
+import ManagementClient
+import Networking
+import Primitives
+import StreamLog
+import StreamProtocol
+
+/// Reads RabbitMQ's streams. A stream can be read only at a node that has a replica of it.
+actor SourceStreams {
+    private struct Place: Hashable {
+        let address: StreamAddress
+        let vhost: String
+    }
+
+    /// A batch of chunks has about this size, if they are no larger than the earlier ones.
+    private static let batchSize = 8 << 20
+    /// How long one stream is read before the others, and the shovels, get their turn.
+    private static let turn = Duration.seconds(2)
+    /// Keeps an address that does not answer from delaying every stream.
+    private static let reconnectDelay = Duration.seconds(5)
+
+    private let login: SourceLogin
+    private let addresses: [StreamAddress]
+    private var connections: [Place: StreamConnection] = [:]
+    private var failures: [Place: (reason: String, until: ContinuousClock.Instant)] = [:]
+
+    init(_ login: SourceLogin, addresses: [StreamAddress]) { (self.login, self.addresses) = (login, addresses) }
+
+    deinit { for connection in connections.values { connection.close() } }
+
+    /// Returns the offset after the stream's last message; nil if it has none.
+    func end(of stream: QueueSnapshot) async throws -> UInt64? {
+        try await withSubscription(to: stream, at: .last, credit: 1) { connection in
+            var end: UInt64?
+            while case .chunk(let chunk) = try await connection.next() { end = chunk.endOffset }
+            return end
+        }
+    }
+
+    /// Reads from an offset on, until the stream or its turn ends.
+    ///
+    /// - Returns: the offset at which to continue, and whether RabbitMQ had no more.
+    func read(
+        _ stream: QueueSnapshot, from offset: UInt64, into store: @Sendable (StreamBackupPart) async throws -> Void
+    ) async throws -> (offset: UInt64, isAtEnd: Bool) {
+        let deadline = ContinuousClock.now + SourceStreams.turn
+        return try await withSubscription(to: stream, at: offset == 0 ? .first : .offset(offset), credit: 2) {
+            connection in
+            var (chunks, largest, isAtEnd) = (CopiedChunks(from: offset), 1, false)
+            while true {
+                isAtEnd = true
+                while case .chunk(let chunk) = try await connection.next() {
+                    guard chunks.add(chunk) else {
+                        throw StreamFailure("the chunk at offset \(chunk.firstOffset) is damaged")
+                    }
+                    (largest, isAtEnd) = (max(largest, chunk.data.count), false)
+                    if chunks.isFull, let part = chunks.take() { try await store(part) }
+                }
+                guard !isAtEnd, ContinuousClock.now < deadline else { break }
+                await connection.grant(
+                    UInt16(max(2, min(SourceStreams.batchSize / largest, 4_096))), for: stream.id.name)
+            }
+            if let part = chunks.take() { try await store(part) }
+            return (chunks.nextOffset, isAtEnd)
+        }
+    }
+
+    /// Asks for the stored offsets and the publisher sequences under some names.
+    func look(for names: [String], in stream: QueueSnapshot) async throws -> StreamNames {
+        guard !names.isEmpty else { return StreamNames() }
+        // The first node that can subscribe is known to work.
+        return try await withSubscription(to: stream, at: .next, credit: 0) { connection in
+            var found = StreamNames()
+            for name in names {
+                found.offsets[name] = try await connection.storedOffset(of: name, in: stream.id.name)
+                found.sequences[name] = try await connection.sequence(of: name, in: stream.id.name)
+            }
+            return found
+        }
+    }
+
+    /// Subscribes at the stream's leader if possible, because another replica may lag.
+    private func withSubscription<Value>(
+        to stream: QueueSnapshot, at start: StreamOffsetSpecification, credit: UInt16,
+        _ use: (StreamConnection) async throws -> Value
+    ) async throws -> Value {
+        var reasons: [String] = []
+        for address in addresses.filter({ $0.node == stream.leader }) + addresses.filter({ $0.node != stream.leader }) {
+            let place = Place(address: address, vhost: stream.id.vhost)
+            let connection: StreamConnection
+            do {
+                connection = try await connect(to: place)
+                guard try await connection.subscribe(to: stream.id.name, at: start, credit: credit) else {
+                    reasons.append("\(address): it has no running replica")
+                    continue
+                }
+            } catch {
+                connections.removeValue(forKey: place)?.close()
+                reasons.append("\(address): \(error)")
+                continue
+            }
+            do {
+                let value = try await use(connection)
+                try await connection.unsubscribe()
+                return value
+            } catch {
+                connections.removeValue(forKey: place)?.close()
+                throw error
+            }
+        }
+        throw StreamFailure(
+            addresses.isEmpty
+                ? "RabbitMQ has no stream listener that the command can reach (enable the plugin rabbitmq_stream, or "
+                    + "give --from-stream)"
+                : "RabbitMQ does not serve the stream protocol for them (\(reasons.joined(separator: "; ")))")
+    }
+
+    private func connect(to place: Place) async throws -> StreamConnection {
+        if let known = connections[place] { return known }
+        if let failure = failures[place], ContinuousClock.now < failure.until { throw StreamFailure(failure.reason) }
+        do {
+            let tls = place.address.isEncrypted ? try TLSClient(login.trust.options) : nil
+            let connection = try await StreamConnection(to: place.address, tls: tls)
+            connections[place] = connection
+            try await connection.logIn(user: login.user, password: login.password, vhost: place.vhost)
+            return connection
+        } catch {
+            failures[place] = ("\(error)", .now + SourceStreams.reconnectDelay)
+            throw error
+        }
+    }
+}

@@ -1,0 +1,182 @@
+import ManagementClient
+import ManagementFormat
+import StreamLog
+
+/// Copies RabbitMQ's streams to Warren. Each stream on Warren knows how far its copy has got, so any run can continue.
+actor StreamCopier {
+    /// What a visit to a stream may change on Warren.
+    enum Step {
+        case check
+        /// Begins the copy, which makes RabbitMQ's offsets safe to use on Warren, and copies the stored offsets.
+        case prepare
+        case copy
+        /// Copies only stored offsets and sequences.
+        case finish
+    }
+
+    /// What this run knows about a stream.
+    private struct Known {
+        /// This run has imported the stream, so no publisher has read a sequence from it before.
+        var isNew = false
+        var hasBegun = false
+        /// Whether RabbitMQ has served the stream.
+        var wasRead = false
+        /// The end of RabbitMQ's stream when it was last asked for; nil if it has to be asked for again.
+        var sourceEnd: UInt64?
+        var sent = StreamNames()
+    }
+
+    private let source: SourceBroker
+    private let reader: SourceStreams
+    private let target: TargetBroker
+    private let options: MigrationOptions
+    private var known: [QueueName: Known] = [:]
+    private var hasCopies = false
+
+    init(from source: SourceBroker, _ login: SourceLogin, to target: TargetBroker, options: MigrationOptions) {
+        (self.source, self.target, self.options) = (source, target, options)
+        reader = SourceStreams(login, addresses: options.streamSources)
+    }
+
+    /// Notes that an import has created the streams that `existing` lacks.
+    func noteImport(of queues: [QueueSnapshot], beside existing: [QueueSnapshot]) {
+        for name in Set(selected(queues).map(\.id)).subtracting(existing.map(\.id)) { known[name] = Known(isNew: true) }
+    }
+
+    private func selected(_ queues: [QueueSnapshot]) -> [QueueSnapshot] {
+        queues.filter { $0.exclusion == .stream && options.selection.contains($0.id) }
+    }
+
+    /// Takes a step with each selected stream. One that fails does not keep the others from theirs.
+    func visit(
+        _ queues: [QueueSnapshot], existing: [QueueSnapshot], _ step: Step
+    ) async throws(ManagementFailure) -> [QueueName: StreamProgress] {
+        let streams = selected(queues)
+        if !streams.isEmpty && !hasCopies { hasCopies = try await target.hasStreamCopies() }
+        let types = Dictionary(existing.map { ($0.id, $0.type) }) { first, _ in first }
+        var result: [QueueName: StreamProgress] = [:]
+        for stream in streams {
+            do {
+                result[stream.id] = try await visit(stream, targetType: types[stream.id], step)
+            } catch {
+                known[stream.id]?.sourceEnd = nil
+                result[stream.id] = StreamProgress(.failing("\(error)"))
+            }
+        }
+        return result
+    }
+
+    /// Ends the complete copies, so that new messages continue RabbitMQ's offsets.
+    func close(_ streams: [QueueName: StreamProgress]) async throws(ManagementFailure) {
+        for (name, progress) in streams {
+            // Without a message, nothing says which offsets RabbitMQ has used.
+            guard case .complete(let end) = progress.state, end > 0 else { continue }
+            try await target.client.send(StreamBackupPart([], orAt: end), to: name.path + ["copy"])
+        }
+    }
+
+    private func visit(_ stream: QueueSnapshot, targetType: String?, _ step: Step) async throws -> StreamProgress {
+        guard targetType == "stream" || targetType == nil && step == .check else {
+            return StreamProgress(.notCopied("Warren has no stream of that name"))
+        }
+        guard hasCopies else { return try await moveStart(of: stream, exists: targetType != nil, step) }
+        let state = targetType == nil ? .null : try await target.client.get(stream.id.path + ["copy"])
+        let copied = state["copied_offset"]?.integer.map { UInt64(clamping: $0) }
+        guard copied != nil || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
+        if known[stream.id] == nil || copied == nil && known[stream.id]?.hasBegun == true { known[stream.id] = Known() }
+        if step == .prepare || step == .copy, known[stream.id]?.hasBegun == false {
+            let freezes = copied == nil && known[stream.id]?.isNew == false
+            try await send(StreamBackupPart([], orAt: 0), to: stream.id, query: freezes ? "&sequences=false" : "")
+            known[stream.id]?.hasBegun = true
+        }
+        let start = copied ?? 0
+        let obstacle = try await obstacle(to: stream, copied: start)
+        // The names are read before the messages, so that no sequence covers a message that has not been read.
+        let listed = try await source.names(in: stream.id)
+        var names = listed ?? StreamNames()
+        if listed == nil, known[stream.id]?.wasRead == true {
+            names = try await reader.look(for: options.streamClients, in: stream)
+        }
+        // A consumer may move at any time, and has to find an offset then.
+        let isStored = step == .prepare || step == .copy || step == .finish && copied != nil
+        if isStored { try await update(StreamNames(offsets: names.offsets), of: stream.id, at: 0) }
+        let progress: StreamProgress.State =
+            if let obstacle { .notCopied(obstacle) } else { try await copy(stream, from: start, step) }
+        if isStored, progress == .complete(end: start) {
+            try await update(StreamNames(sequences: names.sequences), of: stream.id, at: start)
+        }
+        return StreamProgress(progress, hasUnlistedNames: listed == nil && source.hasStreamPlugin)
+    }
+
+    /// Returns why a stream's messages stay on RabbitMQ. Once a copy has begun, that is an error instead.
+    private func obstacle(to stream: QueueSnapshot, copied: UInt64) async throws -> String? {
+        if known[stream.id]?.sourceEnd == nil, options.copiesStreams || !options.streamClients.isEmpty {
+            do {
+                let end = try await reader.end(of: stream)
+                guard end ?? copied >= copied else {
+                    throw StreamFailure("it ends before its copy, so it was declared again; delete it on Warren")
+                }
+                known[stream.id]?.sourceEnd = end ?? 0
+                known[stream.id]?.wasRead = true
+            } catch {
+                guard copied == 0, known[stream.id]?.wasRead == false else { throw error }
+                return "\(error)"
+            }
+        }
+        return options.copiesStreams ? nil : "--empty-streams was given"
+    }
+
+    private func copy(_ stream: QueueSnapshot, from start: UInt64, _ step: Step) async throws -> StreamProgress.State {
+        guard step == .copy else {
+            let end = step == .finish ? try await reader.end(of: stream) : known[stream.id]?.sourceEnd
+            return end ?? 0 > start ? .behind((end ?? 0) - start) : .complete(end: start)
+        }
+        let (offset, isAtEnd) = try await reader.read(stream, from: start) { try await self.send($0, to: stream.id) }
+        let end = known[stream.id]?.sourceEnd ?? 0
+        return isAtEnd && offset >= end ? .complete(end: offset) : .behind(end - min(end, offset))
+    }
+
+    private func update(_ names: StreamNames, of stream: QueueName, at offset: UInt64) async throws {
+        let changes = names.changes(since: known[stream]?.sent ?? StreamNames())
+        guard changes != StreamNames() else { return }
+        try await send(changes.part(at: offset), to: stream)
+        known[stream]?.sent.offsets.merge(changes.offsets) { $1 }
+        known[stream]?.sent.sequences.merge(changes.sequences) { $1 }
+    }
+
+    private func send(_ part: StreamBackupPart, to stream: QueueName, query: String = "") async throws {
+        try await target.client.send(part, to: stream.path + ["copy"], query: "open=true" + query)
+    }
+
+    /// Lets an empty stream start far beyond RabbitMQ's offsets, in a cluster that cannot take copies.
+    private func moveStart(of stream: QueueSnapshot, exists: Bool, _ step: Step) async throws -> StreamProgress {
+        let path = stream.id.path + ["chunks"]
+        let listed = try await source.names(in: stream.id)
+        var named = listed
+        if named == nil { named = try? await reader.look(for: options.streamClients, in: stream) }
+        let result = StreamProgress(
+            .notCopied("not all nodes of Warren are upgraded"),
+            hasUnlistedNames: listed == nil && source.hasStreamPlugin)
+        guard exists else { return result }
+        let initial = UInt64(clamping: stream.arguments["x-stream-initial-offset"]?.integer ?? 0)
+        let start = initial + StreamCopy.reserve
+        let state = try await target.client.get(["warren", "streams", stream.id.vhost, stream.id.name, "offsets"])
+        let hasMoved = UInt64(clamping: state["next_offset"]?.integer ?? 0) >= start
+        guard hasMoved || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
+        guard step == .prepare || step == .copy else { return result }
+        // Any offset of RabbitMQ means the first message, but one that a consumer has stored on Warren has to stay.
+        let stored = Set(state.items("offsets").map { $0.string("name") })
+        let offsets = (named?.offsets ?? [:]).filter { !stored.contains($0.key) }
+        if !hasMoved { try await target.client.send(StreamBackupPart([], orAt: start), to: path) }
+        for (name, offset) in offsets where (1...StreamCommand.nameLimit).contains(name.utf8.count) {
+            try await target.client.put(
+                ["warren", "streams", stream.id.vhost, stream.id.name, "offsets", name],
+                ["offset": .integer(Int64(clamping: offset))])
+        }
+        return result
+    }
+}
+
+extension QueueName {
+    fileprivate var path: [String] { ["queues", vhost, name] }
+}

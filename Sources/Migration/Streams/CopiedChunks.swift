@@ -1,0 +1,67 @@
+import Primitives
+package import StreamLog
+
+/// Collects the chunks that RabbitMQ delivers into parts for Warren.
+///
+/// RabbitMQ gives offsets to its own records too, such as those that hold stored offsets, and does not deliver them.
+/// They become gaps, and so do the messages that its retention has removed.
+package struct CopiedChunks {
+    /// A larger chunk is split, because Warren limits a chunk to about one message of the largest size.
+    private static let chunkSize = 1 << 20
+    private static let partSize = 2 << 20
+    /// RabbitMQ does not deliver a chunk's Bloom filter. This one matches everything, so no consumer skips the chunk.
+    private static let openFilter = Bytes([UInt8](repeating: .max, count: StreamFilter.sizes.lowerBound))
+
+    /// The offset after the last chunk that was added.
+    package private(set) var nextOffset: UInt64
+    private var chunks: [StreamChunk] = []
+    private var size = 0
+
+    /// - Parameter offset: where Warren's copy continues.
+    package init(from offset: UInt64) { nextOffset = offset }
+
+    package var isFull: Bool { size >= CopiedChunks.partSize }
+
+    /// Adds the entries of a delivered chunk that have not been copied.
+    ///
+    /// - Returns: false if the chunk is malformed.
+    package mutating func add(_ delivered: StreamChunk) -> Bool {
+        guard let pieces = CopiedChunks.split(delivered) else { return false }
+        for piece in pieces where piece.endOffset > nextOffset {
+            if piece.firstOffset > nextOffset {
+                chunks.append(StreamChunk(gap: nextOffset..<piece.firstOffset, time: piece.time))
+            }
+            chunks.append(piece.dropping(before: nextOffset))
+            (nextOffset, size) = (piece.endOffset, size + piece.footprint)
+        }
+        return true
+    }
+
+    /// Returns what has been added since the last call; nil if that is nothing.
+    package mutating func take() -> StreamBackupPart? {
+        defer { (chunks, size) = ([], 0) }
+        return chunks.isEmpty ? nil : StreamBackupPart(chunks, orAt: nextOffset)
+    }
+
+    private static func split(_ chunk: StreamChunk) -> [StreamChunk]? {
+        guard chunk.firstOffset <= StreamChunk.offsetLimit - UInt64(chunk.recordCount) else { return nil }
+        var pieces: [StreamChunk] = []
+        var (start, end, entries, records) = (0, 0, 0, 0)
+        func cut() {
+            let data = chunk.data[start..<end]
+            var piece = StreamChunk(
+                entries: data, entryCount: entries, recordCount: records, checksum: CRC32.checksum(data))
+            piece.firstOffset = pieces.last?.endOffset ?? chunk.firstOffset
+            (piece.time, piece.filter) = (chunk.time, openFilter)
+            pieces.append(piece)
+            (start, entries, records) = (end, 0, 0)
+        }
+        while let entry = chunk.data.withUnsafeBytes({ StreamEntry(in: $0, at: end) }) {
+            if entries > 0, entry.payload.upperBound - start > chunkSize || entries == Int(UInt16.max) { cut() }
+            (end, entries, records) = (entry.payload.upperBound, entries + 1, records + entry.recordCount)
+        }
+        if entries > 0 { cut() }
+        let isWhole = end == chunk.data.count && pieces.last?.endOffset == chunk.endOffset
+        return isWhole && CRC32.checksum(chunk.data) == chunk.checksum ? pieces : nil
+    }
+}

@@ -1,0 +1,65 @@
+/// What the command has found out about one stream of RabbitMQ.
+package struct StreamProgress: Equatable, Sendable {
+    package enum State: Equatable, Sendable {
+        /// The messages stay on RabbitMQ for this reason. The stream on Warren starts far beyond RabbitMQ's offsets.
+        case notCopied(String)
+        /// Warren's stream had messages before a copy began, so RabbitMQ's offsets mean other messages there.
+        case inUse
+        /// About this many offsets remain to be copied.
+        case behind(UInt64)
+        /// RabbitMQ has no message from this offset on.
+        case complete(end: UInt64)
+        /// The copy is interrupted for this reason, and is tried again.
+        case failing(String)
+    }
+
+    package var state: State
+    /// Whether consumers may have stored offsets whose names RabbitMQ does not list.
+    package var hasUnlistedNames: Bool
+
+    package init(_ state: State, hasUnlistedNames: Bool = false) {
+        (self.state, self.hasUnlistedNames) = (state, hasUnlistedNames)
+    }
+
+    /// Whether the migration waits for the stream.
+    var isPending: Bool {
+        switch state {
+        case .behind, .failing: true
+        case .notCopied, .inUse, .complete: false
+        }
+    }
+
+    var remaining: UInt64? { if case .behind(let count) = state { count } else { nil } }
+    var failure: String? { if case .failing(let reason) = state { reason } else { nil } }
+
+    /// Why the messages stay on RabbitMQ; nil if they are copied.
+    var exclusion: String? {
+        switch state {
+        case .notCopied(let reason): reason
+        case .inUse: "it already had messages on Warren"
+        case .behind, .complete, .failing: nil
+        }
+    }
+}
+
+/// Decides from a series of observations whether the streams have been copied and stay as they are.
+package struct StreamWatch: Sendable {
+    private let quietPeriod: Duration
+    private var ends: [QueueName: UInt64] = [:]
+    private var lastChange: Duration?
+
+    package init(quietPeriod: Duration) { self.quietPeriod = quietPeriod }
+
+    /// Returns the phase of the whole migration.
+    ///
+    /// - Parameter phase: that of the queues.
+    package mutating func observe(
+        _ streams: [QueueName: StreamProgress], queues phase: DrainWatch.Phase, at now: Duration
+    ) -> DrainWatch.Phase {
+        let current = streams.mapValues { if case .complete(let end) = $0.state { end } else { UInt64.max } }
+        let isPending = streams.values.contains(where: \.isPending)
+        if isPending || current != ends { (ends, lastChange) = (current, now) }
+        if isPending { return .moving }
+        return phase == .drained && lastChange.map { now - $0 < quietPeriod } == true ? .settling : phase
+    }
+}

@@ -1,0 +1,63 @@
+import Migration
+import Primitives
+import StreamLog
+import Testing
+
+/// A chunk as RabbitMQ delivers it, with messages of these sizes.
+private func delivered(at offset: UInt64, _ sizes: [Int]) -> StreamChunk {
+    var writer = ByteWriter()
+    for size in sizes {
+        writer.writeBigEndian(UInt32(size))
+        writer.write(Bytes([UInt8](repeating: 7, count: size)))
+    }
+    let data = writer.take()
+    var chunk = StreamChunk(
+        entries: data, entryCount: sizes.count, recordCount: sizes.count, checksum: CRC32.checksum(data))
+    chunk.firstOffset = offset
+    return chunk
+}
+
+@Suite struct StreamCopyingTests {
+    @Test func undeliveredOffsetsBecomeGapsAndLargeChunksAreSplit() throws {
+        var chunks = CopiedChunks(from: 11)
+        let added = [delivered(at: 10, [1, 1]), delivered(at: 15, [600_000, 600_000, 1])].map { chunks.add($0) }
+        let taken = chunks.take()
+        let part = try StreamBackupPart(decoding: try #require(taken).encoded)
+        #expect(added == [true, true] && part.offsets == 11..<18)
+        #expect(part.chunks.map(\.firstOffset) == [11, 12, 15, 16] && part.messageCount == 4)
+        #expect(StreamFilter(values: [Bytes("any")], matchesUnfiltered: false).mayMatch(part.chunks[0].filter))
+    }
+
+    @Test func aDamagedChunkIsRefused() {
+        var (chunks, wrongSum, wrongCount) = (CopiedChunks(from: 0), delivered(at: 0, [1]), delivered(at: 0, [1]))
+        wrongSum.checksum ^= 1
+        wrongCount.recordCount = 2
+        let added = [wrongSum, wrongCount].map { chunks.add($0) }
+        #expect(added == [false, false] && chunks.nextOffset == 0)
+    }
+
+    @Test func aMigrationWaitsUntilItsStreamsHaveBeenQuiet() {
+        var watch = StreamWatch(quietPeriod: .seconds(10))
+        let states: [StreamProgress.State] = [
+            .behind(5), .complete(end: 5), .complete(end: 6), .complete(end: 6), .failing("down"), .complete(end: 6),
+        ]
+        let phases = states.enumerated().map { step, state in
+            let streams = [QueueName(vhost: "/", name: "s"): StreamProgress(state)]
+            return watch.observe(streams, queues: .drained, at: .seconds(10 * step))
+        }
+        #expect(phases == [.moving, .settling, .settling, .drained, .moving, .settling])
+    }
+
+    @Test(
+        arguments: [
+            ("streams", StreamProgress(.notCopied("of a reason"))), ("streams-in-use", StreamProgress(.inUse)),
+            ("stream-offsets", StreamProgress(.behind(1), hasUnlistedNames: true)),
+        ])
+    func aFindingNamesOnlyItsStreams(code: String, special: StreamProgress) {
+        let findings = StreamChecks([
+            QueueName(vhost: "/", name: "plain"): StreamProgress(.behind(1)),
+            QueueName(vhost: "/", name: "special"): special,
+        ]).findings
+        #expect(findings.first { $0.code == code }?.objects == ["queue 'special' in vhost '/'"])
+    }
+}
