@@ -42,7 +42,7 @@ package struct StreamBackupPart: Sendable {
         return writer.take()
     }
 
-    private func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         writer.write(offsets.lowerBound)
         writer.write(offsets.upperBound)
         writer.writeVarint(UInt64(chunks.count))
