@@ -85,7 +85,8 @@ def test_consumers_and_publishers_resume_where_they_were(migration, stream_port)
     page = warren.get(f"warren/streams/{vhost}/log/messages?offset={stored + 1}&count=1")
     assert page["messages"][0]["offset"] == old[110][0]
     warren.declare("replayed", vhost=vhost)
-    replay = warren.require("POST", f"queues/{vhost}/log/replay", {"next_offset": stored + 1, "destination": "replayed"})
+    request = {"next_offset": stored + 1, "destination": "replayed"}
+    replay = warren.require("POST", f"queues/{vhost}/log/replay", request)
     assert (replay["messages"], replay["removed"]) == (11, 0)
 
 
@@ -139,14 +140,15 @@ def peak_memory(node):
 
 @pytest.mark.parametrize("queues, messages", [
     (2, 100), pytest.param(40, int(os.environ.get("MIGRATION_BACKLOG", "1000")), marks=pytest.mark.long)])
-def test_a_backlog_moves_to_small_nodes_through_a_killed_one(rabbitmq, warren_cluster, name, tmp_path, queues, messages):
+def test_a_backlog_moves_to_small_nodes_through_a_killed_one(
+        rabbitmq, warren_cluster, name, tmp_path, queues, messages):
     target = warren_cluster(3, "vm_memory_high_watermark.absolute=256MiB")
     victim, survivor = target[0], target[2]
     generator = random.Random(1)
     common = [generator.randbytes(30_000) for _ in range(3)]
 
     def bodies(count):
-        return [generator.choice(common) if generator.random() < 0.5 else generator.randbytes(30_000) for _ in range(count)]
+        return [generator.choice([generator.choice(common), generator.randbytes(30_000)]) for _ in range(count)]
 
     def digests(bodies):
         return collections.Counter(hashlib.sha256(body).digest() for body in bodies)
@@ -175,7 +177,8 @@ def test_a_backlog_moves_to_small_nodes_through_a_killed_one(rabbitmq, warren_cl
         victim.kill()
         # The stream grows while the node is down, so the copy has to continue through another.
         streams["s2"] = fill(migration, "s2", bodies(40), first=2 * messages + 1)
-        migration.wait(lambda: survivor.ask("GET", f"queues/{name}/s2/copy")[1].get("copied_offset") == streams["s2"][-1][0] + 1)
+        end = streams["s2"][-1][0] + 1
+        migration.wait(lambda: survivor.ask("GET", f"queues/{name}/s2/copy")[1].get("copied_offset") == end)
         victim.start()
         assert migration.result() == 0, migration.output()
         assert [rabbitmq.depth(queue, name) for queue in sent] == [0] * queues

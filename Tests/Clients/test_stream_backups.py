@@ -44,7 +44,8 @@ def test_the_sequences_of_a_backup_match_its_messages(warren_cluster, tmp_path):
     for number in range(3):
         warren(target, "restore", tmp_path / f"{number}")
         # Each publisher counts from 1, so the sequences add up to the number of messages.
-        assert sum(tracking(target, "log")["writers"].values()) == target.get("warren/streams/%2F/log/offsets")["next_offset"]
+        count = target.get("warren/streams/%2F/log/offsets")["next_offset"]
+        assert sum(tracking(target, "log")["writers"].values()) == count
         target.delete("queues/%2F/log")
 
 
