@@ -31,9 +31,15 @@ extension ClientChannel: Subscriber {
             // Whoever knows the number can replace the consumer, so it is not listed with the arguments.
             options.arguments[LinkFrame.consumerArgument] = nil
         }
+        if connection.capabilities.links, let known = consume.arguments[LinkFrame.streamArgument]?.integer {
+            (options.knownStream, options.arguments[LinkFrame.streamArgument]) = (UInt64(bitPattern: known), nil)
+        }
         ask(BasicConsume.id) {
             $0.subscribe(to: name, options, for: self, $1)
         } reply: { [self] subscription in
+            if let start = subscription.streamStart {
+                LinkFrame.start(start).encode(channel: number, into: &output.bytes)
+            }
             if !consume.noWait { send(.basicConsumeOk(BasicConsumeOk(consumerTag: subscription.tag))) }
         }
     }
@@ -84,7 +90,11 @@ extension ClientChannel: Subscriber {
         reply()
     }
 
-    func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd) { notifyCancel(subscription.tag) }
+    func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd) {
+        // `basic.cancel` cannot carry a reason.
+        if case .unreadable(let text) = reason { return fail(Refusal.invalid(text)) }
+        notifyCancel(subscription.tag)
+    }
 
     func notifyCancel(_ tag: String) {
         guard connection.capabilities.consumerCancelNotify else { return }

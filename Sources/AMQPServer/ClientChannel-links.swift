@@ -13,7 +13,7 @@ extension ClientChannel {
         case .forget:
             LinkFrame.forgotten.encode(channel: number, into: &output.bytes)
             output.didWrite()
-        case .forgotten: throw AMQPError(.commandInvalid, "unexpected method on a channel", method: frame.id)
+        case .forgotten, .start: throw AMQPError(.commandInvalid, "unexpected method on a channel", method: frame.id)
         }
     }
 }

@@ -1,4 +1,5 @@
 package import AMQP
+package import Gateway
 package import Primitives
 package import QuorumQueue
 
@@ -16,10 +17,14 @@ package enum LinkFrame: Hashable, Sendable {
     case forget
     /// The answer to `forget`.
     case forgotten
+    /// To a link that has sent `streamArgument`, before `basic.consume-ok`: where its consumer begins.
+    case start(StreamStart)
 
     package static let capability = "warren.links"
     /// The argument of `basic.consume` with which a link identifies itself.
     package static let consumerArgument = "x-warren-link"
+    /// The argument of `basic.consume` for `SubscriptionOptions.knownStream`.
+    package static let streamArgument = "x-warren-stream"
     /// No version of AMQP has a class of this number.
     package static let classID: UInt16 = 0x5741
 
@@ -28,6 +33,7 @@ package enum LinkFrame: Hashable, Sendable {
         case .round: 10
         case .mark: 20
         case .origin: 21
+        case .start: 22
         case .forget: 30
         case .forgotten: 31
         }
@@ -43,6 +49,7 @@ package enum LinkFrame: Hashable, Sendable {
             switch try reader.readBigEndian(UInt16.self) {
             case 10: self = .round(try LinkRound(decoding: &reader))
             case 20: self = .mark(try reader.read(), mayRepeat: try reader.read(UInt8.self) != 0)
+            case 22: self = .start(StreamStart(stream: try reader.read(), offset: try reader.read()))
             case 21:
                 self = .origin(
                     exchange: Bytes(copying: try reader.readShortBytes()),
@@ -67,6 +74,7 @@ package enum LinkFrame: Hashable, Sendable {
         case .mark(let value, let mayRepeat):
             writer.write(value)
             writer.write((mayRepeat ? 1 : 0) as UInt8)
+        case .start(let start): for word in [start.stream, start.offset] { writer.write(word) }
         case .origin(let exchange, let key):
             for name in [exchange, key] {
                 writer.write(UInt8(truncatingIfNeeded: name.count))

@@ -232,6 +232,7 @@ private final class MessageWriter: Subscriber {
             case .endedByQueue: "the queue was deleted, or another consumer has exclusive use of it"
             case .permissionRevoked: "the user may no longer read the queue"
             case .timedOut: "a message was not acknowledged in time"
+            case .unreadable(let text): text
             }
         var failure = STOMPFailure(
             "Server cancelled subscription", "The subscription to '\(subscription.queue)' has ended: \(cause).")

@@ -8,7 +8,7 @@ import pytest
 
 from authority import Authority, openssl
 from peers import WarrenCluster, wait_for
-from shovels import Shovel, bodies, collect, numbered
+from shovels import Shovel, bodies, numbered
 from single import BINARY, free_port
 
 
@@ -67,8 +67,8 @@ def test_a_shovel_from_a_stream_continues_after_a_cut(here, there, proxy, name):
     with Shovel(
             here, name, there.uri(port=link.port), src_queue=name, dest_queue=name, src_prefetch_count=100,
             src_consumer_args={"x-stream-offset": "first"}) as shovel:
-        assert len(collect(here, name, sent)) <= len(sent) + 200
-        assert shovel.status()["guarantee"] == "at-least-once"
+        assert bodies(here, name, len(sent)) == sent
+        assert shovel.status()["guarantee"] == "exactly-once"
     assert link.accepted > 2
 
 

@@ -53,6 +53,9 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         ] {
             options.arguments[argument] = request.extensions.properties[key: property].map { FieldValue(amqp10: $0) }
         }
+        if case .ulong(let known)? = request.extensions.properties[key: StreamStart.streamProperty] {
+            options.knownStream = known
+        }
         let subscribe = { [self, options] (operations: Operations, answer: @escaping Operations.Answer<Subscription>) in
             operations.subscribe(to: queue, options, for: self) { [self] result in
                 // The link may have ended while the queue's answer was on its way.
@@ -71,7 +74,7 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
             (inForce.defaultOutcome, inForce.outcomes) = (.released, ConsumingLink.outcomes)
             inForce.distributionMode = subscription.readsLog ? "copy" : "move"
             if subscription.readsLog { inForce.filters = filters.recognized }
-            accept(inForce, isSettled: isSettled)
+            accept(inForce, isSettled: isSettled, properties: subscription.streamStart?.linkProperties ?? [])
         }
     }
 
@@ -87,6 +90,7 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         case .endedByQueue: fail(AMQP10Error(.resourceDeleted, "\(queue) was deleted"))
         case .permissionRevoked: fail(AMQP10Error(.unauthorizedAccess, "the user may no longer read \(queue)"))
         case .timedOut: fail(AMQP10Error(.detachForced, "a message from \(queue) was not settled in time"))
+        case .unreadable(let text): fail(AMQP10Error(.notImplemented, text))
         }
     }
 

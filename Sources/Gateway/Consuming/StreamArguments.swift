@@ -34,7 +34,8 @@ struct StreamArguments {
                 "expected 'first', 'last', 'next', an integer, a timestamp, or an age such as '1h' (Y, M, D, h, m or s)"
             )
         }
-        self.position = position
+        let isReplaced = options.knownStream.map { $0 != 0 && $0 != queue.streamIdentity } ?? false
+        self.position = isReplaced ? .first : position
         guard let matchesUnfiltered = (arguments["x-stream-match-unfiltered"] ?? false).boolean else {
             throw invalid("x-stream-match-unfiltered", "expected a boolean")
         }

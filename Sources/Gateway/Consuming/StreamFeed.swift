@@ -43,6 +43,8 @@ final class StreamFeed {
     /// Whether the next turn is scheduled, or waits for the client to read.
     private var isTurnPending = false
     private var hasReportedSkip = false
+    /// The records at which a shovel stops, because it must not skip them.
+    private var unreadable: Range<UInt64>?
 
     /// Starts to deliver in a later turn.
     init(_ cursor: StreamCursor, filter: StreamFilter?, for subscription: Subscription) {
@@ -55,6 +57,8 @@ final class StreamFeed {
         cursor.onEnd = { subscription.endedByQueue() }
         wake(after: readsAMQP10 ? StreamFeed.firstTransferDelay : .zero)
     }
+
+    var start: StreamStart { StreamStart(stream: cursor.queue.streamIdentity, offset: cursor.startOffset) }
 
     func close() {
         cursor.close()
@@ -92,10 +96,12 @@ final class StreamFeed {
                 isTurnPending = true
                 return subscription.output.throttled.append(subscription)
             }
+            if let unreadable { return end(subscription, at: unreadable) }
             let allowance = subscription.streamAllowance
             guard allowance > 0 else { return }
             collect(atMost: allowance, for: subscription)
             guard !lengths.isEmpty else {
+                if let unreadable { return end(subscription, at: unreadable) }
                 if budget > 0 && cursor.position >= cursor.endOffset { subscription.credit?.streamIsExhausted() }
                 break
             }
@@ -109,7 +115,7 @@ final class StreamFeed {
     // MARK: Collecting a run
 
     private func collect(atMost limit: Int, for subscription: Subscription) {
-        var hasRoom: Bool { lengths.count < limit && run.count < StreamFeed.runSize && budget > 0 }
+        var hasRoom: Bool { lengths.count < limit && run.count < StreamFeed.runSize && budget > 0 && unreadable == nil }
         while hasRoom, var current = records.take() ?? nextChunk() {
             let data = current.chunk.data
             data.withUnsafeBytes { bytes in
@@ -203,7 +209,18 @@ final class StreamFeed {
         }
     }
 
+    /// Waits until the earlier records are settled, or the shovel would move them again with each attempt.
+    private func end(_ subscription: Subscription, at offsets: Range<UInt64>) {
+        guard subscription.outstanding == 0 else { return }
+        let text =
+            "the offsets \(offsets.lowerBound) to \(offsets.upperBound - 1) are a compressed or malformed sub-batch; "
+            + "set x-stream-offset to \(offsets.upperBound) to skip them"
+        subscription.table.stop(subscription, because: .unreadable(text))
+    }
+
     private func reportSkip(of offsets: Range<UInt64>, _ subscription: Subscription) {
+        guard offsets.upperBound > cursor.startOffset else { return }
+        if subscription.options.link != 0 || subscription.options.knownStream != nil { return unreadable = offsets }
         guard !hasReportedSkip else { return }
         hasReportedSkip = true
         subscription.channel.broker.logger.warning(

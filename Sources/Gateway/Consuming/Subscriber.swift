@@ -20,6 +20,8 @@ package enum SubscriptionEnd: Sendable {
     case permissionRevoked
     /// A delivery was not acknowledged in time.
     case timedOut
+    /// A shovel has reached records of a stream that cannot be unpacked. The text says which.
+    case unreadable(String)
 }
 
 /// How a client wants to consume from a queue.
@@ -50,6 +52,9 @@ package struct SubscriptionOptions {
     package var supportsCancellation = false
     /// The shovel or federation link that consumes; 0 for other consumers. See `ConsumerOptions.link`.
     package var link: UInt64 = 0
+    /// Set by a shovel: the `StreamStart.stream` to which its offset belongs, or 0. Another stream is read from its
+    /// first record.
+    package var knownStream: UInt64?
 
     package init(tag: String, acknowledgement: Acknowledgement) {
         self.tag = tag

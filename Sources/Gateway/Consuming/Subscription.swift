@@ -23,7 +23,7 @@ package final class Subscription: QueueConsumer {
     package let tagBytes: Bytes
     package let queue: String
     let channel: GatewayChannel
-    private let table: SubscriptionTable
+    let table: SubscriptionTable
     let output: ConnectionOutput
     /// Identifies the subscription in the table's unacknowledged deliveries.
     let slot: UInt32

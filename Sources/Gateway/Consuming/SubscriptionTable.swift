@@ -318,7 +318,7 @@ package final class SubscriptionTable {
     }
 
     /// Ends a subscription on the broker's behalf, and tells its adapter.
-    private func stop(_ subscription: Subscription, because reason: SubscriptionEnd) {
+    func stop(_ subscription: Subscription, because reason: SubscriptionEnd) {
         let subscriber = subscription.subscriber
         stop(subscription)
         subscriber?.subscriptionEnded(subscription, reason)

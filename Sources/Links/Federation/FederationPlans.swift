@@ -29,7 +29,8 @@ struct FederationPlans {
     /// Whether a change of the metadata can add, change or remove links.
     static func areAffected(by change: TopologyChange, in topology: Topology) -> Bool {
         switch change {
-        case .bindingCreated, .bindingDeleted: false
+        // `LinkStateSweeper` finds out whether a changed parameter is a definition.
+        case .bindingCreated, .bindingDeleted, .linksChanged: false
         case .queueCreated(let queue), .queueDeleted(let queue):
             isFederable(queue) && topology.policy(.user, of: queue)?.federation != nil
         case .exchangeCreated(let exchange), .exchangeDeleted(let exchange):

@@ -38,6 +38,7 @@ package final class LinkSupervisor {
     /// One plan of each slot in use, ascending by slot.
     private var slots: [(slot: Int, plan: LinkPlan)] = []
     private var placement = LinkPlacement()
+    private let sweeper = LinkStateSweeper()
     private var entries: [LinkID: Entry] = [:]
     /// The keys of `entries` in a fixed order, which keeps the simulator deterministic.
     private var order: [LinkID] = []
@@ -111,7 +112,8 @@ package final class LinkSupervisor {
     private func update() {
         let topologyChanged = hasTopologyChanged
         hasTopologyChanged = false
-        if needsPlanning {
+        let isReplanned = sweeper.takeDefinitionChange(in: node.topology) || needsPlanning
+        if isReplanned {
             (needsPlanning, needsReconciling) = (false, true)
             plans = LinkPlan.all(in: node.topology).map { ($0, LinkPlacement.slot(of: $0.id)) }
             slots = Dictionary(plans.map { ($0.slot, $0.plan) }) { first, _ in first }.map { ($0.key, $0.value) }
@@ -122,6 +124,7 @@ package final class LinkSupervisor {
         if !isStopped {
             announceDrain()
             assignSlots()
+            sweeper.sweep(plans.map(\.plan), areNew: isReplanned, on: node)
             renewLease()
             if needsReconciling { reconcile() }
         }
@@ -276,6 +279,10 @@ package final class LinkSupervisor {
 extension LinkSupervisor: TopologyObserver {
     package func topologyChanged(_ changes: [TopologyChange]) {
         hasTopologyChanged = true
+        for change in changes {
+            if case .linksChanged = change { sweeper.noteParameterChange() }
+            if case .replaced = change { sweeper.noteParameterChange() }
+        }
         needsPlanning = needsPlanning || changes.contains { FederationPlans.areAffected(by: $0, in: node.topology) }
         if !entries.isEmpty { for change in changes { context.bindingChanges.note(change) } }
         scheduleUpdate()

@@ -36,7 +36,7 @@ package final class Link {
     private var target: LinkEnd
     private var queue: SourceQueue?
     private var consumer = Consumer.none
-    private var stream = StreamPosition()
+    private var stream: StreamProgress?
     private let intake: LinkIntake
     private let keeper: SourceKeeper
     private var window = TransferWindow()
@@ -71,6 +71,7 @@ package final class Link {
         lastFingerprint = context.broker.randomNumber() >> 1
         (startedAt, lastDelivery, lastAnswer) = (context.now, context.now, context.now)
         intake.onTurn = { [weak self] in self?.advance(after: .zero) }
+        stream = StreamProgress(id, options, token: token, epoch: epoch, context) { [weak self] in self?.advance() }
     }
 
     var status: LinkStatus {
@@ -95,6 +96,7 @@ package final class Link {
             if let (tag, count, fresh) = window.takeAcknowledgement() {
                 connection.acknowledge(through: tag)
                 limit.acknowledged(count, fresh: fresh)
+                stream?.acknowledged(through: tag)
             }
         }
         adjustIntake()
@@ -142,6 +144,7 @@ package final class Link {
         if keeper.problem != nil || loopGuard?.problem != nil { return .failed }
         guard source.prepared != nil, target.prepared != nil else { return .starting }
         if blockedReason != nil { return .blocked }
+        if stream?.isStarting == true { return .starting }
         if retries.isBackingOff && window.pending > 0 { return .refused }
         if consumer == .changing && reporter.status.state != .running {
             return reporter.status.state == .standby ? .standby : .starting
@@ -150,11 +153,13 @@ package final class Link {
     }
 
     private func send() {
+        guard stream?.holdsBack != true else { return }
         guard let connection = target.prepared, connection.blockedReason == nil, window.findNext() else { return }
         if window.inFlight == 0 { lastAnswer = context.now }
         if needsRound {
             let round = LinkRound(
-                link: token, epoch: epoch, number: context.nextNumber(), window: options.prefetch,
+                link: token, epoch: epoch, number: context.nextNumber(),
+                window: stream?.repeatLimit ?? options.prefetch,
                 matchesContent: false)
             target.amqp091?.begin(round)
             needsRound = false
@@ -195,12 +200,14 @@ package final class Link {
 
     private func consume(_ queue: SourceQueue, on connection: any EndConnection) {
         var queue = queue
-        stream.resume(&queue.consumerArguments, at: context.broker.node.wallTime)
+        stream?.resume(&queue.consumerArguments)
         if connection.supportsLinks {
             queue.consumerArguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token))
         }
         connection.consume(from: queue) { [self] in
             (consumer, lastDelivery) = (.active, context.now)
+            stream?.began(on: connection)
+            updateGuarantee()
             advance()
         }
     }
@@ -208,12 +215,12 @@ package final class Link {
     private func take(_ messages: inout [LinkMessage], from connection: any EndConnection) {
         lastDelivery = context.now
         intake.received(count: messages.count, bytes: messages.reduce(0) { $0 + $1.size }, at: lastDelivery)
+        guard stream?.take(&messages, from: connection) != false else { return }
         if limit.remaining != nil { messages = messages.filter { limit.admit(isRedelivered: $0.isRedelivered) } }
         guard window.count + messages.count <= 2 * Int(options.prefetch) else {
             return connection.fail("the broker delivers more messages than the prefetch count allows")
         }
         for index in messages.indices { messages[index].fingerprint = fingerprint(of: messages[index]) }
-        if let last = messages.last { stream.move(past: last) }
         role.rewrite(&messages, from: connection.uri, to: target.uri)
         if context.planted(.dropsRedeliveries) && !connection.supportsLinks {
             for index in messages.indices where messages[index].isRedelivered { messages[index].isDropped = true }
@@ -249,6 +256,7 @@ package final class Link {
             }
         }
         keepSource()
+        stream?.tick(source.connection, takesMessages: intake.isReading && intake.prefetch > 0)
         checkLimit(now: now)
         advance()
     }
@@ -287,7 +295,8 @@ package final class Link {
     }
 
     private func drain() {
-        if window.inFlight == 0 && consumer != .changing { close() }
+        stream?.save(isStopping: true)
+        if window.inFlight == 0 && consumer != .changing && stream?.isSaved != false { close() }
     }
 
     private func close() {
@@ -333,17 +342,18 @@ extension Link: LinkConnectionOwner {
         }
     }
 
-    private var isStream: Bool { queue?.consumerArguments[StreamPosition.key] != nil }
-
     private func endsChanged() {
         loopGuard = queue.flatMap { LoopGuard(from: source.uri, queue: $0, to: target.uri, options, context) }
         window.admitAll()
         needsRound = true
-        if let source = source.prepared, let target = target.prepared {
-            let isIdentified = source.supportsLinks && !isStream
-            reporter.status.guarantee = isIdentified && target.supportsLinks ? .exactlyOnce : .atLeastOnce
-        }
+        updateGuarantee()
         advance()
+    }
+
+    private func updateGuarantee() {
+        guard let source = source.prepared, let target = target.prepared else { return }
+        let isIdentified = stream?.isStream == true ? stream?.isIdentified == true : source.supportsLinks
+        reporter.status.guarantee = isIdentified && target.supportsLinks ? .exactlyOnce : .atLeastOnce
     }
 
     func received(from connection: any EndConnection) {
@@ -374,7 +384,7 @@ extension Link: LinkConnectionOwner {
         if connection === source.connection {
             delay = source.noteFailure(reason, at: context.now)
             intake.sourceFailed(whileConsuming: consumer != .none, at: context.now)
-            if let oldest = window.oldest { stream.move(to: oldest) }
+            stream?.sourceFailed(reason)
             window.resetSource()
             consumer = .none
         } else {

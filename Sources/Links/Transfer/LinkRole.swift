@@ -45,6 +45,8 @@ package struct LinkOptions: Hashable, Sendable {
     package var targetURIs: [LinkURI]
     /// What an AMQP 1.0 source is asked for, with its address as the name; nil for AMQP 0-9-1.
     package var amqp10Source: SourceQueue?
+    /// Set for a shovel whose source may be a stream.
+    var streamSource: StreamSource?
     /// The address of an AMQP 1.0 target; nil for AMQP 0-9-1.
     package var amqp10Target: String?
     /// At least 1.
@@ -116,6 +118,10 @@ package final class LinkContext {
 package enum TransferBug: Sendable {
     /// A refusal by the target is taken for a confirm.
     case ignoresRefusals
+    /// A shovel does not read its stored position in a stream.
+    case forgetsPosition
+    /// An exchange link deletes its old internal exchange before the new one has its bindings.
+    case unbindsEarly
     /// A redelivery from another broker is taken for a message that the target has stored.
     case dropsRedeliveries
 }

@@ -32,6 +32,7 @@ final class ShovelRole: LinkRole {
             options.amqp10Source = SourceQueue(
                 address, consumerTag: definition.consumerTag, consumerArguments: definition.consumerArguments)
         }
+        options.streamSource = StreamSource(definition)
         self.options = options
         if case .exchange(let exchange, let key) = definition.source {
             let suffix = token ^ UInt64(CRC32C.checksum(Bytes("\(exchange)\0\(key)")))

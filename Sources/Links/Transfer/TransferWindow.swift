@@ -38,7 +38,6 @@ package struct TransferWindow {
 
     package var count: Int { messages.count }
     package var isEmpty: Bool { messages.isEmpty }
-    var oldest: LinkMessage? { messages.first }
     /// The sequence number that the next message gets.
     private var end: Int { base + messages.count }
 
@@ -87,7 +86,7 @@ package struct TransferWindow {
         (slots[index].state, slots[index].wasSent) = (.sent, true)
         publishes.append(cursor)
         inFlight += 1
-        return (message, wasSent || message.isRedelivered)
+        return (message, wasSent || message.isRedelivered || message.mayBeStored)
     }
 
     /// Takes the target's answer to a range of publishes. Tags that are answered already are ignored, and so is a

@@ -1,5 +1,7 @@
 import AMQP
 import AMQP10
+import AMQP10Server
+import AMQPServer
 import Gateway
 import Messages
 import Primitives
@@ -115,6 +117,8 @@ final class AMQP10EndConnection: EndConnection {
             done()
         }
     }
+
+    var streamStart: StreamStart? { link?.answer.flatMap { StreamStart(linkProperties: $0.extensions.properties) } }
 
     func cancelConsumer(done: @escaping () -> Void) {
         setPrefetch(0)
@@ -329,8 +333,11 @@ extension Performative.Attach {
         if let priority = arguments["x-priority"]?.integer {
             extensions.properties = [AMQP10Value.Pair(.symbol("rabbitmq:priority"), .int(Int32(clamping: priority)))]
         }
+        if let known = arguments[LinkFrame.streamArgument]?.integer {
+            extensions.properties.append(.init(.symbol(StreamStart.streamProperty), .ulong(UInt64(bitPattern: known))))
+        }
         for (argument, filter) in [
-            (StreamPosition.key, "rabbitmq:stream-offset-spec"), ("x-stream-filter", "rabbitmq:stream-filter"),
+            (StreamSource.offsetKey, "rabbitmq:stream-offset-spec"), ("x-stream-filter", "rabbitmq:stream-filter"),
             ("x-stream-match-unfiltered", "rabbitmq:stream-match-unfiltered"),
         ] {
             guard let value = arguments[argument].flatMap(Self.filterValue) else { continue }

@@ -1,4 +1,5 @@
 import AMQP
+import Gateway
 import Primitives
 
 /// What a connection reports to its link. Messages and confirms come in batches.
@@ -37,6 +38,8 @@ protocol EndConnection: AnyObject {
     func cancelConsumer(done: @escaping () -> Void)
     func acknowledge(through tag: UInt64)
     func setReading(_ isOn: Bool)
+    /// Where the consumer has begun; nil if the broker does not tell.
+    var streamStart: StreamStart? { get }
 
     // MARK: As a target
 

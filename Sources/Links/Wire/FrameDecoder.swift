@@ -1,5 +1,6 @@
 import AMQP
 import AMQPServer
+import Gateway
 import Primitives
 
 /// Turns the bytes that a broker sends to a link into methods and messages.
@@ -10,6 +11,7 @@ package struct FrameDecoder: ~Copyable {
         case confirm(tag: UInt64, multiple: Bool, isAck: Bool)
         /// A mandatory message had no route.
         case returned
+        case start(StreamStart)
     }
 
     /// RabbitMQ's highest `max_message_size`.
@@ -102,6 +104,7 @@ package struct FrameDecoder: ~Copyable {
         case let id? where id.classID == LinkFrame.classID:
             switch try LinkFrame(payload: payload) {
             case .mark(let identity, _): message.identity = identity
+            case .start(let start): return .start(start)
             case .round, .origin, .forget, .forgotten: throw .commandInvalid("unexpected method of a link")
             }
         default: return .method(try Method(payload: payload), channel: LinkConnection.dataChannel)

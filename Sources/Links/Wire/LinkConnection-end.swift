@@ -1,4 +1,5 @@
 import AMQP
+import AMQPServer
 import Primitives
 
 /// The prefetch count of an AMQP 0-9-1 consumer. The protocol takes 0 for no limit, so a link that wants no more
@@ -41,8 +42,9 @@ extension LinkConnection: EndConnection {
     }
 
     func consume(from queue: SourceQueue, done: @escaping () -> Void) {
-        let consume = BasicConsume(
+        var consume = BasicConsume(
             queue: queue.name, consumerTag: queue.consumerTag, arguments: queue.consumerArguments)
+        if !supportsLinks { consume.arguments[LinkFrame.streamArgument] = nil }
         call(.basicConsume(consume)) { [self] reply in
             guard case .basicConsumeOk(let accepted) = reply else { return fail("unexpected \(reply.name)") }
             consumerTag = accepted.consumerTag

@@ -47,6 +47,7 @@ package final class LinkConnection {
 
     var prefetch = PrefetchCount()
     var consumerTag = ""
+    private(set) var streamStart: StreamStart?
     var deliveries: [LinkMessage] = []
     var confirms: [TargetAnswer] = []
     /// Set while an alarm of the broker blocks the connection.
@@ -59,6 +60,7 @@ package final class LinkConnection {
     }
 
     package var uri: LinkURI { handshake.uri }
+    var isOpen: Bool { phase == .open }
     /// What the broker said about itself in `connection.start`.
     package var serverProperties: FieldTable { handshake.serverProperties }
     /// Whether the broker is a Warren cluster that knows links.
@@ -231,6 +233,7 @@ extension LinkConnection: LinkSocketDelegate {
             switch event {
             case .delivery(let message): deliveries.append(message)
             case .confirm(let tag, let multiple, let isAck): confirms.append(((multiple ? 0 : tag)...tag, isAck))
+            case .start(let start): streamStart = start
             case .returned: failAfterConfirms("the target queue does not exist")
             case .method(let method, channel: 0): take(method)
             case .method(let method, let number): take(method, on: number)

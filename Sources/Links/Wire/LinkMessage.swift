@@ -12,6 +12,8 @@ package struct LinkMessage: Sendable {
     package var properties = Bytes()
     package var body = Bytes()
     package var isRedelivered = false
+    /// Set for a record of a stream that an earlier consumer of the shovel may have moved.
+    var mayBeStored = false
     /// Set by a role for a message that is acknowledged at the source without being forwarded.
     package var isDropped = false
     package var deliveryTag: UInt64 = 0

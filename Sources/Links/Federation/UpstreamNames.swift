@@ -1,0 +1,36 @@
+import Primitives
+import Topology
+
+/// The names of what an exchange link has declared on its upstream. The link stores them before it uses them.
+struct UpstreamNames: Equatable {
+    /// A link that keeps failing stops taking new numbers when it has this many.
+    static let exchangeLimit = 8
+
+    /// The cluster's name in the name of the queue. A link that followed a change would abandon its messages.
+    var cluster: String
+    /// The numbers of the internal exchanges that may exist, ascending.
+    var exchanges: [Int64] = []
+    /// Whether the queue outlives the link, so that a later link needs these names.
+    var keepsQueue: Bool
+
+    var stored: TopologyValue {
+        .table(["cluster": .string(cluster), "exchanges": .list(exchanges.map { .int($0) }), "kept": .bool(keepsQueue)])
+    }
+
+    /// Adds a number that the link has not used. The time keeps it apart from those of a deleted predecessor.
+    mutating func addExchange(at time: WallTime) -> Int64 {
+        let number = max((exchanges.last ?? 0) + 1, Int64(clamping: time.milliseconds))
+        exchanges.append(number)
+        return number
+    }
+}
+
+extension UpstreamNames {
+    init?(_ stored: TopologyValue?) {
+        guard case .table(let fields)? = stored, case .string(let cluster)? = fields["cluster"],
+            case .list(let numbers)? = fields["exchanges"]
+        else { return nil }
+        self.init(cluster: cluster, keepsQueue: fields["kept"] == .bool(true))
+        for case .int(let number) in numbers where number < .max { exchanges.append(number) }
+    }
+}

@@ -1,0 +1,66 @@
+import Gateway
+import Primitives
+import Topology
+
+/// Keeps a shovel's `StreamPosition` in the metadata, a little behind the one in memory.
+///
+/// A runner's first write claims the position: it succeeds only if no earlier runner has moved it since it was read,
+/// and earlier runners cannot move it afterwards.
+final class PositionStore {
+    private static let interval = Interval.seconds(1)
+
+    private let state: LinkState
+    private let epoch: UInt64
+    private let context: LinkContext
+    /// What this runner has read, whichever source it is for.
+    private var loaded: StreamPosition?
+    private var lastWrite: Instant?
+    private var isWriting = false
+    private var hasFailed = false
+    /// The last position that this runner has stored.
+    private(set) var saved: StreamPosition?
+    /// The records that were moved after `saved`.
+    var unsavedCount = 0
+    var onSaved: () -> Void = {}
+
+    init(token: UInt64, epoch: UInt64, _ context: LinkContext) {
+        (state, self.epoch, self.context) = (LinkState(shovel: token), epoch, context)
+    }
+
+    private var stored: StreamPosition? { StreamPosition(state.value(in: context.broker.node.topology)) }
+
+    /// Whether an earlier runner has moved the position since `load`.
+    var isOutdated: Bool {
+        guard saved == nil, let stored else { return false }
+        return stored.epoch < epoch && stored != loaded
+    }
+
+    /// Returns the stored position, if it belongs to this source.
+    func load(for source: StreamSource) -> StreamPosition? {
+        loaded = stored
+        guard var position = loaded, position.source == source.digest, !context.planted(.forgetsPosition) else {
+            return nil
+        }
+        // Another filter may leave the landmark out.
+        if position.filter != source.filter { position.landmark = nil }
+        (position.filter, position.epoch) = (source.filter, epoch)
+        return position
+    }
+
+    /// Starts a write if one is due. After a failure, even an urgent one waits a little.
+    func save(_ position: StreamPosition?, isUrgent: Bool) {
+        guard position != saved, !isWriting else { return }
+        let wait = !isUrgent ? PositionStore.interval : hasFailed ? .milliseconds(50) : .zero
+        guard lastWrite.map({ context.now - $0 >= wait }) ?? true, !isOutdated, stored?.epoch ?? 0 <= epoch else {
+            return
+        }
+        (isWriting, lastWrite) = (true, context.now)
+        let covered = unsavedCount
+        state.store(position?.stored, on: context.broker.node) { [self] isStored in
+            (isWriting, hasFailed) = (false, !isStored)
+            guard isStored else { return }
+            (saved, unsavedCount) = (position, unsavedCount - covered)
+            onSaved()
+        }
+    }
+}

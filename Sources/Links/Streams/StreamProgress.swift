@@ -1,0 +1,256 @@
+import AMQP
+import AMQPServer
+import Gateway
+import Logging
+import Primitives
+
+/// Follows a shovel through its source, if that is a stream. A stream does not redeliver and keeps no position for a
+/// consumer, so the shovel has to say where it continues.
+final class StreamProgress {
+    /// A first subscription within this time uses the definition's start. A later one would skip too much.
+    private static let promptness = Interval.seconds(5)
+    /// How long a broker may take to deliver the landmark. The second connection in a row waits twice as long.
+    private static let landmarkTimeout = Interval.seconds(4)
+
+    private let id: LinkID
+    private let source: StreamSource
+    private let epoch: UInt64
+    private let context: LinkContext
+    private let store: PositionStore
+    private let started: (instant: Instant, time: WallTime)
+    /// The most records that the shovel moves beyond its stored position, in addition to its prefetch count.
+    private let slack: Int
+    /// The sum of the two.
+    private let reach: UInt16
+    /// Nil until the source is known to be a stream.
+    private var position: StreamPosition?
+    /// Whether the next subscription may take the definition's start literally.
+    private var isFirstSubscription: Bool
+    /// The source has refused an offset, although its messages carry one.
+    private var refusesOffsets = false
+
+    /// What is known about the present consumer.
+    private struct Reading {
+        weak var connection: (any EndConnection)?
+        /// It has begun where the definition says, and in time.
+        var isPrompt = false
+        var isQueue = false
+        /// The record that has to come first, and since when the link has been waiting for it.
+        var landmark: (record: StreamRecord, since: Instant)?
+        /// The offset that follows the last delivery.
+        var expected: Int64?
+        var hasReportedGap = false
+        var unacknowledged = Ring<(tag: UInt64, record: StreamRecord)>()
+        /// How many more deliveries the target may have stored already.
+        var repeats = 0
+    }
+
+    private var reading = Reading()
+    private var silences: UInt64 = 0
+
+    /// Nil for a link whose source cannot be a stream.
+    ///
+    /// - Parameter advance: called when `holdsBack` or `isSaved` may have changed.
+    init?(
+        _ id: LinkID, _ options: LinkOptions, token: UInt64, epoch: UInt64, _ context: LinkContext,
+        advance: @escaping () -> Void
+    ) {
+        guard let source = options.streamSource else { return nil }
+        (self.id, self.source, self.epoch, self.context) = (id, source, epoch, context)
+        started = (context.now, context.broker.node.wallTime)
+        slack = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
+        reach = UInt16(clamping: Int(options.prefetch) + slack)
+        store = PositionStore(token: token, epoch: epoch, context)
+        position = store.load(for: source)
+        isFirstSubscription = position == nil
+        if position == nil && source.isDeclared { position = startingPosition() }
+        store.onSaved = advance
+    }
+
+    var isStream: Bool { position != nil }
+    /// Whether the source is a Warren stream, whose records a Warren target recognizes.
+    var isIdentified: Bool { position?.stream ?? 0 != 0 }
+    var isSaved: Bool { position == store.saved }
+    /// Whether a successor would not yet know where this pass through the stream has begun.
+    var isStarting: Bool {
+        guard let position else { return false }
+        return store.saved?.pass != position.pass || (position.next != nil && store.saved?.next == nil)
+    }
+    /// Whether nothing may be published until the position is stored.
+    var holdsBack: Bool { isStarting || store.unsavedCount >= slack }
+
+    /// The most records that a successor may send again, which a target must remember; nil if it cannot recognize them.
+    var repeatLimit: UInt16? { isIdentified ? reach : nil }
+
+    private func startingPosition() -> StreamPosition {
+        // The extra second allows for the difference between the brokers' clocks.
+        let now = started.time.milliseconds
+        let since = source.lookBack.map { (now - min(now, $0 + 1_000)) / 1_000 }
+        return StreamPosition(
+            source: source.digest, filter: source.filter, epoch: epoch, pass: context.broker.randomNumber(),
+            since: since)
+    }
+
+    // MARK: Subscribing
+
+    /// Makes a consumer's arguments continue at the position.
+    func resume(_ arguments: inout FieldTable) {
+        reading = Reading()
+        reading.isPrompt = isFirstSubscription && context.now - started.instant < StreamProgress.promptness
+        isFirstSubscription = false
+        arguments[LinkFrame.streamArgument] = .int64(Int64(bitPattern: position?.stream ?? 0))
+        guard let position else { return }
+        if position.stream == 0, let landmark = position.landmark {
+            arguments[StreamSource.offsetKey] = .int64(landmark.offset)
+            reading.landmark = (landmark, context.now)
+        } else if let next = position.next {
+            arguments[StreamSource.offsetKey] = .int64(next)
+        } else if let since = position.since, !reading.isPrompt {
+            arguments[StreamSource.offsetKey] = .timestamp(since)
+        }
+    }
+
+    /// The source has accepted the consumer. This may fail the connection, to subscribe again at another place.
+    func began(on connection: any EndConnection) {
+        (reading.connection, reading.repeats) = (connection, Int(reach))
+        reading.landmark?.since = context.now
+        switch connection.streamStart {
+        case nil:
+            guard isIdentified else { break }
+            position?.stream = 0
+            return connection.fail("the source no longer identifies its stream, so the position is checked")
+        case let start? where start.stream == 0: (reading.isQueue, reading.landmark, position) = (true, nil, nil)
+        case let start?:
+            guard position != nil || adopt(on: connection) else { return }
+            if isIdentified && position?.stream != start.stream {
+                warn("the shovel's stream was replaced, so it reads the new one from its first record")
+                beginPass(at: nil)
+            }
+            // Until the landmark has come, it is not known that the position belongs to this stream.
+            if reading.landmark == nil { position?.stream = start.stream }
+            if position?.next == nil { position?.next = Int64(clamping: start.offset) }
+        }
+        reading.expected = position?.next.flatMap { $0 > 0 ? $0 : nil }
+        save()
+    }
+
+    /// The source has turned out to be a stream. Returns false if the consumer has begun too late, and is given up.
+    private func adopt(on connection: any EndConnection) -> Bool {
+        position = startingPosition()
+        if !reading.isPrompt { connection.fail("the source is a stream, so it is read again from the shovel's start") }
+        return reading.isPrompt
+    }
+
+    private func beginPass(at offset: Int64?) {
+        position = startingPosition()
+        position?.since = nil
+        position?.next = offset
+        silences = 0
+    }
+
+    private func startOver(on connection: any EndConnection) {
+        beginPass(at: 0)
+        connection.fail("the stream no longer has the shovel's last record, so it is read from its first one")
+    }
+
+    func sourceFailed(_ reason: String) {
+        // RabbitMQ refuses the argument for a queue, whose messages have offsets if they once came from a stream.
+        if !source.isDeclared && reading.connection == nil && reason.firstRange(of: StreamSource.offsetKey) != nil {
+            (position, refusesOffsets) = (nil, true)
+        }
+        reading = Reading()
+    }
+
+    // MARK: Records
+
+    /// Notes a batch of deliveries, and removes the landmark if it was moved before.
+    ///
+    /// - Returns: false if it has failed the connection.
+    func take(_ messages: inout [LinkMessage], from connection: any EndConnection) -> Bool {
+        guard !reading.isQueue, let head = messages.first else { return true }
+        guard head.identity == nil, !refusesOffsets, let first = StreamRecord(head) else {
+            (reading.isQueue, reading.landmark, position) = (true, nil, nil)
+            return true
+        }
+        guard position != nil || adopt(on: connection) else { return false }
+        if let (landmark, _) = reading.landmark.take() {
+            guard first == landmark else {
+                startOver(on: connection)
+                return false
+            }
+            silences = 0
+            position?.stream = connection.streamStart?.stream ?? 0
+            if first.offset < position?.next ?? 0 {
+                connection.acknowledge(through: messages.removeFirst().deliveryTag)
+            }
+        } else if position?.landmark == nil {
+            position?.next = first.offset
+            position?.landmark = first
+        }
+        let pass = isIdentified ? position?.pass : nil
+        for index in messages.indices {
+            guard let record = StreamRecord(messages[index]) else { continue }
+            if let expected = reading.expected, record.offset > expected { reportGap(expected..<record.offset) }
+            reading.expected = record.offset + 1
+            reading.unacknowledged.append((messages[index].deliveryTag, record))
+            guard let pass else { continue }
+            (messages[index].identity, messages[index].mayBeStored) = (
+                pass &+ UInt64(record.offset), reading.repeats > 0
+            )
+            reading.repeats -= 1
+        }
+        save()
+        return true
+    }
+
+    /// The target has confirmed the deliveries through this tag.
+    func acknowledged(through tag: UInt64) {
+        while let (own, record) = reading.unacknowledged.first, own <= tag {
+            reading.unacknowledged.popFirst()
+            position?.next = record.offset + 1
+            position?.landmark = record
+            store.unsavedCount += 1
+        }
+        save()
+    }
+
+    private func reportGap(_ offsets: Range<Int64>) {
+        guard !reading.hasReportedGap, !source.hasFilter else { return }
+        reading.hasReportedGap = true
+        let causes =
+            isIdentified
+            ? "they were removed or given up before the shovel could read them"
+            : "they were removed by retention, are compressed sub-batches, or hold the offsets of consumers"
+        warn("the stream did not deliver the offsets \(offsets.lowerBound) to \(offsets.upperBound - 1): \(causes)")
+    }
+
+    private func warn(_ text: String) { context.broker.logger.warning("\(text)", metadata: id.metadata) }
+
+    // MARK: Time
+
+    /// - Parameter isStopping: whether the link only waits for `isSaved`.
+    func save(isStopping: Bool = false) {
+        store.save(position, isUrgent: isStopping || isStarting || store.unsavedCount > slack / 2)
+    }
+
+    /// - Parameters:
+    ///   - connection: the connection to the source, if there is one.
+    ///   - takesMessages: whether a delivery could arrive now.
+    func tick(_ connection: (any EndConnection)?, takesMessages: Bool) {
+        if store.isOutdated, let stored = store.load(for: source) {
+            (position, isFirstSubscription) = (stored, false)
+            connection?.fail("another node has moved the shovel's position in the meantime")
+        }
+        save()
+        guard let connection = reading.connection, let (_, since) = reading.landmark else { return }
+        guard takesMessages, connection.partialBytes == 0 else {
+            reading.landmark?.since = context.now
+            return
+        }
+        guard context.now - since > StreamProgress.landmarkTimeout * (silences + 1) else { return }
+        // A broker delivers nothing if the offset is beyond the end of a new stream, but it may also just be slow.
+        silences += 1
+        if silences > 1 { return startOver(on: connection) }
+        connection.fail("the stream has not delivered the shovel's last record again")
+    }
+}

@@ -1,0 +1,50 @@
+import AMQP
+import Gateway
+import Primitives
+import Topology
+
+/// What a shovel's definition says about a source that may turn out to be a stream.
+struct StreamSource: Hashable {
+    /// The name of the consumer's argument, and of the header or the annotation with a record's offset.
+    static let offsetKey = "x-stream-offset"
+
+    /// Covers the source's name and the configured start. A stored position belongs to one digest. It leaves out the
+    /// URIs, which change with passwords and nodes.
+    let digest: Int64
+    /// Covers the arguments that select records.
+    let filter: Int64
+    let hasFilter: Bool
+    /// Whether the definition itself says that the source is a stream.
+    let isDeclared: Bool
+    /// How many milliseconds before the shovel's start it begins to read; nil if the definition names a fixed place.
+    let lookBack: UInt64?
+
+    /// Nil for a shovel from an exchange.
+    init?(_ shovel: ShovelDefinition) {
+        let name: String
+        switch shovel.source {
+        case .queue(let queue): name = queue
+        case .address(let address): name = shovel.source.queue ?? address
+        case .exchange: return nil
+        }
+        let arguments = shovel.consumerArguments
+        let start = arguments[StreamSource.offsetKey]
+        digest = StreamSource.hash([.string(name), start])
+        filter = StreamSource.hash([arguments["x-stream-filter"], arguments["x-stream-match-unfiltered"]])
+        hasFilter = arguments["x-stream-filter"] != nil
+        isDeclared = start != nil || shovel.sourceQueueArguments["x-queue-type"] == "stream"
+        switch start {
+        case nil, .string("next")?, .string("last")?: lookBack = 0
+        case .string(let age)?: lookBack = StreamAge.milliseconds(age)
+        default: lookBack = nil
+        }
+    }
+
+    private static func hash(_ values: [FieldValue?]) -> Int64 {
+        func text(_ value: TopologyValue) -> String {
+            if case .list(let items) = value { items.map(text).joined(separator: "\0") } else { value.text }
+        }
+        let joined = Bytes(text(.list(values.map { $0.map { TopologyValue($0) } ?? .void })))
+        return Int64(bitPattern: joined.withUnsafeBytes { StableHash.hash($0) })
+    }
+}

@@ -1,0 +1,54 @@
+import Gateway
+import Primitives
+import Topology
+
+/// A hidden global parameter in which a link keeps what its next runner must know.
+struct LinkState {
+    private static let prefix = "internal_link_state_"
+
+    let key: String
+
+    /// The position of a shovel in its stream. A shovel that is deleted and created again has another token.
+    init(shovel token: UInt64) { key = LinkState.prefix + String(token, radix: 16) }
+
+    /// What an exchange link has declared on its upstream, which can outlive the upstream's definition.
+    init(exchangeLink id: LinkID) {
+        let name = Bytes([id.vhost, id.name, id.upstream, id.source].joined(separator: "\0"))
+        key = LinkState.prefix + "x" + String(name.withUnsafeBytes { StableHash.hash($0) }, radix: 16)
+    }
+
+    static func isState(_ name: String) -> Bool { name.utf8.starts(with: prefix.utf8) }
+
+    func value(in topology: Topology) -> TopologyValue? { topology.parameter(key)?.value }
+
+    /// Stores a value, unless the stored one is no longer the one that this node knows.
+    ///
+    /// - Parameter done: gets whether the value is known to be stored.
+    func store(_ value: TopologyValue?, on node: any BrokerNode, done: @escaping (Bool) -> Void) {
+        let basis = TopologyBasis.parameter(name: key, self.value(in: node.topology))
+        node.propose(.ifUnchanged(basis, .setParameter(name: key, value))) { done((try? $0.get()) == .done) }
+    }
+}
+
+extension LinkState {
+    /// Returns the states that belong to none of the plans any more.
+    static func obsolete(in topology: Topology, plans: [LinkPlan]) -> [LinkState] {
+        let stored = topology.parameters.filter { isState($0.name) }
+        guard !stored.isEmpty else { return [] }
+        // A shovel's state must also match its source.
+        var (shovels, exchanges): ([String: ShovelDefinition], Set<String>) = ([:], [])
+        for plan in plans {
+            if case .shovel(let shovel) = plan.definition { shovels[LinkState(shovel: plan.token).key] = shovel }
+            if plan.id.kind == .exchange { exchanges.insert(LinkState(exchangeLink: plan.id).key) }
+        }
+        return stored.filter { state in
+            if let position = StreamPosition(state.value) {
+                return shovels[state.name].flatMap { StreamSource($0) }?.digest != position.source
+            }
+            guard let names = UpstreamNames(state.value) else { return false }
+            return !exchanges.contains(state.name) && !names.keepsQueue
+        }.map { LinkState(key: $0.name) }
+    }
+
+    private init(key: String) { self.key = key }
+}

@@ -1,0 +1,32 @@
+import Gateway
+import Primitives
+import Topology
+
+/// Tells the frequent changes of `LinkState`s from changes of definitions, and has the metadata leader remove the
+/// states of links that are gone.
+final class LinkStateSweeper {
+    private var definitions: [GlobalParameter] = []
+    private var hasParameterChanged = true
+    private var needsSweep = true
+    private var removals = 0
+
+    func noteParameterChange() { hasParameterChanged = true }
+
+    /// Whether a definition or the placement has changed since the last call.
+    func takeDefinitionChange(in topology: Topology) -> Bool {
+        guard hasParameterChanged else { return false }
+        (hasParameterChanged, needsSweep) = (false, true)
+        let current = topology.parameters.filter { LinkParameter.isReserved($0.name) && !LinkState.isState($0.name) }
+        defer { definitions = current }
+        return current != definitions
+    }
+
+    /// - Parameter plans: those of the node's present metadata.
+    func sweep(_ plans: @autoclosure () -> [LinkPlan], areNew: Bool, on node: any BrokerNode) {
+        needsSweep = needsSweep || areNew
+        guard needsSweep, removals == 0, node.leader(of: .topology).node == node.nodeID else { return }
+        let obsolete = LinkState.obsolete(in: node.topology, plans: plans())
+        (needsSweep, removals) = (!obsolete.isEmpty, obsolete.count)
+        for state in obsolete { state.store(nil, on: node) { [self] _ in removals -= 1 } }
+    }
+}

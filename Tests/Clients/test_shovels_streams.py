@@ -1,0 +1,155 @@
+"""A shovel from a stream continues where it was, and skips nothing."""
+import gzip
+import socket
+import struct
+
+import pytest
+
+from amqp10 import queue_address
+from peers import WarrenCluster, wait_for
+from shovels import LOCAL, Shovel, bodies, collect, numbered
+from single import free_port
+from stream_wire import StreamWire, entry
+
+STREAM = {"x-queue-type": "stream"}
+
+
+@pytest.fixture(scope="module")
+def stream_port():
+    return free_port()
+
+
+@pytest.fixture(scope="module")
+def here(tmp_path_factory, stream_port):
+    with WarrenCluster(tmp_path_factory.mktemp("here"), 1, f"stream.listeners.tcp.1={stream_port}") as cluster:
+        yield cluster[0]
+
+
+@pytest.fixture
+def source(request, here):
+    """Returns the broker with the stream, and its URI."""
+    if request.param == "local":
+        return here, LOCAL
+    rabbitmq = request.getfixturevalue("rabbitmq")
+    return rabbitmq, rabbitmq.uri()
+
+
+SOURCES = pytest.mark.parametrize("source", ["local", pytest.param("rabbitmq", marks=pytest.mark.long)], indirect=True)
+
+
+def shovel_from(broker, name, uri=LOCAL, start=None, protocol="amqp091"):
+    """A shovel from the stream `name` to the queue `name-copy`."""
+    broker.declare(f"{name}-copy")
+    end = {"src_address": queue_address(name)} if protocol == "amqp10" else {"src_queue": name}
+    arguments = {} if start is None else {"x-stream-offset": start}
+    return Shovel(
+        broker, name, uri, dest_queue=f"{name}-copy", src_protocol=protocol, src_consumer_args=arguments, **end)
+
+
+def recreate(broker, name):
+    with broker.channel() as channel:
+        channel.queue_delete(name)
+    broker.declare(name, STREAM)
+
+
+@SOURCES
+@pytest.mark.parametrize("start", ["first", "next", None])
+def test_a_pause_neither_skips_nor_repeats(here, source, name, start):
+    broker, uri = source
+    broker.declare(name, STREAM)
+    with shovel_from(here, name, uri, start) as shovel:
+        for first in (0, 200):
+            shovel.wait_until(state="running")
+            broker.publish(name, numbered(first, first + 100))
+            assert bodies(here, f"{name}-copy", 100) == numbered(first, first + 100)
+            shovel.pause()
+            broker.publish(name, numbered(first + 100, first + 200))
+            shovel.resume()
+            assert bodies(here, f"{name}-copy", 100) == numbered(first + 100, first + 200)
+
+
+@SOURCES
+@pytest.mark.parametrize(("start", "protocol"), [("next", "amqp091"), ("last", "amqp091"), ("next", "amqp10")])
+def test_the_start_is_fixed_before_the_first_record(here, source, name, start, protocol):
+    broker, uri = source
+    if protocol == "amqp10" and uri != LOCAL and not broker.get("overview")["rabbitmq_version"].startswith("4"):
+        pytest.skip("AMQP 1.0 needs RabbitMQ 4")
+    broker.declare(name, STREAM)
+    with shovel_from(here, name, uri.removesuffix("/%2F"), start, protocol) as shovel:
+        shovel.wait_until(state="running")
+        shovel.pause()
+        for body in numbered(0, 3):
+            broker.publish(name, [body])
+        shovel.resume()
+        assert bodies(here, f"{name}-copy", 3) == numbered(0, 3)
+
+
+def test_a_killed_node_moves_each_record_once(here, name):
+    sent = numbered(0, 6000)
+    here.declare(name, STREAM)
+    here.publish(name, sent)
+    with shovel_from(here, name, start="first") as shovel:
+        wait_for(lambda: here.depth(f"{name}-copy") > 500)
+        here.kill()
+        here.start()
+        here.publish(name, [b"end"])
+        assert bodies(here, f"{name}-copy", len(sent) + 1) == [*sent, b"end"]
+        shovel.wait_until(guarantee="exactly-once")
+
+
+@SOURCES
+@pytest.mark.parametrize("length", [3, 20])
+def test_a_new_stream_of_the_same_name_is_read_from_its_first_record(here, source, name, length):
+    broker, uri = source
+    broker.declare(name, STREAM)
+    broker.publish(name, numbered(0, 10))
+    with shovel_from(here, name, uri, "first") as shovel:
+        assert bodies(here, f"{name}-copy", 10) == numbered(0, 10)
+        shovel.pause()
+        recreate(broker, name)
+        broker.publish(name, numbered(100, 100 + length))
+        shovel.resume()
+        assert bodies(here, f"{name}-copy", length) == numbered(100, 100 + length)
+
+
+def test_only_another_start_or_a_new_shovel_reads_the_stream_again(here, name):
+    here.declare(name, STREAM)
+    here.publish(name, numbered(0, 10))
+    with shovel_from(here, name, start="first"):
+        assert bodies(here, f"{name}-copy", 10) == numbered(0, 10)
+        shovel_from(here, name, here.uri(), start="first")
+        here.publish(name, numbered(10, 11))
+        assert bodies(here, f"{name}-copy", 1) == numbered(10, 11)
+        shovel_from(here, name, start=8)
+        assert bodies(here, f"{name}-copy", 3) == numbered(8, 11)
+    with shovel_from(here, name, start=8):
+        assert bodies(here, f"{name}-copy", 3) == numbered(8, 11)
+
+
+@pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
+def test_a_compressed_sub_batch_stops_the_shovel(here, stream_port, name, protocol):
+    data = entry(b"1") + entry(b"2")
+    packed = gzip.compress(data)
+    entries = [entry(b"0"), struct.pack(">BHII", 0x90, 2, len(data), len(packed)) + packed, entry(b"3")]
+    with socket.create_connection(("127.0.0.1", stream_port), timeout=30) as connection:
+        client = StreamWire(connection)
+        assert client.log_in() == client.create(name) == client.declare_publisher(0, name) == 1
+        client.publish(0, list(enumerate(entries)))
+        client.confirms(len(entries))
+    with shovel_from(here, name, start="first", protocol=protocol) as shovel:
+        shovel.wait_until(state="terminated", reason="set x-stream-offset to 3")
+        assert here.depth(f"{name}-copy") == 1
+        shovel_from(here, name, start=3, protocol=protocol)
+        assert bodies(here, f"{name}-copy", 2) == [b"0", b"3"]
+
+
+@SOURCES
+def test_offsets_in_the_messages_of_a_queue_mean_nothing(here, source, name):
+    broker, uri = source
+    broker.declare(name)
+    with shovel_from(here, name, uri) as shovel:
+        for first in (0, 5):
+            broker.publish(name, numbered(first, first + 5), headers={"x-stream-offset": 7})
+            assert set(collect(here, f"{name}-copy", numbered(first, first + 5))) == set(numbered(first, first + 5))
+            shovel.pause()
+            shovel.resume()
