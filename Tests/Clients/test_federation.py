@@ -305,3 +305,36 @@ def test_a_killed_link_node_loses_and_doubles_nothing(kind, clusters, site, warr
     assert down.collect(numbered(0, 1500), {300: victim.kill}) == numbered(0, 1500)
     up.publish([b"last"])
     assert down.bodies_through(b"last") == [b"last"]
+
+
+def test_a_renamed_cluster_keeps_its_upstream_queue(clusters, warren_cluster, site):
+    up, down = site(clusters[0]), site(warren_cluster()[0], "k")
+    down.federate("exchanges", up.uri())
+    down.await_running()
+    down.broker.put(f"federation-upstreams/{down.vhost}/up/pause")
+    down.await_links(lambda link: link["status"] == "paused")
+    up.publish(numbered(0, 5))
+    down.broker.put("cluster-name", {"name": "renamed"})
+    down.broker.put(f"federation-upstreams/{down.vhost}/up/resume")
+    down.await_running()
+    up.publish([b"last"])
+    assert down.bodies_through(b"last") == [*numbered(0, 5), b"last"]
+    assert len(up.link_objects("queues")) == 1
+
+
+def test_a_late_request_of_an_old_connection_does_not_unbind_the_queue(clusters, site):
+    up, down = site(clusters[0]), site(clusters[1], "k")
+    down.federate("exchanges", up.uri())
+    down.await_running()
+    (first,) = up.link_objects("exchanges")
+    for _ in range(2):
+        down.broker.put(f"federation-upstreams/{down.vhost}/up/pause")
+        down.await_links(lambda link: link["status"] == "paused")
+        down.broker.put(f"federation-upstreams/{down.vhost}/up/resume")
+        down.await_running()
+    # This is what the second connection has sent.
+    with up.channel() as channel:
+        channel.exchange_delete(first["name"])
+    up.publish([b"last"])
+    assert down.bodies_through(b"last") == [b"last"]
+    assert len(up.link_objects("exchanges")) == 1

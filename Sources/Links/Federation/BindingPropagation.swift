@@ -51,8 +51,8 @@ package struct BindingPropagation {
 
     /// The arguments of an upstream binding.
     ///
-    /// - Parameter origin: names the downstream exchange and the internal exchange, which keeps the bindings of the two
-    ///   internal exchanges distinct on the brokers further upstream.
+    /// - Parameter origin: names the downstream exchange and the internal exchange, which keeps the bindings of
+    ///   successive internal exchanges distinct on the brokers further upstream.
     package func arguments(of key: Key, from downstream: FederationSite, origin: String) -> FieldTable {
         var arguments = FieldTable(key.arguments)
         var own = FieldTable(downstream.fields)

@@ -17,8 +17,13 @@ final class ExchangeFederationRole: LinkRole {
     private let context: LinkContext
     /// The internal exchange that follows the downstream's bindings.
     private var current: InternalExchange?
-    /// The link keeps the cluster's name until it restarts, because the name of its queue contains it.
+    /// This cluster under its present name, by which cycles are detected.
     private let downstream: FederationSite
+    private let state: LinkState
+    /// See `UpstreamNames.cluster`. The clean-up needs it after the stored names are gone.
+    private var clusterInQueueName: String
+    /// The number of the internal exchange that the last connection did not finish.
+    private var unfinished: Int64?
     /// What the present connection to the upstream has found there.
     private var upstream: FederationSite?
     private let filter: FederationFilter
@@ -31,6 +36,8 @@ final class ExchangeFederationRole: LinkRole {
         (self.id, self.definition, self.context, options) = (id, definition, context, LinkOptions(id, definition))
         let name = context.broker.node.topology.federationName(configured: context.broker.configuration.clusterName)
         downstream = FederationSite(cluster: name, vhost: id.vhost)
+        state = LinkState(exchangeLink: id)
+        clusterInQueueName = UpstreamNames(state.value(in: context.broker.node.topology))?.cluster ?? name
         filter = FederationFilter(
             TopologyArguments(FederationNames.exchangeArguments(maxHops: definition.maxHops, downstream: downstream)))
         refreshedAt = context.now
@@ -39,21 +46,25 @@ final class ExchangeFederationRole: LinkRole {
     var wantsMessages: Bool { true }
 
     private var topology: Topology { context.broker.node.topology }
+    private var storedNames: UpstreamNames? { UpstreamNames(state.value(in: topology)) }
     private var bindings: [Binding] { topology.bindings(source: id.name, vhost: id.vhost) }
 
     private func queueName(at source: LinkConnection) -> String {
-        FederationNames.queue(from: id.source, in: source.site.vhost, to: id.name, at: downstream)
+        let site = FederationSite(cluster: clusterInQueueName, vhost: id.vhost)
+        return FederationNames.queue(from: id.source, in: source.site.vhost, to: id.name, at: site)
     }
 
     // MARK: Declaring
 
     func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
         upstream = source.site
-        let queue = queueName(at: source)
         let arguments = FederationNames.queueArguments(definition, serverProperties: source.serverProperties)
         ensureUpstreamExchange(at: source) { [self] in
-            source.ensureQueue(queue, declaring: arguments) { [self] _ in
-                switchExchanges(of: queue, at: source) { done(SourceQueue(queue)) }
+            reserveExchange(for: source) { [self] number, older in
+                let queue = queueName(at: source)
+                source.ensureQueue(queue, declaring: arguments) { [self] _ in
+                    switchExchanges(of: queue, to: number, from: older, at: source) { done(SourceQueue(queue)) }
+                }
             }
         }
     }
@@ -71,27 +82,52 @@ final class ExchangeFederationRole: LinkRole {
         }
     }
 
-    private func switchExchanges(of queue: String, at source: LinkConnection, then next: @escaping () -> Void) {
-        func replace(_ old: String, by new: String, exists: Bool = false, then next: @escaping () -> Void) {
-            let exchange = InternalExchange(
-                new, of: queue, id, maxHops: definition.maxHops, downstream: downstream, on: source)
-            current = exchange
-            exchange.update { [bindings] in $0.setAll(bindings) }
-            let fill = {
-                exchange.fill {
-                    source.require(.exchangeDelete(ExchangeDelete(exchange: "\(queue) \(old)"))) { _ in next() }
+    /// Stores the number of this connection's internal exchange, so that every successor knows to delete it.
+    private func reserveExchange(for source: LinkConnection, then next: @escaping (Int64, _ older: [Int64]) -> Void) {
+        var names = storedNames ?? UpstreamNames(cluster: clusterInQueueName, keepsQueue: false)
+        (clusterInQueueName, names.keepsQueue) = (names.cluster, definition.keepsQueue)
+        if let unfinished, names.exchanges.last == unfinished, names.exchanges.count >= UpstreamNames.exchangeLimit {
+            return next(unfinished, names.exchanges.dropLast())
+        }
+        let number = names.addExchange(at: context.broker.node.wallTime)
+        state.store(names.stored, on: context.broker.node) { [self] isStored in
+            guard source.isOpen else { return }
+            guard isStored else { return source.fail("the names of the link's exchanges could not be stored") }
+            unfinished = number
+            next(number, names.exchanges.dropLast())
+        }
+    }
+
+    /// Fills a new internal exchange, and then deletes the older ones.
+    private func switchExchanges(
+        of queue: String, to number: Int64, from older: [Int64], at source: LinkConnection,
+        then next: @escaping () -> Void
+    ) {
+        let exchange = InternalExchange(
+            String(number), of: queue, id, maxHops: definition.maxHops, downstream: downstream, on: source)
+        current = exchange
+        exchange.update { [bindings] in $0.setAll(bindings) }
+        // RabbitMQ and Warren 0.2.0 alternate between two letters.
+        let obsolete = (older.map { String($0) } + ["A", "B"]).map {
+            Method.exchangeDelete(ExchangeDelete(exchange: FederationNames.exchange($0, of: queue)))
+        }
+        if context.planted(.unbindsEarly) { source.require(all: obsolete[...]) {} }
+        declareInternalExchange(exchange.name, at: source) { [self] in
+            exchange.fill { [self] in
+                source.require(all: obsolete[...]) { [self] in
+                    forgetExchanges(older)
+                    next()
                 }
             }
-            if exists { fill() } else { declareInternalExchange(exchange.name, at: source, then: fill) }
         }
-        source.hasExchange(queue + " A") { hasA in
-            guard hasA else { return replace("B", by: "A", then: next) }
-            source.hasExchange(queue + " B") { hasB in
-                guard hasB else { return replace("A", by: "B", then: next) }
-                // A switch was interrupted, so either exchange may be the only one with some binding.
-                replace("B", by: "A", exists: true) { replace("A", by: "B", then: next) }
-            }
-        }
+    }
+
+    /// If this fails, the next connection deletes them again.
+    private func forgetExchanges(_ deleted: [Int64]) {
+        unfinished = nil
+        guard !deleted.isEmpty, var names = storedNames else { return }
+        names.exchanges.removeAll(where: deleted.contains)
+        state.store(names.stored, on: context.broker.node) { _ in }
     }
 
     /// An upstream without the federation plugin lacks the exchange type, and gets a fanout instead. RabbitMQ 4 refuses

@@ -40,8 +40,15 @@ package enum FederationNames {
         } else if !exchange.hasSameBytes(as: source) {
             name += ":\(exchange)"
         }
-        // The names of the internal exchanges are two bytes longer, and must fit into 255.
-        guard name.utf8.count > 253 else { return name }
+        // RabbitMQ's internal exchanges have names that are two bytes longer.
+        return shortened(name, toFit: 253)
+    }
+
+    /// One of the internal exchanges through which a link's queue is bound.
+    static func exchange(_ suffix: String, of queue: String) -> String { shortened("\(queue) \(suffix)", toFit: 255) }
+
+    private static func shortened(_ name: String, toFit limit: Int) -> String {
+        guard name.utf8.count > limit else { return name }
         let digest = Bytes(name).withUnsafeBytes { StableHash.hash($0) }
         return name.clipped(toBytes: 230) + " " + String(digest, radix: 16)
     }

@@ -1,10 +1,11 @@
 import AMQP
 import Primitives
 
-/// One of the two exchanges through which a link's queue is bound to the upstream exchange, on one connection.
+/// The exchange through which a link's queue is bound to the upstream exchange, on one connection.
 ///
-/// A link cannot list the bindings that its predecessor has left. So it fills the exchange that is not in use, and then
-/// deletes the other one. The queue is bound at all times, and gets one copy of a message that both exchanges route.
+/// A link cannot list the bindings that its predecessor has left. So it fills a new exchange, and then deletes the
+/// older ones. The queue is bound at all times, and gets one copy of a message that several exchanges route. No name is
+/// used again, because a request of an earlier connection may still arrive.
 final class InternalExchange {
     let name: String
     private let id: LinkID
@@ -21,7 +22,7 @@ final class InternalExchange {
         on connection: LinkConnection
     ) {
         (self.suffix, self.queue, self.id) = (suffix, queue, id)
-        (name, self.downstream, self.connection) = ("\(queue) \(suffix)", downstream, connection)
+        (name, self.downstream, self.connection) = (FederationNames.exchange(suffix, of: queue), downstream, connection)
         propagation = BindingPropagation(to: connection.site, maxHops: maxHops)
     }
 

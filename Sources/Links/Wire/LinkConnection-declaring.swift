@@ -1,6 +1,12 @@
 package import AMQP
 
 extension LinkConnection {
+    /// Sends requests one after the other. A refusal fails the connection.
+    func require(all methods: ArraySlice<Method>, then next: @escaping () -> Void) {
+        guard let method = methods.first else { return next() }
+        require(method) { [self] _ in require(all: methods.dropFirst(), then: next) }
+    }
+
     /// Makes sure that a queue exists. One that does is used as it is, whatever its arguments are.
     ///
     /// - Parameters:
