@@ -21,7 +21,7 @@ extension ClusterReport {
         if let place = page.place, case let pages = place.pages(for: leaders.count), pages > 1 {
             sections.append("page \(place.number) of \(pages), of \(leaders.count) queues; --page shows another")
         }
-        let label = !isHealthy ? "Unhealthy" : alarmClauses.isEmpty ? "Healthy" : "Warning"
+        let label = !isHealthy ? "Unhealthy" : warnings.isEmpty ? "Healthy" : "Warning"
         sections.append("\(toleranceLine)\n\(label): \(verdict).")
         return sections.joined(separator: "\n\n")
     }

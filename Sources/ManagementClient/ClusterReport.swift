@@ -53,22 +53,16 @@ package struct ClusterReport: Sendable {
         self.view = view
     }
 
-    /// Adds the failed links to the text. Their status comes from all nodes, so they are left out during a fault.
-    package mutating func countFailedLinks(_ client: ManagementClient) async {
-        guard reachesAllNodes else { return }
-        func failed(_ name: String) async -> Int {
-            (try? await client.get([name]))?.array?.count { $0["detailed_state"]?.string == "failed" } ?? 0
-        }
-        failedLinks = (await failed("shovels"), await failed("federation-links"))
-    }
-
-    /// Adds the replicas that lack messages to the report and to its verdict.
-    package mutating func findIncompleteReplicas(_ client: ManagementClient) async throws(ManagementFailure) {
+    /// Adds the replicas that lack messages, and the failed links, to the report and to its verdict.
+    package mutating func addHealth(_ client: ManagementClient) async throws(ManagementFailure) {
         guard !view.isIsolated else { return }
         do {
-            incompleteReplicas = try await client.get(["warren", "health"])["incomplete_replicas"]?.array ?? []
+            let health = try await client.get(["warren", "health"])
+            incompleteReplicas = health["incomplete_replicas"]?.array ?? []
+            let counts = health["failed_links"]
+            failedLinks = (Int(counts?["shovels"]?.integer ?? 0), Int(counts?["federation_links"]?.integer ?? 0))
         } catch {
-            // A node without this path has no streams.
+            // A node without this path has no streams or links.
             guard case .refused(404, _) = error else { throw error }
         }
     }
@@ -140,7 +134,7 @@ package struct ClusterReport: Sendable {
     package var faultTolerance: Int? { view.faultTolerance(of: page.queues.filter(\.isReplicatedQueue) + mqttStores) }
 
     /// A summary in one line.
-    package var verdict: String { ((isHealthy ? [goodNews] : problems) + alarmClauses).joined(separator: "; ") }
+    package var verdict: String { ((isHealthy ? [goodNews] : problems) + warnings).joined(separator: "; ") }
 
     private var goodNews: String {
         let drained = nodes(.drained)
@@ -176,7 +170,13 @@ package struct ClusterReport: Sendable {
         return parts
     }
 
-    var alarmClauses: [String] {
+    /// What needs attention although the cluster is healthy.
+    var warnings: [String] {
+        let count = failedLinks.shovels + failedLinks.federation
+        return alarmClauses + (count == 0 ? [] : ["\(count) \(count == 1 ? "link has" : "links have") failed"])
+    }
+
+    private var alarmClauses: [String] {
         ["memory", "disk"].compactMap { resource in
             let alarmed = nodes.filter { ClusterReport.alarms($0).contains(resource) }.map(\.nodeName)
             return alarmed.isEmpty ? nil : "\(resource) alarm on \(view.names.list(alarmed))"
@@ -200,6 +200,10 @@ package struct ClusterReport: Sendable {
         ]
         members["unstarted_links"] = overview["unstarted_links"]
         members["incomplete_replicas"] = incompleteReplicas.isEmpty ? nil : .array(incompleteReplicas)
+        members["failed_links"] = [
+            "shovels": .integer(Int64(failedLinks.shovels)),
+            "federation_links": .integer(Int64(failedLinks.federation)),
+        ]
         members["configuration_faults"] = overview["configuration_faults"]
         if let place = page.place {
             members["page"] = .integer(Int64(place.number))

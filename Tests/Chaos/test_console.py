@@ -184,6 +184,14 @@ def test_pages_work_for_users_with_fewer_rights(queue, page, tag):
     assert exchange(1, f"users/{queue}", method="DELETE")[0] == 204
 
 
+def test_the_banner_counts_failed_links(make, page):
+    make("vhosts/failing")
+    make("parameters/shovel/failing/s", {"value": {
+        "src-uri": "amqp:///failing", "src-queue": "a", "dest-uri": "amqp:///failing", "dest-exchange": "missing"}})
+    page.log_in(2, "shovels")
+    page.until(lambda: "Failed, and moving no messages: 1 shovel." in page.text("#health .troubled"))
+
+
 def test_shovels_and_upstreams_are_managed(make, page):
     make("vhosts/links")
     make("vhosts/links-upstream")

@@ -110,6 +110,9 @@ def test_a_missing_target_exchange_is_reported_before_the_first_message(here, na
         status = subprocess.run(
             [BINARY, "status", "--node", f"127.0.0.1:{here.http}"], capture_output=True, text=True, check=True)
         assert "1 shovel has failed" in status.stdout
+        assert status.stdout.splitlines()[-1].startswith("Warning: ")
+        assert here.get("warren/health")["failed_links"] == {"shovels": 1, "federation_links": 0}
+    wait_for(lambda: "failed_links" not in here.get("warren/health"))
 
 
 @pytest.mark.parametrize("arguments", [

@@ -3,7 +3,7 @@
 import { get } from "./api.js"
 import { byID, h, morph, stillness } from "./dom.js"
 import { complaint, counted } from "./format.js"
-import { unstartedNote } from "./links.js"
+import { failedNote, unstartedNote } from "./links.js"
 import { otherNodeLinks } from "./lost.js"
 import { queueLink } from "./page.js"
 /** @typedef {import("./api.js").Item} Item */
@@ -88,7 +88,7 @@ function banner(health) {
   const incomplete = health.incomplete_replicas ?? []
   /** @type {Item[]} */
   const faults = health.configuration_faults ?? []
-  const isDegraded = hasNodeTrouble(health) || incomplete.length > 0 || faults.length > 0
+  const isDegraded = !!health.failed_links || hasNodeTrouble(health) || incomplete.length > 0 || faults.length > 0
     || (health.nodes > 1 && (!health.fault_tolerance || health.queue_fault_tolerance === 0))
   return h("div", { class: isGrave ? "grave" : isDegraded ? "troubled" : "calm" },
     health.in_majority ? majority(health) : minority(health),
@@ -98,6 +98,7 @@ function banner(health) {
       incomplete.map((replica, index) => [index > 0 && ", ", queueLink(replica), " on " + replica.node]), "."),
     alarms.length > 0 && h("p", { key: "alarms" }, h("b", null, "Publishers are blocked: "), alarms.join(", "), "."),
     configurationNotes(faults),
+    failedNote(health.failed_links),
     unstartedNote(health.unstarted_links))
 }
 

@@ -172,3 +172,15 @@ export const unstartedNote = counts => counts && seesLinks() && h("p", { key: "u
   counts.shovels > 0 && [link(counted(counts.shovels, "shovel"), "shovels"), counts.upstreams > 0 && " and "],
   counts.upstreams > 0 && link(counted(counts.upstreams, "federation upstream"), "federation"),
   ". Review each one, then resume or delete it.")
+
+/**
+ * The banner's note about links that move no messages because an end has failed.
+ * @param {Item | undefined} counts
+ */
+export function failedNote(counts) {
+  /** @param {number} count @param {string} noun @param {string} page */
+  const part = (count, noun, page) => count > 0 && (isMonitor() ? link(counted(count, noun), page) : counted(count, noun))
+  return counts && h("p", { key: "failed" }, h("b", null, "Failed, and moving no messages: "),
+    part(counts.shovels, "shovel", "shovels"), counts.shovels > 0 && counts.federation_links > 0 && " and ",
+    part(counts.federation_links, "federation link", "federation"), ".")
+}

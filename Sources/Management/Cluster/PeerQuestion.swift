@@ -36,6 +36,7 @@ private struct QuestionName: Decodable {
         TracesQuestion.self, HeldMessagesQuestion.self, ReportQuestion.self, HistoryPartQuestion.self,
         ConnectionHistoryQuestion.self, HeapQuestion.self, StreamsQuestion.self, StreamPublishersQuestion.self,
         LinksQuestion.self, LinkRestartQuestion.self, AuthAttemptsQuestion.self, StreamHoldingsQuestion.self,
+        FailedLinksQuestion.self,
     ]
 
     /// The kind of question that this is; nil for one of another release.

@@ -43,6 +43,7 @@ struct ClusterHealth {
         /// The first few replicas of streams and histories that lack messages.
         var incomplete_replicas: [IncompleteReplica]
         var unstarted_links: UnstartedLinks?
+        var failed_links: FailedLinks?
         var configuration_faults: [ConfigurationFault]
     }
 
@@ -78,6 +79,7 @@ struct ClusterHealth {
     }
 
     private func answer(for principal: Principal) async throws -> Answer {
+        async let failedLinks = FailedLinks(view, for: principal, within: ClusterHealth.timeout)
         let (nodes, faults) = try await Nodes(view: view).survey(within: ClusterHealth.timeout)
         let running = nodes.filter(\.running)
         let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
@@ -123,7 +125,7 @@ struct ClusterHealth {
             least_tolerant_queues: queues.count { $0.tolerance == least }, leaderless_count: leaderless.count,
             leaderless: leaderless.prefix(ClusterHealth.namedQueues).map(\.name),
             incomplete_replicas: Array(incomplete.prefix(ClusterHealth.namedQueues)),
-            unstarted_links: UnstartedLinks(in: topology, for: principal),
+            unstarted_links: UnstartedLinks(in: topology, for: principal), failed_links: try await failedLinks,
             configuration_faults: principal.seesEverything
                 ? faults : faults.map { ConfigurationFault(node: $0.node, kind: $0.kind) })
     }

@@ -48,8 +48,7 @@ struct StatusCommand: NodeCommand {
         }
         let wish = QueuePage.Wish(number: page ?? 1, size: pageSize)
         var report = try await ClusterReport(client, showing: format.isJSON && page == nil ? .allQueues : .page(wish))
-        try await report.findIncompleteReplicas(client)
-        if !format.isJSON { await report.countFailedLinks(client) }
+        try await report.addHealth(client)
         if format.isJSON, let caveat = report.caveat { StandardError.write(caveat) }
         print(format.isJSON ? report.json.description : report.text)
         return report.isHealthy
