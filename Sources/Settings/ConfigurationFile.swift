@@ -41,7 +41,7 @@ package enum ConfigurationFile {
                     "\(name): contains Erlang terms, like RabbitMQ's advanced.config and rabbitmq.config; "
                         + "write its settings as 'key = value' lines, as in rabbitmq.conf"
                         + (String(decoding: text, as: UTF8.self).contains("rabbitmq_shovel")
-                            ? ". Warren does not run static shovels; define them as shovel parameters" : "")))
+                            ? ". Static shovels can stay in advanced.config, or become shovel.static.NAME keys" : "")))
             return []
         }
         var lines = ConfigurationLines(text, name: name)

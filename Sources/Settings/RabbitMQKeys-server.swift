@@ -91,7 +91,7 @@ extension RabbitMQKeys {
             "set src-predeclared and dest-predeclared in each shovel instead", unless: "false",
             keys: ["shovel.topology.predeclared"]),
         passedOver(
-            "shovels and federation links are configured only by their parameters and URIs",
+            "shovels and federation links are configured only by their definitions and URIs",
             keys: ["amqp10_client.*", "amqp_client.*", "federation.*", "shovel.*"]),
         passedOver(
             "TLS is configured by the individual ssl_options.* keys", unless: "none", keys: ["ssl_options"]),

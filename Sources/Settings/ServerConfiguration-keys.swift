@@ -25,7 +25,7 @@ extension ServerConfiguration {
             if let parser = table[key] { return parser }
         }
         return clientParser(key) ?? secretParser(key) ?? tlsListParser(key) ?? nodeParser(key) ?? tagParser(key)
-            ?? loginParser(key)
+            ?? loginParser(key) ?? StaticShovelSettings.parser(key)
     }
 
     /// Whether a setting is one that works, not one that is passed over.

@@ -19,7 +19,8 @@ package struct ServerConfiguration: Sendable {
     package var listeners = ClientListeners()
     /// `ssl_options`.
     package var tls = TLSOptions(section: "ssl_options")
-    package var linkAuthorities = LinkAuthorities()
+    /// The settings of shovels and federation links.
+    package var links = (authorities: LinkAuthorities(), staticShovels: StaticShovelSettings())
     /// `management.tcp.ip` and `management.tcp.port`.
     package var management = ListenAddress(host: ListenAddress.everywhere, port: 15_672)
     /// `management.ssl.ip` and `management.ssl.port`; nil for no HTTPS.

@@ -54,7 +54,7 @@ extension Setting {
 
     var isSecret: Bool {
         let name = key.split(separator: ".").last ?? ""
-        let hasLogin = value.contains("://") && value.contains("@")
+        let hasLogin = value.contains("://") && (value.contains("@") || value.contains("password="))
         return hasLogin || !name.hasSuffix("_file") && ["pass", "secret", ".key.", "psk"].contains { key.contains($0) }
     }
 

@@ -216,8 +216,10 @@ final class RunningNode {
         broker.onReady = { [unowned broker] in
             // A node that is revived after a drain becomes ready again.
             if let loop = broker.loop, loop.linkSupervisor == nil {
-                let dialer = NIOLinkDialer(eventLoop: main, authorities: configuration.linkAuthorities)
+                let dialer = NIOLinkDialer(eventLoop: main, authorities: configuration.links.authorities)
                 LinkSupervisor(on: loop, dialer: dialer)
+                let shovels = configuration.links.staticShovels
+                StaticShovelInstaller(shovels.definitions, keepsRemoved: shovels.keepsRemoved, on: loop)
             }
             for (listener, isRequired) in listeners {
                 broker.listen(listener).whenFailure {

@@ -217,7 +217,7 @@ def test_a_restriction_that_cannot_apply_stops_the_start(check, terms):
 
 @pytest.mark.parametrize("terms", [
     "[{rabbit, [{heartbeat, often}]}].", "[{rabbit, [{heartbeat, 1}]", "[{kernel, [{net_ticktime, 9}]}].", QUERY,
-    "[{rabbit, [{credit_flow_default_credit, {400, 200}}]}].", "[{rabbitmq_shovel, [{shovels, []}]}]."])
+    "[{rabbit, [{credit_flow_default_credit, {400, 200}}]}].", "[{rabbitmq_shovel, [{shovels, [{one, []}]}]}]."])
 def test_other_unusable_terms_get_a_warning(check, terms):
     settings, complaints = check({"advanced.config": terms})
     assert settings and "warning: advanced.config" in complaints and "no effect" in complaints

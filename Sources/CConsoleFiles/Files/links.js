@@ -101,7 +101,7 @@ export function shovelsPage() {
       key: one => [one.vhost, one.name], columns: [
         { ...column("Name", "name"), kind: "name" }, stateColumn("detailed_state"),
         endColumn("Source", "src"), endColumn("Destination", "dest"), ...progressColumns().slice(isMonitor() ? 0 : -1),
-        { title: "", value: one => isPolicymaker() && [
+        { title: "", value: one => one.type === "static" ? "From the configuration" : isPolicymaker() && [
           controls("shovel", "shovel", "shovels/vhost", one, one.detailed_state === "paused"),
           one.detailed_state !== "paused"
             && restart(`shovels/vhost/${path(one.vhost, one.name)}`, "shovel " + one.name),

@@ -55,6 +55,9 @@ package struct ShovelDefinition: Hashable, Sendable {
     /// Used only for a queue that does not exist yet, like `targetQueueArguments`.
     package var sourceQueueArguments = FieldTable()
     package var targetQueueArguments = FieldTable()
+    /// What a static shovel declares on each new AMQP 0-9-1 connection, like `targetDeclarations`.
+    var sourceDeclarations: [Method] = []
+    var targetDeclarations: [Method] = []
     /// Whether a missing queue is an error instead of being declared.
     package var isSourcePredeclared = false
     package var isTargetPredeclared = false

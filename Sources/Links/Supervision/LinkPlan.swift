@@ -26,7 +26,7 @@ package struct LinkPlan: Hashable, Sendable {
         guard topology.isEnabled(.links) else { return [] }
         let parameters = topology.linkParameters
         let shovels = parameters.filter { $0.component == .shovel }.compactMap { parameter -> LinkPlan? in
-            guard let definition = try? ShovelDefinition(parameter.value) else { return nil }
+            guard let definition = ShovelDefinition(stored: parameter.value, vhost: parameter.vhost) else { return nil }
             return LinkPlan(
                 LinkID(.shovel, vhost: parameter.vhost, name: parameter.name), token: parameter.token,
                 of: parameter, .shovel(definition))

@@ -19,6 +19,11 @@ package struct LinkID: Hashable, Sendable, Codable {
     /// The name of the upstream exchange or queue; empty for a shovel.
     package var source = ""
 
+    /// Whether the link is a shovel from the configuration.
+    package var isStatic: Bool { vhost == StaticShovel.vhost }
+    /// RabbitMQ's word for that.
+    package var shovelType: String { isStatic ? "static" : "dynamic" }
+
     package init(_ kind: Kind, vhost: String, name: String, upstream: String = "") {
         (self.kind, self.vhost, self.name, self.upstream) = (kind, vhost, name, upstream)
     }

@@ -49,6 +49,10 @@ final class ShovelRole: LinkRole {
     // MARK: Declaring
 
     func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
+        source.require(all: definition.sourceDeclarations[...]) { [self] in findSource(at: source, done: done) }
+    }
+
+    private func findSource(at source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
         let finish = { [definition] (name: String, length: UInt32) in
             done(
                 SourceQueue(
@@ -89,6 +93,10 @@ final class ShovelRole: LinkRole {
     }
 
     func prepareTarget(_ target: LinkConnection, done: @escaping () -> Void) {
+        target.require(all: definition.targetDeclarations[...]) { [self] in findTarget(at: target, done: done) }
+    }
+
+    private func findTarget(at target: LinkConnection, done: @escaping () -> Void) {
         switch definition.target {
         case .queue(let name):
             let arguments = definition.isTargetPredeclared ? nil : definition.targetQueueArguments
@@ -173,7 +181,7 @@ final class ShovelRole: LinkRole {
         }
         if definition.addsForwardHeaders {
             annotate("x-opt-shovelled-by", .string(context.clusterName))
-            annotate("x-opt-shovel-type", .string("dynamic"))
+            annotate("x-opt-shovel-type", .string(id.shovelType))
             annotate("x-opt-shovel-name", .string(id.name))
         }
         if definition.addsTimestampHeader {
@@ -184,8 +192,8 @@ final class ShovelRole: LinkRole {
 
     private func forwardRecord(from source: LinkURI, to target: LinkURI) -> FieldValue {
         var fields: [(String, String?)] = [
-            ("shovelled-by", context.clusterName), ("shovel-type", "dynamic"), ("shovel-name", id.name),
-            ("shovel-vhost", id.vhost), ("src-uri", source.redacted), ("dest-uri", target.redacted),
+            ("shovelled-by", context.clusterName), ("shovel-type", id.shovelType), ("shovel-name", id.name),
+            ("shovel-vhost", id.isStatic ? nil : id.vhost), ("src-uri", source.redacted), ("dest-uri", target.redacted),
         ]
         switch definition.source {
         case .queue(let name): fields.append(("src-queue", name))

@@ -48,7 +48,7 @@ struct ShovelRoutes {
         try principal.checkMonitor()
         let topology = try await view.look { $0.topology }
         if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
-        let shovels = StoredLink.all(in: topology).filter {
+        let shovels = (StoredLink.staticShovels(in: topology) + StoredLink.all(in: topology)).filter {
             $0.id.component == .shovel && vhost?.hasSameBytes(as: $0.id.vhost) ?? true
         }
         guard !shovels.isEmpty else { return JSONAnswer(value: []) }
@@ -63,7 +63,8 @@ struct ShovelRoutes {
         let status = report.status
         var members = report.members
         members["name"] = .string(id.name)
-        members["type"] = "dynamic"
+        members["type"] = .string(id.shovelType)
+        if id.isStatic { members["vhost"] = nil }
         members["state"] = .string(status.state.shovelWord)
         if status.state.shovelWord == "running" {
             let held: [LinkStatus.State: String] = [.refused: "flow", .blocked: "blocked"]
@@ -72,7 +73,7 @@ struct ShovelRoutes {
         // The link counts a message as moved when it acknowledges it, so RabbitMQ's two counts are the same here.
         let remaining = status.remaining.map { JSON.integer(Int64(clamping: $0)) } ?? "unlimited"
         (members["remaining"], members["remaining_unacked"]) = (remaining, remaining)
-        if let definition = try? ShovelDefinition(shovel.value) {
+        if let definition = ShovelDefinition(stored: shovel.value, vhost: id.vhost) {
             for (name, text) in ends(of: definition, status) { members[name] = text.map { JSON.string($0) } }
         }
         return .object(members)

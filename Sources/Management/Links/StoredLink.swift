@@ -68,17 +68,23 @@ struct StoredLink: Sendable {
 
     /// A `LinkParameter` hides a kept definition of the same name, which an interrupted resume can leave behind.
     static func find(_ id: LinkName, in topology: Topology) -> StoredLink? {
+        guard id.vhost != StaticShovel.vhost else { return nil }
         if let parameter = topology.linkParameter(id.component, vhost: id.vhost, name: id.name) {
             return StoredLink(parameter)
         }
         return KeptDefinitions.find(id.parameter(.void), in: topology).flatMap { StoredLink(kept: $0) }
     }
 
-    /// Returns all definitions, sorted by virtual host and name.
+    /// Returns all definitions except for static shovels, sorted by virtual host and name.
     static func all(in topology: Topology) -> [StoredLink] {
-        (topology.linkParameters.map { StoredLink($0) } + kept(in: topology)).sorted {
+        let dynamic = topology.linkParameters.filter { $0.vhost != StaticShovel.vhost }
+        return (dynamic.map { StoredLink($0) } + kept(in: topology)).sorted {
             ($0.id.vhost, $0.id.name, $0.id.component.rawValue) < ($1.id.vhost, $1.id.name, $1.id.component.rawValue)
         }
+    }
+
+    static func staticShovels(in topology: Topology) -> [StoredLink] {
+        topology.linkParameters.filter { $0.vhost == StaticShovel.vhost }.map { StoredLink($0) }
     }
 
     static func kept(in topology: Topology) -> [StoredLink] {

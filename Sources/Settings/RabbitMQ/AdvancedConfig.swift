@@ -61,8 +61,9 @@ struct AdvancedConfig {
 
     func settings(application: String, name: String, _ term: ErlangTerm) -> [ImportedSetting] {
         if let prefix = AdvancedConfig.prefixes[application] { return settings(prefix: prefix, name: name, term) }
-        if application == "rabbitmq_shovel" {
-            return [unusable(application, "Warren does not run static shovels; define them as shovel parameters")]
+        if application == "rabbitmq_shovel" && name == "shovels" {
+            guard let shovels = term.properties else { return [unsupported("shovel.static")] }
+            return shovels.map { single(StaticShovelSettings.prefix + $0.name, $0.value.source) }
         }
         guard let nearest = application.nearest(of: AdvancedConfig.prefixes.keys.sorted()) else {
             return [unusable(application, "Warren has no setting for its \(name)")]

@@ -3,7 +3,7 @@
 enum LeftoverRules {
     private static let skippedKeys: [KeyPattern] = [
         "load_definitions", "definitions.*", "cluster_formation.*", "cluster_name", "node*", "data_dir",
-        "enabled_plugins", "*.default_user", "*.default_pass", "anonymous_login_*",
+        "enabled_plugins", "*.default_user", "*.default_pass", "anonymous_login_*", "shovel.static.*",
     ]
 
     private static let permissiveValues: [(keys: KeyPattern, value: String)] = [

@@ -83,6 +83,9 @@ package struct MergedSettings {
     mutating func reject(_ text: String, because complaint: String) {
         let lines = text.lowercased().split(whereSeparator: \.isNewline).filter { !$0.trimmed.hasPrefix("%") }
         let words = lines.flatMap { $0.split { !$0.isLetter && $0 != "_" } }
+        if words.contains("shovels") {
+            base.append(Setting(key: StaticShovelSettings.keepKey, value: "true", origin: complaint))
+        }
         if words.contains(where: { ImportedSetting.accessNames.contains(String($0)) || $0.contains("auth_backend") }) {
             problems.append(ConfigurationError(complaint))
         } else {

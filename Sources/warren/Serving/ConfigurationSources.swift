@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import Gateway
+import Links
 import Settings
 
 /// Where a server's settings come from.
@@ -57,6 +58,7 @@ struct ConfigurationSources: ParsableArguments {
                 // A service has a directory for its logs. Without one, a log file is in the working directory.
                 configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
                 configuration.closeListenersWithoutCertificates()
+                configuration.resolveStaticShovels(problem: StaticShovel.problem)
                 guard configuration.hasData else {
                     return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
                 }

@@ -1,0 +1,79 @@
+package import Gateway
+import Logging
+import Primitives
+package import Topology
+
+/// Brings the static shovels in the metadata in line with this node's configuration, once after the node has started.
+///
+/// The cluster runs each shovel once, with the definition of the node that has started last. A shovel is deleted when
+/// no member of the cluster has it any more.
+package final class StaticShovelInstaller {
+    /// A shovel whose new definition is invalid has the value nil, and keeps its stored definition.
+    private let configured: [String: TopologyValue?]
+    private let keepsRemoved: Bool
+    private unowned let broker: BrokerLoop
+    /// The shovels that are as this node wants them. Another node may change them again.
+    private var finished: Set<String> = []
+    private var hasReportedWait = false
+
+    @discardableResult package init(_ configured: [String: TopologyValue?], keepsRemoved: Bool, on broker: BrokerLoop) {
+        (self.configured, self.keepsRemoved, self.broker) = (configured, keepsRemoved, broker)
+        if !configured.isEmpty || !storedNames.isEmpty { start() }
+    }
+
+    private var node: any BrokerNode { broker.node }
+
+    private var storedNames: [String] {
+        node.topology.linkParameters.filter { $0.vhost == StaticShovel.vhost }.map(\.name)
+    }
+
+    private func start() {
+        node.confirmMetadata { [self] isCurrent in
+            guard isCurrent else { return retry() }
+            guard !node.topology.isEnabled(.staticShovels) else { return takeNextStep() }
+            if !hasReportedWait { broker.logger.info("static shovels start when all nodes support them") }
+            hasReportedWait = true
+            retry()
+        }
+    }
+
+    private func retry() { node.schedule(after: .milliseconds(500)) { [self] in start() } }
+
+    private func takeNextStep() {
+        for name in Set(configured.keys).union(storedNames).subtracting(finished).sorted() {
+            guard let command = command(for: name) else {
+                finished.insert(name)
+                continue
+            }
+            return node.propose(command) { [self] result in
+                guard (try? result.get()) == .done else { return retry() }
+                finished.insert(name)
+                takeNextStep()
+            }
+        }
+    }
+
+    private func command(for name: String) -> TopologyCommand? {
+        let previous = node.topology.linkParameter(.shovel, vhost: StaticShovel.vhost, name: name)
+        let stored = previous.flatMap { StaticShovel(stored: $0.value) }
+        guard let definition = configured[name].flatMap({ $0 }) ?? stored?.definition else { return nil }
+        let (own, members) = (Int64(node.nodeID.rawValue), node.members.map { Int64($0.rawValue) })
+        var nodes = stored?.nodes.filter { members.contains($0) && ($0 != own || keepsRemoved) } ?? []
+        if configured[name] != nil && !nodes.contains(own) { nodes = (nodes + [own]).sorted() }
+        let metadata = LinkID(.shovel, vhost: StaticShovel.vhost, name: name).metadata
+        guard !nodes.isEmpty else {
+            broker.logger.info("static shovel is deleted, because no node's configuration has it", metadata: metadata)
+            return previous?.removal
+        }
+        let shovel = StaticShovel(definition: definition, nodes: nodes)
+        guard shovel != stored else { return nil }
+        if let stored, stored.definition != definition {
+            broker.logger.info("static shovel gets the definition in this node's configuration", metadata: metadata)
+        }
+        var next = LinkParameter(
+            .shovel, vhost: StaticShovel.vhost, name: name, value: shovel.stored,
+            token: previous?.token ?? max(1, broker.randomNumber()), isPaused: (try? shovel.parse().isPaused) ?? false)
+        next.hasStarted = next.hasStarted || previous?.hasStarted == true
+        return next.put(replacing: previous)
+    }
+}

@@ -1,0 +1,97 @@
+import Authentication
+import Gateway
+package import Topology
+
+/// The shovels of the configuration: `shovel.static.NAME.KEY` with the keys of a shovel parameter, or
+/// `shovel.static.NAME` with the Erlang term of `advanced.config`.
+package struct StaticShovelSettings: Sendable {
+    static let prefix = "shovel.static."
+    static let keepKey = "shovel.keep_removed_static"
+
+    /// The keys whose members have types of their own. All other values are accepted as text.
+    private static let typedTables = [
+        "src-queue-args", "dest-queue-args", "src-consumer-args", "dest-application-properties",
+        "dest-message-annotations",
+    ]
+
+    private var terms: [String: String] = [:]
+    /// The values of each shovel, by the rest of their keys.
+    private var fields: [String: [String: String]] = [:]
+    /// Whether a shovel stays in the cluster when it is no longer configured. That is also so while a file with
+    /// shovels cannot be parsed.
+    package private(set) var keepsRemoved = false
+    /// Set by `ServerConfiguration.resolveStaticShovels`. A shovel that cannot be applied has the value nil.
+    package fileprivate(set) var definitions: [String: TopologyValue?] = [:]
+
+    /// Released versions start with any key of the section, so no value is refused.
+    static func parser(_ key: String) -> ServerConfiguration.Parser? {
+        if key == keepKey {
+            return { configuration, value in
+                configuration.links.staticShovels.keepsRemoved = value != "false"
+                return nil
+            }
+        }
+        guard key.hasPrefix(prefix), key.count > prefix.count else { return nil }
+        return { configuration, value in
+            configuration.links.staticShovels.set(String(key.dropFirst(prefix.count)), to: value)
+            return nil
+        }
+    }
+
+    private mutating func set(_ path: String, to value: String) {
+        guard let dot = path.firstIndex(of: "."), !value.hasPrefix("[{") else { return terms[path] = value }
+        fields[String(path[..<dot]), default: [:]][String(path[dot...].dropFirst())] = value
+    }
+
+    fileprivate var names: [String] { Set(terms.keys).union(fields.keys).sorted() }
+
+    /// Keys complete or override the term of the same name.
+    fileprivate func definition(of name: String) throws(ConfigurationError) -> TopologyValue {
+        var values: [String: TopologyValue] = [:]
+        if let term = terms[name] { values = try ErlangShovel(name, parsing: term).values }
+        var members: [String: [String: String]] = [:]
+        for (path, value) in fields[name] ?? [:] {
+            let parts = path.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
+            let key = String(parts[0].map { $0 == "_" ? "-" : $0 })
+            if parts.count == 1 {
+                values[key] = .string(value)
+            } else {
+                members[key, default: [:]][String(parts[1])] = value
+            }
+        }
+        for (key, table) in members {
+            let isTyped = StaticShovelSettings.typedTables.contains(key)
+            values[key] =
+                key.hasSuffix("-uri")
+                ? .list(table.sorted { $0.key < $1.key }.map { .string($0.value) })
+                : TopologyValue(table: table.mapValues { isTyped ? TopologyValue(guessingTypeOf: $0) : .string($0) })
+        }
+        return TopologyValue(table: values)
+    }
+}
+
+extension ServerConfiguration {
+    /// Builds the definitions of the static shovels, and reports those that cannot be applied.
+    ///
+    /// - Parameter problem: returns why a definition is invalid, without credentials.
+    package mutating func resolveStaticShovels(problem: (_ name: String, TopologyValue) -> String?) {
+        for name in links.staticShovels.names {
+            do throws(ConfigurationError) {
+                let definition = try links.staticShovels.definition(of: name)
+                if let problem = problem(name, definition) { throw ConfigurationError(problem) }
+                links.staticShovels.definitions[name] = definition
+            } catch {
+                links.staticShovels.definitions[name] = .some(nil)
+                report(ignored: "\(StaticShovelSettings.prefix)\(name) has no effect: \(error)")
+            }
+        }
+    }
+}
+
+extension TopologyValue {
+    init(table: [String: TopologyValue]) { self = .table(TopologyArguments(table.map { ($0.key, $0.value) })) }
+
+    init(guessingTypeOf text: String) {
+        self = Int64(text).map { .int($0) } ?? Bool(text).map { .bool($0) } ?? .string(text)
+    }
+}

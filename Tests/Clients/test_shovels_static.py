@@ -1,0 +1,94 @@
+"""Shovels from the configuration."""
+import os
+
+import pytest
+
+from peers import WarrenCluster, wait_for
+from shovels import bodies, numbered
+
+ADVANCED = """[{rabbitmq_shovel, [{shovels, [
+  {current, [
+    {source, [{protocol, amqp091}, {uris, ["amqp://"]}, {queue, <<>>}, {prefetch_count, 10},
+      {declarations, [
+        {'exchange.declare', [{exchange, <<"events">>}, {type, <<"fanout">>}, durable]},
+        {'queue.declare', [{arguments, [{<<"x-message-ttl">>, long, 600000}]}]},
+        {'queue.bind', [{exchange, <<"events">>}, {queue, <<>>}]}]}]},
+    {destination, [{uris, ["amqp://guest:guest@"]}, {add_forward_headers, true},
+      {declarations, [{'queue.declare', [{queue, <<"middle">>}, durable]}]},
+      {publish_properties, [{priority, 3}]},
+      {publish_fields, [{exchange, <<>>}, {routing_key, <<"middle">>}]}]},
+    {ack_mode, on_confirm}, {reconnect_delay, 0.5}]},
+  {former, [
+    {sources, [{broker, "amqp://"}]}, {queue, <<"middle">>}, {reconnect_delay, 1},
+    {destinations, [{brokers, ["amqp://"]}, {declarations, [{'queue.declare', [{queue, <<"end">>}, durable]}]}]},
+    {publish_fields, [{exchange, <<>>}, {routing_key, <<"end">>}]}]},
+  {broken, [{source, [{uris, ["amqp://user:s3cret@"]}]}]}]}]}]."""
+
+
+def keys(name, **values):
+    values = {"src_uri": "amqp://", "dest_uri": "amqp://", **values}
+    return [f"shovel.static.{name}.{key.replace('_', '-')}={value}" for key, value in values.items()]
+
+
+def states(broker):
+    return {shovel["name"]: (shovel["type"], shovel["state"]) for shovel in broker.get("shovels")}
+
+
+def await_states(broker, **expected):
+    wanted = {name: ("static", state) for name, state in expected.items()}
+    wait_for(lambda: states(broker) == wanted, describe=lambda: states(broker))
+
+
+def restart(node, *settings):
+    """Starts a node again with other static shovels."""
+    node.kill()
+    options = [option for option in node.command[3::2] if not option.startswith("shovel.")]
+    node.command[2:] = [part for setting in (*options, *settings) for part in ("--set", setting)]
+    node.start()
+
+
+def test_rabbitmqs_two_forms_run_and_an_invalid_shovel_is_reported(tmp_path):
+    (tmp_path / "advanced.config").write_text(ADVANCED)
+    cluster = WarrenCluster(tmp_path)
+    node = cluster[0]
+    node.environment = {**os.environ, "RABBITMQ_ADVANCED_CONFIG_FILE": str(tmp_path / "advanced.config")}
+    with cluster:
+        await_states(node, current="running", former="running")
+        node.publish("key", numbered(0, 20), exchange="events")
+        taken = node.take("end", 20)
+        assert [body for _, _, body in taken] == numbered(0, 20)
+        assert (taken[0][1].priority, taken[0][1].headers["x-shovelled"][0]["shovel-type"]) == (3, "static")
+        (fault,) = node.get("overview")["configuration_faults"]
+        assert "shovel.static.broken has no effect: 'dest-uri' is required" in fault["reason"]
+        assert node.get("parameters") == node.get("definitions")["parameters"] == []
+        assert "s3cret" not in node.log()
+
+
+def test_a_shovel_follows_the_configuration(warren_cluster):
+    stream = [
+        *keys("copy", src_queue="log", dest_queue="copy"), "shovel.static.copy.src-queue-args.x-queue-type=stream",
+        "shovel.static.copy.src-consumer-args.x-stream-offset=0"]
+    node = warren_cluster(1, *stream)[0]
+    await_states(node, copy="running")
+    node.publish("log", numbered(0, 5))
+    assert bodies(node, "copy", 5) == numbered(0, 5)
+    # A mistake keeps the shovel as it was, with its position.
+    idle = keys("idle", src_queue="a", dest_queue="b", paused="true")
+    restart(node, *stream, "shovel.static.copy.prefetch=many", *idle)
+    await_states(node, copy="running", idle="paused")
+    node.publish("log", numbered(5, 10))
+    assert bodies(node, "copy", 5) == numbered(5, 10)
+    restart(node)
+    await_states(node)
+
+
+@pytest.mark.long
+def test_a_cluster_runs_a_shovel_once_until_no_node_has_it(warren_cluster):
+    cluster = warren_cluster(3, *keys("one", src_exchange="amq.fanout", dest_queue="copy"))
+    for node in cluster.nodes:
+        await_states(cluster[0], one="running")
+        cluster[0].publish("", [node.name.encode()], exchange="amq.fanout")
+        assert bodies(cluster[0], "copy", 1) == [node.name.encode()]
+        restart(node)
+    await_states(cluster[0])
+    assert cluster[0].depth("copy") == 0
