@@ -95,6 +95,8 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case streamRemoval = "stream files deleted by a member that has left"
     case historyRecord = "acknowledged messages kept in a history"
     case linkMessage = "messages moved by shovels"
+    case linkStreamRecord = "records moved from streams by shovels"
+    case linkFederated = "messages moved by federation links"
     case linkRepeat = "messages that shovels may have sent before"
     case linkDuplicate = "duplicates from a source that is not Warren"
     case linkCut = "connections of shovels cut"

@@ -91,7 +91,7 @@ import Testing
     }
 
     @Test func shovelsAreCutAndRepeatMessages() {
-        let points: [CoveragePoint] = [.linkMessage, .linkRepeat, .linkCut]
+        let points: [CoveragePoint] = [.linkMessage, .linkRepeat, .linkCut, .linkStreamRecord, .linkFederated]
         var coverage = Coverage()
         for seed in 1...30 as ClosedRange<UInt64> {
             let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasShovels: true)).run()

@@ -6,8 +6,8 @@ extension Checker {
     /// Applies a committed entry of a queue or a stream to its model.
     func apply(_ entry: Entry) {
         let group = entry.group
-        if simulation.streams?.checker.apply(entry) == true { return }
         if simulation.shovels?.checker.apply(entry) == true { return }
+        if simulation.streams?.checker.apply(entry) == true { return }
         if simulation.mqtt?.model.apply(entry) == true { return }
         var model =
             models.removeValue(forKey: group)

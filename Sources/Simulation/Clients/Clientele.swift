@@ -114,7 +114,7 @@ final class Clientele {
     private var queues: [QueueRecord] {
         // Of some queues others take care, as long as anything happens there.
         process.broker.oldestTopology.queues(vhost: "/").filter {
-            $0.name != Clientele.passing && $0.type != .stream && !$0.name.hasPrefix("shovel-")
+            $0.name != Clientele.passing && $0.type != .stream && !LinkRoute.isQueue($0.name)
                 && !LeasedQueues.contains($0)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
                 && (simulation.isDraining || !RetryCycle.contains($0.name) && !FailingServices.contains($0.name))

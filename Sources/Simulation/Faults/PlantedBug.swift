@@ -159,6 +159,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case shovelIgnoresRefusal = "shovel-ignores-refusal"
     /// A shovel takes the redeliveries of another broker for messages that it has moved.
     case shovelDropsRedelivery = "shovel-drops-redelivery"
+    /// A shovel from a stream begins at the start in its definition again when it restarts.
+    case shovelForgetsPosition = "shovel-forgets-position"
+    /// An exchange link removes its old bindings before the new ones are in place.
+    case federationUnbindsEarly = "federation-unbinds-early"
     /// PUBACK is sent before the MQTT store has the message.
     case pubackBeforeStore = "puback-before-store"
     /// A session forgets the QoS 2 messages that its client has published when the client reconnects.
@@ -241,6 +245,8 @@ extension PlantedBug {
     var transferBug: TransferBug? {
         switch self {
         case .shovelIgnoresRefusal: .ignoresRefusals
+        case .shovelForgetsPosition: .forgetsPosition
+        case .federationUnbindsEarly: .unbindsEarly
         case .shovelDropsRedelivery: .dropsRedeliveries
         default: nil
         }

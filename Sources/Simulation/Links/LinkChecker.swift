@@ -5,11 +5,13 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The invariants of shovels. It reads from the committed logs what their source and target queues have stored.
+/// The invariants of shovels and federation. It reads from the committed logs what their queues have stored.
 final class LinkChecker {
     private struct Queue {
         let name: String
         var machine = QueueMachine()
+        /// Replaces `machine` for a stream.
+        var stream: StreamModel?
         /// The numbers in the bodies of all messages that it has ever stored, in order.
         var stored: [UInt64] = []
         /// How many messages with each number it has ever stored.
@@ -24,19 +26,61 @@ final class LinkChecker {
     /// Committed entries were lost, or a queue was given up, so the logs no longer tell what was moved.
     private var hasLostHistory = false
 
-    init(_ simulation: Simulation) { self.simulation = simulation }
+    /// Committed metadata were lost, which may have held a position or the bindings of a link.
+    private var hasLostMetadata = false
+    private let routes: [LinkRoute]
+    /// The first group of each queue that still exists, by the queue's alias.
+    private var groups: [String: GroupID] = [:]
+    /// For each link that was seen running: the length of its source and the index of the metadata at that time.
+    private var starts: [String: (length: Int, metadata: LogIndex)] = [:]
+    /// The messages that the upstream of the federated exchange has confirmed to their publisher.
+    private var confirmed: [UInt64] = []
 
-    private var isComparable: Bool { !hasLostHistory && simulation.abandoned.isEmpty }
+    init(_ simulation: Simulation, routes: [LinkRoute]) { (self.simulation, self.routes) = (simulation, routes) }
 
-    private func queue(_ name: String) -> Queue? {
-        simulation.checker.topology.queue(name, vhost: "/").flatMap { queues[$0.group] }
+    private func isComparable(_ route: LinkRoute) -> Bool {
+        !hasLostHistory && simulation.abandoned.isEmpty
+            && !(hasLostMetadata && (route.readsStream || route.kind == .federatedExchange))
     }
 
-    /// Follows a committed entry, and returns whether its queue belongs to a shovel.
+    private func queue(_ name: String) -> Queue? {
+        (simulation.checker.topology.queue(name, vhost: "/")?.group ?? groups[name]).flatMap { queues[$0] }
+    }
+
+    func noteRunning(_ route: LinkRoute) {
+        guard starts[route.name] == nil else { return }
+        starts[route.name] = (queue(route.source)?.stored.count ?? 0, simulation.checker.topology.lastApplied)
+    }
+
+    func hasRun(_ route: LinkRoute, asKnownTo process: SimulatedProcess) -> Bool {
+        starts[route.name].map { process.broker.oldestTopology.lastApplied >= $0.metadata } ?? false
+    }
+
+    func noteConfirmed(_ number: UInt64) { confirmed.append(number) }
+
+    /// The messages that a link owes its targets, in order. A shovel from the end of a stream may begin anywhere up to
+    /// the end at the time when it was first seen running.
+    private func owed(by route: LinkRoute) -> ArraySlice<UInt64> {
+        let stored = queue(route.source)?.stored ?? []
+        guard route.kind == .stream(start: nil) else { return stored[...] }
+        let first = queue(route.targets[0])?.stored.first.flatMap { stored.firstIndex(of: $0) }
+        return stored.dropFirst(min(first ?? .max, starts[route.name]?.length ?? .max))
+    }
+
+    /// Follows a committed entry, and returns whether its queue belongs to a link.
     func apply(_ entry: Entry) -> Bool {
         let name = queues[entry.group]?.name ?? simulation.checker.topology.queue(group: entry.group)?.name
-        guard let name, let route = LinkRoute.all.first(where: { name.hasPrefix($0.name) }) else { return false }
+        guard let name, let route = routes.first(where: { $0.alias(of: name) != nil }), let name = route.alias(of: name)
+        else { return false }
         var queue = queues.removeValue(forKey: entry.group) ?? Queue(name: name)
+        if groups[name].flatMap({ simulation.checker.topology.queue(group: $0) }) == nil { groups[name] = entry.group }
+        if route.readsStream && name == route.source {
+            var stream = queue.stream.take() ?? StreamModel()
+            queue.stored += stream.apply(entry).compactMap { LinkChecker.number(of: $0.message) }
+            queue.stream = stream
+            queues[entry.group] = queue
+            return true
+        }
         // The checker looks at what a faulty machine stores, so it needs the same fault.
         if let plant = simulation.plant, plant.needsShovels {
             queue.machine.planted.activeBug = plant.queueBug(of: NodeID(1))
@@ -49,14 +93,16 @@ final class LinkChecker {
             queue.copies[number, default: 0] += 1
             if name == route.source { queue.live[id] = number }
         }
-        if name == route.source && isComparable { checkAcknowledgements(of: &queue, route) }
+        if name == route.source && isComparable(route) { checkAcknowledgements(of: &queue, route) }
         queues[entry.group] = queue
-        guard name != route.source, isComparable else { return true }
+        guard name != route.source, isComparable(route) else { return true }
         simulation.coverage.add(.linkMessage, UInt64(queue.stored.count - before))
         simulation.coverage.add(.linkRepeat, UInt64(repeats(in: entry)))
-        let sent = self.queue(route.source)?.stored ?? []
+        if route.readsStream { simulation.coverage.add(.linkStreamRecord, UInt64(queue.stored.count - before)) }
+        if route.component == .upstream { simulation.coverage.add(.linkFederated, UInt64(queue.stored.count - before)) }
+        let sent = owed(by: route)
         for place in before..<queue.stored.count where route.isExact {
-            guard place >= sent.count || sent[place] != queue.stored[place] else { continue }
+            guard place >= sent.count || sent[sent.startIndex + place] != queue.stored[place] else { continue }
             let isRepeated = queue.stored[..<place].contains(queue.stored[place])
             simulation.fail(
                 isRepeated ? "links move once" : "links keep order",
@@ -85,11 +131,12 @@ final class LinkChecker {
         let table = MessageTable(entry)
         return machine.liveMessages().filter { $0.index == entry.index }.compactMap { id in
             guard let location = table[Int(id.ordinal)] else { return nil }
-            return entry.bodies[location.range].withUnsafeBytes {
-                (try? MessageView($0)).flatMap { MessageStamp($0.body) }
-            }
-            .map { (id, $0.message) }
+            return LinkChecker.number(of: entry.bodies[location.range]).map { (id, $0) }
         }
+    }
+
+    private static func number(of envelope: Bytes) -> UInt64? {
+        envelope.withUnsafeBytes { (try? MessageView($0)).flatMap { MessageStamp($0.body) } }?.message
     }
 
     private func repeats(in entry: Entry) -> Int {
@@ -103,12 +150,16 @@ final class LinkChecker {
     }
 
     /// Forgets a group whose entries are lost or will be applied again.
-    func forget(_ group: GroupID) { if queues.removeValue(forKey: group) != nil { hasLostHistory = true } }
+    func forget(_ group: GroupID) {
+        if group == .topology { hasLostMetadata = true }
+        if queues.removeValue(forKey: group) != nil { hasLostHistory = true }
+    }
 
     func compareStates(of process: SimulatedProcess) {
         for (group, queue) in queues.sorted(by: { $0.key < $1.key }) {
+            let model = queue.stream?.machine ?? queue.machine
             guard let machine = process.shard(of: group).queues.machine(of: group),
-                machine.appliedIndex == queue.machine.appliedIndex, machine.stateHash() != queue.machine.stateHash()
+                machine.appliedIndex == model.appliedIndex, machine.stateHash() != model.stateHash()
             else { continue }
             simulation.fail("equal states", "\(group) of \(process.node) differs at \(machine.appliedIndex)")
         }
@@ -116,25 +167,37 @@ final class LinkChecker {
 
     func hasReadyMessages(_ name: String) -> Bool { queue(name)?.machine.messagesReady ?? 0 > 0 }
 
-    /// A source queue that still has messages.
+    /// A source queue that still has messages, or a stream with a record that was not moved.
     var unfinishedWork: String? {
-        for route in LinkRoute.all {
+        for route in routes {
             guard let machine = queue(route.source)?.machine else { return "\(route.source) has no entries" }
+            if route.readsStream, isComparable(route) {
+                guard starts[route.name] != nil else { return "\(route.name) has never run" }
+                if let lost = shortfall(of: route.targets[0], route).filter({ $0.value > 0 }).keys.min() {
+                    return "\(route.targets[0]) lacks message \(lost)"
+                }
+            }
             let (ready, held) = (machine.messagesReady, machine.messagesUnacknowledged)
             if ready + held > 0 { return "\(route.source) has \(ready) ready and \(held) unacknowledged messages" }
         }
         return nil
     }
 
+    /// How many more copies of each message a target is owed than it has stored.
+    private func shortfall(of target: String, _ route: LinkRoute) -> [UInt64: Int] {
+        var missing: [UInt64: Int] = [:]
+        for number in owed(by: route) { missing[number, default: 0] += 1 }
+        for number in confirmed where route.kind == .federatedExchange { missing[number] = 1 }
+        return missing.merging((queue(target)?.copies ?? [:]).mapValues { -$0 }, uniquingKeysWith: +)
+    }
+
     /// With all sources empty, each target must have stored every message at least as often as its source did.
     func account() {
-        for route in LinkRoute.all where isComparable {
+        for route in routes where isComparable(route) {
             for target in route.targets {
-                var owed: [UInt64: Int] = [:]
-                for number in queue(route.source)?.stored ?? [] { owed[number, default: 0] += 1 }
-                for number in queue(target)?.stored ?? [] { owed[number, default: 0] -= 1 }
-                simulation.coverage.add(.linkDuplicate, UInt64(owed.values.reduce(0) { $0 + max(0, -$1) }))
-                guard let lost = owed.filter({ $0.value > 0 }).keys.min() else { continue }
+                let missing = shortfall(of: target, route)
+                simulation.coverage.add(.linkDuplicate, UInt64(missing.values.reduce(0) { $0 + max(0, -$1) }))
+                guard let lost = missing.filter({ $0.value > 0 }).keys.min() else { continue }
                 simulation.fail("links lose nothing", "\(target) lacks message \(lost) of \(route.source)")
             }
         }

@@ -5,35 +5,12 @@ import Primitives
 import Replication
 import Topology
 
-/// A shovel of the simulation, with its queues.
-struct LinkRoute {
-    /// Where the shovel reaches an end. The raw value begins the host names that `SimulatedDialer` knows.
-    enum End: String { case local, node, foreign }
-
-    static let all = [
-        LinkRoute(name: "shovel-local", from: .local, to: .local),
-        LinkRoute(name: "shovel-push", from: .local, to: .node),
-        LinkRoute(name: "shovel-fanout", from: .node, to: .node, fansOut: true),
-        LinkRoute(name: "shovel-foreign", from: .foreign, to: .local),
-    ]
-
-    var name: String
-    var from: End
-    var to: End
-    /// Whether the target is an exchange with two queues.
-    var fansOut = false
-
-    var source: String { "\(name)-source" }
-    var targets: [String] { fansOut ? ["\(name)-target", "\(name)-second"] : ["\(name)-target"] }
-    /// Whether each message must arrive exactly once and in order.
-    var isExact: Bool { from != .foreign }
-}
-
-/// The shovels of a run with `SimulationOptions.hasShovels`: their definitions, the clients of their queues, the
+/// The links of a run with `SimulationOptions.hasShovels`: their definitions, the clients of their queues, the
 /// faults of their connections, and an operator who pauses and restarts them.
 final class LinkWorkload {
     private unowned let simulation: Simulation
     let checker: LinkChecker
+    private let routes: [LinkRoute]
     var sockets: [SimulatedLinkSocket] = []
     private var random: SeededRandom
     private let prefetch: Int64
@@ -41,12 +18,17 @@ final class LinkWorkload {
     private let targetLength: Int64
     /// One publisher or consumer for each queue, by its name.
     private var channels: [String: SimulatedChannel] = [:]
+    /// The channel that consumes from the federated queue.
+    private weak var waitingConsumer: SimulatedChannel?
+    /// The publisher of the federated exchange's upstream.
+    private var confirms: ConfirmedPublishes?
     private var lastMessage: UInt64 = 10
 
     init(_ simulation: Simulation) {
         self.simulation = simulation
-        checker = LinkChecker(simulation)
         random = SeededRandom(seed: simulation.options.seed ^ 0x11_4C5)
+        routes = LinkRoute.choose(for: simulation.plant, with: &random)
+        checker = LinkChecker(simulation, routes: routes)
         prefetch = 2 << random.next(below: 7)
         targetLength = 4 << random.next(below: 8)
     }
@@ -54,7 +36,7 @@ final class LinkWorkload {
     func start() {
         every(.milliseconds(200)) { [unowned self] in declare(on: $0) }
         every(.milliseconds(1_500)) { [unowned self] in if simulation.hasFaults { interfere(on: $0) } }
-        for route in LinkRoute.all {
+        for route in routes {
             every(.milliseconds(60)) { [unowned self] in publish(to: route, on: $0) }
             for target in route.targets { every(.milliseconds(100)) { [unowned self] in consume(target, on: $0) } }
         }
@@ -84,62 +66,83 @@ final class LinkWorkload {
             let supervisor = LinkSupervisor(on: process.broker.loop, dialer: SimulatedDialer(process, self))
             supervisor.context.planted.activeBug = simulation.plant?.transferBug
         }
-        for route in LinkRoute.all {
+        for route in routes {
             let methods = declarations(for: route, in: topology)
             if !methods.isEmpty, let channel = process.clients.openChannel() {
                 for method in methods { channel.ask(method) { _ in } }
                 channel.close {}
             }
-            let stored = topology.linkParameter(.shovel, vhost: "/", name: route.name)
-            guard methods.isEmpty, stored == nil || (stored?.isPaused == true && random.oneIn(4)) else { continue }
-            let shovel = LinkParameter(
-                .shovel, vhost: "/", name: route.name, value: definition(of: route),
+            let status = process.broker.loop.linkSupervisor?.statuses.first { $0.id == route.id }
+            if status?.state == .running || status?.forwarded ?? 0 > 0 { checker.noteRunning(route) }
+            guard methods.isEmpty else { continue }
+            if let policy = route.policy,
+                !topology.policies(.user, vhost: "/").contains(where: { $0.name == policy.name })
+            {
+                process.broker.propose(.putPolicy(policy)) { _ in }
+            }
+            let stored = topology.linkParameter(route.component, vhost: route.id.vhost, name: route.name)
+            guard stored == nil || (stored?.isPaused == true && random.oneIn(4)) else { continue }
+            let definition = route.definition(nodes: simulation.nodes, prefetch: prefetch)
+            if route.isStatic && stored == nil {
+                guard topology.isEnabled(.staticShovels) else { continue }
+                StaticShovelInstaller([route.name: definition], keepsRemoved: false, on: process.broker.loop)
+                continue
+            }
+            let link = LinkParameter(
+                route.component, vhost: route.id.vhost, name: route.name,
+                value: stored?.value ?? definition,
                 token: stored?.token ?? random.next())
-            process.broker.propose(shovel.put(replacing: stored)) { _ in }
+            process.broker.propose(link.put(replacing: stored)) { _ in }
         }
     }
 
     private func declarations(for route: LinkRoute, in topology: Topology) -> [Method] {
         var methods: [Method] = []
-        for name in [route.source] + route.targets where topology.queue(name, vhost: "/") == nil {
-            var arguments: FieldTable = ["x-queue-type": "quorum"]
+        for name in route.queues where topology.queue(name, vhost: "/") == nil {
+            var arguments: FieldTable = [
+                "x-queue-type": name == route.source && route.readsStream ? "stream" : "quorum"
+            ]
             // Only Warren's links requeue without counting a failure.
-            if route.from == .foreign || name != route.source { arguments["x-delivery-limit"] = -1 }
+            if name != route.source || (route.from == .foreign && !route.readsStream) {
+                arguments["x-delivery-limit"] = -1
+            }
             if name == route.targets[0] {
                 (arguments["x-max-length"], arguments["x-overflow"]) = (.int64(targetLength), "reject-publish")
             }
             if let size = simulation.plan.copies(of: name) {
-                arguments["x-quorum-initial-group-size"] = .int64(Int64(size))
+                let key =
+                    name == route.source && route.readsStream ? "x-initial-cluster-size" : "x-quorum-initial-group-size"
+                arguments[key] = .int64(Int64(size))
             }
             methods.append(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         }
-        guard route.fansOut, topology.bindings(source: route.name, vhost: "/").count < 2 else { return methods }
-        methods.append(.exchangeDeclare(ExchangeDeclare(exchange: route.name, type: "fanout", durable: true)))
-        return methods + route.targets.map { .queueBind(QueueBind(queue: $0, exchange: route.name)) }
-    }
-
-    private func definition(of route: LinkRoute) -> TopologyValue {
-        func uris(_ end: LinkRoute.End) -> TopologyValue {
-            guard end != .local else { return .string("amqp://") }
-            return .list(simulation.nodes.map { .string("amqp://\(end.rawValue)-\($0.rawValue)?heartbeat=2") })
+        for (exchange, queues) in route.exchanges {
+            let bound = topology.bindings(source: exchange, vhost: "/").map(\.destination)
+            guard topology.exchange(exchange, vhost: "/") == nil || !queues.allSatisfy({ bound.contains(.queue($0)) })
+            else { continue }
+            methods.append(.exchangeDeclare(ExchangeDeclare(exchange: exchange, type: "fanout", durable: true)))
+            methods += queues.map { .queueBind(QueueBind(queue: $0, exchange: exchange)) }
         }
-        return .table([
-            "src-uri": uris(route.from), "src-queue": .string(route.source), "src-predeclared": .bool(true),
-            "src-prefetch-count": .int(prefetch), "reconnect-delay": .int(1), "dest-uri": uris(route.to),
-            route.fansOut ? "dest-exchange" : "dest-queue": .string(route.fansOut ? route.name : route.targets[0]),
-            "dest-predeclared": .bool(true),
-        ])
+        return methods
     }
 
     // MARK: Faults
 
     private func interfere(on process: SimulatedProcess) {
         sockets.removeAll { !$0.isOpen }
-        let name = LinkRoute.all[Int(random.next(below: UInt64(LinkRoute.all.count)))].name
-        switch random.next(below: 6) {
-        case 0: _ = process.broker.loop.linkSupervisor?.restart(LinkID(.shovel, vhost: "/", name: name))
+        let route = routes[Int(random.next(below: UInt64(routes.count)))]
+        switch random.next(below: 7) {
+        case 0: _ = process.broker.loop.linkSupervisor?.restart(route.id)
+        case 2 where route.kind == .federatedExchange:
+            let name = TopologyValue.string("site-\(random.next(below: 3))")
+            process.broker.propose(.setParameter(name: "cluster_name", name)) { _ in }
         case 1:
-            guard let stored = process.shard.topology.linkParameter(.shovel, vhost: "/", name: name) else { return }
+            guard
+                let stored = process.shard.topology.linkParameter(
+                    route.component, vhost: route.id.vhost, name: route.name)
+            else {
+                return
+            }
             var paused = stored
             paused.isPaused = true
             process.broker.propose(paused.put(replacing: stored)) { _ in }
@@ -160,44 +163,72 @@ final class LinkWorkload {
     // MARK: Clients
 
     /// Returns the queue's channel if it is on this process, and opens one there if the queue has none.
-    private func channel(for queue: String, on process: SimulatedProcess) -> SimulatedChannel? {
-        if channels[queue]?.isOpen != true, process.broker.oldestTopology.queue(queue, vhost: "/") != nil {
+    ///
+    /// - Parameter needs: the queue that must exist first, if it is another one.
+    private func channel(for queue: String, needs: String? = nil, on process: SimulatedProcess) -> SimulatedChannel? {
+        if channels[queue]?.isOpen != true, process.broker.oldestTopology.queue(needs ?? queue, vhost: "/") != nil {
             channels[queue] = process.clients.openChannel()
         }
         return channels[queue].flatMap { $0.isOpen && $0.process === process ? $0 : nil }
     }
 
     private func publish(to route: LinkRoute, on process: SimulatedProcess) {
-        guard !simulation.isDraining, let channel = channel(for: route.source, on: process) else { return }
+        // Until its link has bound a queue, an upstream exchange owes the downstream nothing.
+        let isFederated = route.kind == .federatedExchange
+        guard !simulation.isDraining, !isFederated || checker.hasRun(route, asKnownTo: process),
+            let channel = channel(for: route.source, needs: route.queues[0], on: process)
+        else { return }
+        if isFederated && confirms?.channel !== channel {
+            confirms = ConfirmedPublishes(on: channel) { [checker] in checker.noteConfirmed($0) }
+        }
         for _ in 0...random.next(below: random.oneIn(8) ? 24 : 3) {
             lastMessage += 1
             // Identical messages must not be taken for repetitions of each other.
             let number = !route.isExact && random.oneIn(4) ? 1 + random.next(below: 2) : lastMessage
+            if isFederated { confirms?.publishing(number) }
             let stamp = MessageStamp(message: number, publisher: 0, number: 0)
             // Priorities make the source redeliver in another order than it delivered.
             var properties = BasicProperties()
             if !route.isExact && random.oneIn(3) { properties.priority = 9 }
             stamp.body(count: MessageStamp.size + Int(stamp.message % 40)).withUnsafeBytes {
-                channel.publish(BasicPublish(routingKey: route.source), properties, $0)
+                channel.publish(route.publish, properties, $0)
             }
         }
     }
 
     /// Empties a target now and then, so that it is full for a while in between.
     private func consume(_ queue: String, on process: SimulatedProcess) {
-        guard checker.hasReadyMessages(queue), let channel = channel(for: queue, on: process), channel.isSettled else {
-            return
-        }
+        // A federated queue gets messages only while a consumer waits.
+        let isWaiting = routes.contains { $0.kind == .federatedQueue && $0.targets[0] == queue }
+        guard isWaiting || checker.hasReadyMessages(queue), let channel = channel(for: queue, on: process),
+            channel.isSettled
+        else { return }
+        if isWaiting { return toggleConsumer(of: queue, on: channel) }
         guard random.oneIn(3) else {
             // Single messages keep the target near its limit, so that room appears between two batches of a shovel.
             for _ in 0..<12 { channel.ask(.basicGet(BasicGet(queue: queue, noAck: true))) { _ in } }
             return
         }
+        subscribe(to: queue, on: channel)
+        channel.ask(.basicCancel(BasicCancel(consumerTag: "c"))) { _ in }
+    }
+
+    /// Keeps a consumer waiting most of the time.
+    private func toggleConsumer(of queue: String, on channel: SimulatedChannel) {
+        if waitingConsumer !== channel {
+            waitingConsumer = channel
+            subscribe(to: queue, on: channel)
+        } else if random.oneIn(4) {
+            waitingConsumer = nil
+            channel.ask(.basicCancel(BasicCancel(consumerTag: "c"))) { _ in }
+        }
+    }
+
+    private func subscribe(to queue: String, on channel: SimulatedChannel) {
         channel.onNews = { [unowned channel] heard in
             guard case .basicDeliver(let delivery) = heard.method else { return }
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
         }
         channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: "c"))) { _ in }
-        channel.ask(.basicCancel(BasicCancel(consumerTag: "c"))) { _ in }
     }
 }

@@ -272,7 +272,9 @@ final class SimulatedProcess {
     /// Passes the news of any shard to the brokers.
     func deliver(_ output: ShardOutput, _ queueOutput: QueueOutput) {
         // Without streams there is only the search for orphaned files, which must not draw random numbers.
-        if simulation.streams != nil { streamFiles.run(queueOutput.streamJobs, of: output.shard) }
+        if simulation.streams != nil || simulation.shovels != nil {
+            streamFiles.run(queueOutput.streamJobs, of: output.shard)
+        }
         output.forEachNews(with: queueOutput) { broker.take($0) }
         for event in output.events { heed(event) }
     }

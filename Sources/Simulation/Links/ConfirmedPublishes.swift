@@ -1,0 +1,32 @@
+import AMQP
+import Primitives
+
+/// Puts a channel into confirm mode, and tells which of its messages the broker has accepted.
+final class ConfirmedPublishes {
+    private(set) weak var channel: SimulatedChannel?
+    /// The numbers of the unanswered messages, by their publish tags.
+    private var unanswered: [UInt64: UInt64] = [:]
+    private var lastTag: UInt64 = 0
+
+    init(on channel: SimulatedChannel, onConfirmed: @escaping (UInt64) -> Void) {
+        self.channel = channel
+        channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
+        channel.onNews = { [self] heard in
+            switch heard.method {
+            case .basicAck(let ack): take(ack.deliveryTag, multiple: ack.multiple).forEach(onConfirmed)
+            case .basicNack(let nack): _ = take(nack.deliveryTag, multiple: nack.multiple)
+            default: break
+            }
+        }
+    }
+
+    func publishing(_ number: UInt64) {
+        lastTag += 1
+        unanswered[lastTag] = number
+    }
+
+    private func take(_ tag: UInt64, multiple: Bool) -> [UInt64] {
+        let tags = multiple ? unanswered.keys.filter { $0 <= tag }.sorted() : [tag]
+        return tags.compactMap { unanswered.removeValue(forKey: $0) }
+    }
+}
