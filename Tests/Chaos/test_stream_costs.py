@@ -1,4 +1,4 @@
-"""What a stream costs stays in proportion when there are many streams, consumers or names, or when its limit is small."""
+"""What a stream costs stays in proportion with many streams, consumers or names, and with a small limit."""
 import contextlib
 import os
 import socket
