@@ -25,7 +25,10 @@ package struct MessageStamp: Hashable, Sendable {
     }
 }
 
-/// The bodies of a run: a stamp with its checksum, then filler that every body shares and that is compared on arrival.
+/// The bodies of a run: a stamp with its checksum, then filler that is compared on arrival.
+///
+/// The filler is a part of a large pool of random bytes, and starts where the checksum says. Bodies therefore do not
+/// compress, alone or in batches.
 ///
 /// Bytes: run 4, publisher 4, sequence 8, time 8, CRC32C of these 4, zero 4, filler; numbers little-endian. A body of
 /// less than 32 bytes has the short stamp: sequence 36 bits, publisher 12, run 16, microseconds modulo 2^32 4 bytes,
@@ -37,10 +40,13 @@ package struct MessageBody: Sendable {
     package static let fullSize = 32
     private static let checked = 24
     private static let shortChecked = 12
+    private static let pool: [UInt64] = {
+        var random = SeededRandom(seed: 0x5741_5252_454E)
+        return (0..<1 << 19).map { _ in random.next() }
+    }()
 
     /// Bytes.
     package let size: Int
-    private let template: [UInt8]
 
     /// The highest number of a run that the stamp has room for.
     package var highestRun: UInt32 { isShort ? UInt32(UInt16.max) : .max }
@@ -51,19 +57,16 @@ package struct MessageBody: Sendable {
     package init(size: Int) {
         precondition(size >= Self.minimumSize)
         self.size = size
-        var random = SeededRandom(seed: 0x5741_5252_454E)
-        let head = size < Self.fullSize ? Self.minimumSize : Self.fullSize
-        template = (0..<size).map { $0 < head ? 0 : UInt8(truncatingIfNeeded: random.next()) }
     }
 
     /// A buffer to stamp again and again; the caller deallocates it.
     package func makeBuffer() -> UnsafeMutableRawBufferPointer {
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: size, alignment: 8)
-        buffer.copyBytes(from: template)
+        buffer.initializeMemory(as: UInt8.self, repeating: 0)
         return buffer
     }
 
-    /// Writes the stamp at the head of a buffer of `makeBuffer`.
+    /// Writes a stamp and its filler into a buffer from `makeBuffer`.
     package func stamp(_ stamp: MessageStamp, into buffer: UnsafeMutableRawBufferPointer) {
         precondition(buffer.count == size)
         if isShort { return stampShort(stamp, into: buffer) }
@@ -73,6 +76,7 @@ package struct MessageBody: Sendable {
         buffer.storeBytes(of: stamp.time.nanoseconds.littleEndian, toByteOffset: 16, as: UInt64.self)
         let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: buffer[..<Self.checked]))
         buffer.storeBytes(of: checksum.littleEndian, toByteOffset: Self.checked, as: UInt32.self)
+        fill(buffer, for: checksum)
     }
 
     private func stampShort(_ stamp: MessageStamp, into buffer: UnsafeMutableRawBufferPointer) {
@@ -82,6 +86,7 @@ package struct MessageBody: Sendable {
         buffer.storeBytes(of: time.littleEndian, toByteOffset: 8, as: UInt32.self)
         let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: buffer[..<Self.shortChecked]))
         buffer.storeBytes(of: checksum.littleEndian, toByteOffset: Self.shortChecked, as: UInt32.self)
+        fill(buffer, for: checksum)
     }
 
     /// The stamp of a body, or nil when one byte of it is not what was sent.
@@ -91,7 +96,7 @@ package struct MessageBody: Sendable {
         if isShort { return readShort(body, now: now()) }
         let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: body[..<Self.checked]))
         guard UInt32(littleEndian: body.loadUnaligned(fromByteOffset: Self.checked, as: UInt32.self)) == checksum,
-            body.loadUnaligned(fromByteOffset: Self.checked + 4, as: UInt32.self) == 0, hasFiller(body)
+            body.loadUnaligned(fromByteOffset: Self.checked + 4, as: UInt32.self) == 0, hasFiller(body, for: checksum)
         else { return nil }
         return MessageStamp(
             run: UInt32(littleEndian: body.loadUnaligned(fromByteOffset: 0, as: UInt32.self)),
@@ -105,7 +110,7 @@ package struct MessageBody: Sendable {
         let checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: body[..<Self.shortChecked]))
         guard
             UInt32(littleEndian: body.loadUnaligned(fromByteOffset: Self.shortChecked, as: UInt32.self)) == checksum,
-            hasFiller(body)
+            hasFiller(body, for: checksum)
         else { return nil }
         let head = UInt64(littleEndian: body.loadUnaligned(fromByteOffset: 0, as: UInt64.self))
         let time = UInt32(littleEndian: body.loadUnaligned(fromByteOffset: 8, as: UInt32.self))
@@ -116,10 +121,30 @@ package struct MessageBody: Sendable {
             time: Instant(nanoseconds: (micros - min(micros, age)) * 1_000))
     }
 
-    private func hasFiller(_ body: UnsafeRawBufferPointer) -> Bool {
-        template.withUnsafeBytes { template in
-            guard let expected = template.baseAddress, let found = body.baseAddress else { return false }
-            return memcmp(expected + stampSize, found + stampSize, size - stampSize) == 0
+    private func fill(_ buffer: UnsafeMutableRawBufferPointer, for checksum: UInt32) {
+        forEachFillerPart(for: checksum) { offset, part in
+            UnsafeMutableRawBufferPointer(rebasing: buffer[offset...]).copyMemory(from: part)
+        }
+    }
+
+    private func hasFiller(_ body: UnsafeRawBufferPointer, for checksum: UInt32) -> Bool {
+        var isEqual = true
+        forEachFillerPart(for: checksum) { offset, part in
+            guard let expected = part.baseAddress, let found = body.baseAddress else { return isEqual = false }
+            if memcmp(expected, found + offset, part.count) != 0 { isEqual = false }
+        }
+        return isEqual
+    }
+
+    /// The filler has several parts if it wraps around the end of the pool.
+    private func forEachFillerPart(for checksum: UInt32, _ use: (_ offset: Int, UnsafeRawBufferPointer) -> Void) {
+        Self.pool.withUnsafeBytes { pool in
+            var (offset, start) = (stampSize, Int(checksum) % pool.count)
+            while offset < size {
+                let count = min(size - offset, pool.count - start)
+                use(offset, UnsafeRawBufferPointer(rebasing: pool[start..<start + count]))
+                (offset, start) = (offset + count, 0)
+            }
         }
     }
 }

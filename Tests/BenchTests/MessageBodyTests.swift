@@ -42,4 +42,16 @@ import Testing
         defer { buffer.deallocate() }
         for count in 0...41 { #expect(body.read(UnsafeRawBufferPointer(rebasing: buffer[..<count])) == nil) }
     }
+
+    /// Brokers compress batches, so bodies that share their filler would flatter them.
+    @Test(arguments: [24, 100, 1_024]) func consecutiveBodiesHaveDifferentFiller(size: Int) {
+        let body = MessageBody(size: size)
+        let buffer = body.makeBuffer()
+        defer { buffer.deallocate() }
+        let ends = (0..<100 as Range<UInt64>).map { sequence in
+            body.stamp(MessageStamp(run: 1, publisher: 0, sequence: sequence, time: .zero), into: buffer)
+            return Array(buffer.suffix(8))
+        }
+        #expect(Set(ends).count == 100)
+    }
 }
