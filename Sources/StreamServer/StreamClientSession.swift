@@ -7,7 +7,7 @@ import Topology
 
 /// Executes the frames of a client that has opened a virtual host, on one gateway channel.
 ///
-/// Requests are executed one after another, and each sees the effects of all frames before it.
+/// The frames for one stream are executed one after another, and each sees the effects of those before it.
 final class StreamClientSession: AdapterChannel, StreamAdapter {
     /// RabbitMQ's list, in its order, which some clients index.
     private static let commandVersions = [1, 2, 5, 6, 7, 9, 10, 11, 12, 13, 14, 15, 22, 23, 24, 25, 28, 29, 30, 31]
@@ -17,7 +17,8 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     let channel: GatewayChannel
     /// It holds this session until the channel ends.
     private(set) var streams: StreamChannel!
-    private let connection: StreamConnection
+    let connection: StreamConnection
+    let order: FrameOrder
     private var usesDeliverVersion2 = false
     /// The correlation ID of the unanswered ConsumerUpdate of each subscription.
     private var updates: [UInt8: UInt32] = [:]
@@ -25,14 +26,33 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
 
     init(_ channel: GatewayChannel, connection: StreamConnection) {
         (self.channel, self.connection) = (channel, connection)
+        let broker = connection.gateway.broker
+        order = FrameOrder(byteLimit: broker.configuration.deferredLimit) { broker.now }
         streams = StreamChannel(channel, adapter: self)
         channel.adapter = self
     }
 
     // MARK: Publishing
 
-    func publish(_ frame: StreamFrame) throws(DecodingFailure) {
-        var entries = try StreamPublishFrame(frame)
+    /// - Parameter bytes: the whole frame.
+    func publish(_ frame: StreamFrame, bytes: UnsafeRawBufferPointer) throws(DecodingFailure) {
+        let entries = try StreamPublishFrame(frame)
+        guard !order.isIdle else { return try publish(entries) }
+        let subjects = subjects(ofPublisher: entries.publisher)
+        guard order.isBusy(subjects) else { return try publish(entries) }
+        order.add(subjects, size: bytes.count) { [self, copy = Bytes(copying: bytes)] _ in
+            copy.withUnsafeBytes { bytes in
+                do throws(DecodingFailure) {
+                    if let frame = try StreamFrame(in: bytes, at: 0) { try publish(try StreamPublishFrame(frame)) }
+                } catch {
+                    connection.fail(.unknownFrame, "unknown frame", detail: "invalid Publish")
+                }
+            }
+        }
+    }
+
+    private func publish(_ frame: StreamPublishFrame) throws(DecodingFailure) {
+        var entries = frame
         let publisher = streams.publishers[entries.publisher]
         let code: StreamCode = publisher == nil ? .publisherDoesNotExist : .preconditionFailed
         var errors: [StreamServerFrame.PublishError] = []
@@ -61,49 +81,121 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         connection.reply { $0.writeStreamConfirm(publisher: publisher, ids: ids) }
     }
 
+    // MARK: Order
+
+    private func subjects(ofPublisher id: UInt8) -> [FrameOrder.Subject] {
+        order.subjects(of: .publisher(id), stream: streams.publishers[id]?.stream.name)
+    }
+
+    private func subjects(ofSubscription id: UInt8) -> [FrameOrder.Subject] {
+        order.subjects(of: .subscription(id), stream: streams.subscriptions[id]?.stream.name)
+    }
+
+    /// Returns nil for a request that belongs to the handshake.
+    private func subjects(of request: StreamClientRequest) -> [FrameOrder.Subject]? {
+        switch request {
+        case .peerProperties, .saslHandshake, .saslAuthenticate, .open, .close: nil
+        case .exchangeCommandVersions: []
+        case .declarePublisher(let id, _, let stream): [.publisher(id), .stream(stream)]
+        case .deletePublisher(let id): subjects(ofPublisher: id)
+        case .subscribe(let id, let stream, _, _, _): [.subscription(id), .stream(stream)]
+        case .unsubscribe(let id): subjects(ofSubscription: id)
+        case .queryPublisherSequence(_, let stream), .queryOffset(_, let stream), .resolveOffsetSpec(let stream, _, _),
+            .streamStats(let stream):
+            [.stream(stream)]
+        case .create(let stream, _), .delete(let stream): [.metadata, .stream(stream)]
+        case .createSuperStream(_, let partitions, _, _): [.metadata] + partitions.map { .stream($0) }
+        case .metadata, .deleteSuperStream, .route, .partitions: [.metadata]
+        }
+    }
+
+    /// Keeps a frame's turn, and returns the callback that passes its result to `answer` and ends the turn.
+    func keep<Value>(_ turn: FrameOrder.Turn, _ answer: @escaping Operations.Answer<Value>) -> Operations.Answer<Value>
+    {
+        let finish: Operations.Answer<Value> = { [self] result in
+            guard !turn.isOver else { return }
+            answer(result)
+            order.finish(turn)
+            connection.turnEnded()
+        }
+        turn.giveUp = { finish(.failure($0)) }
+        connection.gateway.markDirty()
+        return finish
+    }
+
+    /// Answers the requests whose stream has no leader.
+    ///
+    /// - Returns: whether the next tick is needed.
+    func tick(now: Instant) -> Bool {
+        for turn in order.running where !turn.isOver {
+            // A change of the metadata does not need the stream's leader.
+            let stream = turn.subjects.contains(.metadata) ? nil : turn.stream
+            if let refusal = streams.reasonToGiveUp(onRequestTo: stream, since: turn.start) { turn.giveUp?(refusal) }
+        }
+        return streams.tick(now: now) || !order.isIdle
+    }
+
     // MARK: Other frames
 
     /// - Returns: false if the frame belongs to the handshake.
-    func execute(_ frame: StreamClientFrame) -> Bool {
+    func execute(_ frame: StreamClientFrame, size: Int) -> Bool {
         switch frame {
         case .request(let correlation, let request):
-            streams.sendBatches()
-            return execute(request, Responder(request.key, correlation, connection))
+            guard let subjects = subjects(of: request) else { return false }
+            order.add(subjects, size: size) { [self] turn in
+                streams.sendBatches()
+                execute(request, Responder(key: request.key, correlation: correlation, turn: turn, session: self))
+            }
         case .credit(let id, let chunks):
-            streams.subscriptions[id]?.addCredit(chunks)
-                ?? connection.send(.creditError(.subscriptionDoesNotExist, subscription: id))
+            if order.isIdle {
+                addCredit(chunks, to: id)
+            } else {
+                order.add([.subscription(id)], size: size) { [self] _ in addCredit(chunks, to: id) }
+            }
         case .storeOffset(let reference, let stream, let offset):
-            connection.begin()
-            streams.storeOffset(offset, of: reference, in: stream) { [connection] result in
-                if case .failure(let refusal) = result {
+            order.add([.stream(stream)], size: size) { [self] turn in
+                let answer: Operations.Answer<Void> = keep(turn) { [connection] result in
+                    guard case .failure(let refusal) = result else { return }
                     connection.gateway.log("offset not stored: \(refusal.text)", level: .debug)
                 }
-                connection.finish()
+                streams.storeOffset(offset, of: reference, in: stream, streams.operations { !turn.isOver }, answer)
             }
         case .consumerUpdated(let correlation, _, let start):
             guard let id = updates.first(where: { $0.value == correlation })?.key else { break }
             updates[id] = nil
-            streams.subscriptions[id]?.activityAcknowledged(from: start.map(StreamPosition.init))
+            // It follows the offsets that the client has stored before it.
+            order.add(subjects(ofSubscription: id), size: size) { [subscription = streams.subscriptions[id]] _ in
+                subscription?.activityAcknowledged(from: start.map(StreamPosition.init))
+            }
         case .tune, .heartbeat, .closed: return false
         }
         return true
     }
 
-    private func execute(_ request: StreamClientRequest, _ responder: Responder) -> Bool {
-        let operations = streams.operations
+    private func addCredit(_ chunks: UInt16, to id: UInt8) {
+        streams.subscriptions[id]?.addCredit(chunks)
+            ?? connection.send(.creditError(.subscriptionDoesNotExist, subscription: id))
+    }
+
+    private func execute(_ request: StreamClientRequest, _ responder: Responder) {
+        let operations = streams.operations { [turn = responder.turn] in !turn.isOver }
         switch request {
         case .exchangeCommandVersions(let versions):
             usesDeliverVersion2 = versions.contains { $0.key == StreamKey.deliver.rawValue && $0.max >= 2 }
             responder.send(.ok, .versions(StreamClientSession.commandVersions))
         case .declarePublisher(let id, let reference, let stream):
-            streams.declarePublisher(id, reference: reference, stream: stream, responder.later())
+            streams.declarePublisher(id, reference: reference, stream: stream, operations, responder.later())
         case .deletePublisher(let id):
             guard let publisher = streams.publishers[id] else {
                 responder.send(.publisherDoesNotExist)
                 break
             }
-            let answer = responder.later()
-            streams.delete(publisher) { answer(.success(())) }
+            // The publisher is removed even if its stream cannot confirm the last messages.
+            let answer: Operations.Answer<Void> = keep(responder.turn) { [self] _ in
+                streams.remove(publisher)
+                responder.send(.ok)
+            }
+            streams.whenConfirmed(publisher) { answer(.success(())) }
         case .subscribe(let id, _, _, _, _) where streams.subscriptions[id] != nil:
             responder.send(.subscriptionAlreadyExists)
         case .subscribe(let id, let stream, let start, let credit, let properties):
@@ -111,7 +203,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
             var request = ChunkSubscription.Request(
                 id: id, stream: stream, position: StreamPosition(start), credit: Int(credit))
             request.apply(properties)
-            streams.subscribe(request, responder.later())
+            streams.subscribe(request, operations, responder.later())
         case .unsubscribe(let id):
             let subscription = streams.subscriptions[id]
             if let subscription { streams.unsubscribe(subscription) }
@@ -119,7 +211,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         case .create(let stream, let arguments):
             operations.declareStream(stream, arguments: queueArguments(arguments), responder.laterCreated())
         case .delete(let stream): operations.deleteStream(stream, responder.later())
-        case .metadata(let names): describe(names, responder.correlation)
+        case .metadata(let names): describe(names, operations, responder)
         case .createSuperStream(let name, let partitions, let keys, let arguments):
             operations.declareSuperStream(
                 name, partitions: partitions, bindingKeys: keys, arguments: queueArguments(arguments),
@@ -127,17 +219,19 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         case .deleteSuperStream(let name): operations.deleteSuperStream(name, responder.later())
         case .route(let key, let name): operations.route(key, in: name, responder.later { (.ok, .names($0)) })
         case .partitions(let name): operations.partitions(of: name, responder.later { (.ok, .names($0)) })
-        default: return query(request, operations, responder)
+        default: query(request, operations, responder)
         }
-        return true
     }
 
-    private func query(_ request: StreamClientRequest, _ operations: Operations, _ responder: Responder) -> Bool {
+    private func query(_ request: StreamClientRequest, _ operations: Operations, _ responder: Responder) {
         func ask<Value>(
             _ stream: String, _ answer: @escaping Operations.Answer<Value>,
             _ question: @escaping (@escaping Operations.Answer<Value>) -> Void
         ) {
-            operations.withStream(stream, .read, answer) { _ in question(answer) }
+            operations.withStream(stream, .read, answer) { [self] record throws(Refusal) in
+                try streams.checkAvailable(record)
+                question(answer)
+            }
         }
         switch request {
         case .queryPublisherSequence(let reference, let stream):
@@ -156,15 +250,13 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
             ask(stream, responder.later { (status: StreamStatus) in (.ok, .statistics(status.statistics)) }) {
                 operations.streamStatus(stream, $0)
             }
-        default: return false
+        default: break
         }
-        return true
     }
 
     /// Any node serves any stream, so this node names itself as the leader and as the replica of each.
-    private func describe(_ names: [String], _ correlation: UInt32) {
-        connection.begin()
-        streams.operations.findStreams(names) { [connection] result in
+    private func describe(_ names: [String], _ operations: Operations, _ responder: Responder) {
+        let answer: Operations.Answer<[Refusal?]> = keep(responder.turn) { [connection] result in
             let refusals = (try? result.get()) ?? names.map { _ in Refusal.noMetadata }
             let streams = zip(names, refusals).map { name, refusal in
                 StreamMetadata.Stream(
@@ -173,8 +265,10 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
             }
             let (host, port) = connection.advertised
             let node = StreamMetadata.Broker(reference: 0, host: host, port: UInt32(clamping: port))
-            connection.finish(.metadata(correlation: correlation, StreamMetadata(brokers: [node], streams: streams)))
+            let metadata = StreamMetadata(brokers: [node], streams: streams)
+            connection.send(.metadata(correlation: responder.correlation, metadata))
         }
+        operations.findStreams(names, answer)
     }
 
     // MARK: Events
@@ -201,42 +295,4 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
 
     /// The channel's `Publisher` is not used; confirms come through `confirm`.
     func confirmsAreDue() {}
-}
-
-/// Sends the response to one request.
-private struct Responder {
-    let key: StreamKey
-    let correlation: UInt32
-    let connection: StreamConnection
-
-    init(_ key: StreamKey, _ correlation: UInt32, _ connection: StreamConnection) {
-        (self.key, self.correlation, self.connection) = (key, correlation, connection)
-    }
-
-    func send(_ code: StreamCode, _ content: StreamResponse.Content? = nil) {
-        connection.send(.response(StreamResponse(key, correlation: correlation, code: code, content: content)))
-    }
-
-    /// Holds the following frames back, and returns the callback that responds and releases them.
-    func later<Value>(
-        _ response: @escaping (Value) -> (StreamCode, StreamResponse.Content?)
-    ) -> Operations.Answer<Value> {
-        connection.begin()
-        return { result in
-            switch result.map(response) {
-            case .success(let (code, content)): send(code, content)
-            case .failure(let refusal):
-                // A response has no text, so the reason is only in the log.
-                let code = StreamCode(refusal)
-                connection.gateway.log(
-                    "\(key) refused: \(refusal.text)", level: code == .streamDoesNotExist ? .debug : .info)
-                send(code)
-            }
-            connection.finish()
-        }
-    }
-
-    func later() -> Operations.Answer<Void> { later { (_: Void) in (.ok, nil) } }
-
-    func laterCreated() -> Operations.Answer<Bool> { later { $0 ? (.ok, nil) : (.streamAlreadyExists, nil) } }
 }

@@ -19,6 +19,10 @@ package final class StreamConnection: ProtocolAdapter {
     /// The bytes that the incomplete frame in `input` lacks, if that is known.
     private var missingBytes = 0
     private var hasSeenFrame = false
+    /// Whether the input is paused because too many frames wait for their turn.
+    private var waitsForTurns = false
+    /// The client's Close, which is answered after its earlier frames.
+    private var pendingClose: UInt32?
 
     package init(_ gateway: GatewayConnection) {
         self.gateway = gateway
@@ -64,7 +68,7 @@ package final class StreamConnection: ProtocolAdapter {
 
     package func resume() {
         input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
-        if output.hasLostSocket && input.isDrained { close() }
+        if output.hasLostSocket && input.isDrained && session?.order.isIdle != false { close() }
     }
 
     private func parse(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int) {
@@ -81,7 +85,8 @@ package final class StreamConnection: ProtocolAdapter {
                     return (offset, size)
                 }
                 input.frameIsComplete()
-                try execute(frame)
+                try execute(frame, bytes: UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + size]))
+                if session?.order.isFull == true && !input.isPaused { waitForTurns() }
                 hasSeenFrame = true
                 offset += size
             } catch {
@@ -92,19 +97,25 @@ package final class StreamConnection: ProtocolAdapter {
         return (offset, 0)
     }
 
-    private func execute(_ frame: StreamFrame) throws(DecodingFailure) {
-        if frame.key == .publish, !frame.isResponse, let session { return try session.publish(frame) }
+    private func execute(_ frame: StreamFrame, bytes: UnsafeRawBufferPointer) throws(DecodingFailure) {
+        if frame.key == .publish, !frame.isResponse, let session { return try session.publish(frame, bytes: bytes) }
         switch try StreamClientFrame(frame) {
         case .heartbeat, .closed: break
         case .request(let correlation, .close):
-            gateway.log("connection closed by its client")
-            send(.response(StreamResponse(.close, correlation: correlation)))
-            close(isOrderly: true)
+            guard session?.order.isIdle == false else { return answerClose(correlation) }
+            pendingClose = correlation
+            waitForTurns()
         case let decoded:
-            guard handshake?.execute(decoded) == true || session?.execute(decoded) == true else {
+            guard handshake?.execute(decoded) == true || session?.execute(decoded, size: bytes.count) == true else {
                 throw .invalid("command at this point")
             }
         }
+    }
+
+    private func answerClose(_ correlation: UInt32) {
+        gateway.log("connection closed by its client")
+        send(.response(StreamResponse(.close, correlation: correlation)))
+        close(isOrderly: true)
     }
 
     private func reject(_ bytes: Slice<UnsafeRawBufferPointer>, _ code: StreamCode, _ reason: String, _ detail: String)
@@ -126,6 +137,24 @@ package final class StreamConnection: ProtocolAdapter {
         for response in responses { send(response) }
         input.unpause()
         resume()
+    }
+
+    private func waitForTurns() {
+        waitsForTurns = true
+        begin()
+    }
+
+    /// Continues with what has waited for the session's frames.
+    func turnEnded() {
+        guard let order = session?.order else { return }
+        if let correlation = pendingClose {
+            if order.isIdle { answerClose(correlation) }
+        } else if waitsForTurns && !order.isFull {
+            waitsForTurns = false
+            finish()
+        } else if output.hasLostSocket {
+            resume()
+        }
     }
 
     // MARK: Output
@@ -167,6 +196,7 @@ package final class StreamConnection: ProtocolAdapter {
     func close(isOrderly: Bool = false, afterClient: Bool = true) {
         let wasOpen = handshake.take() != nil
         input.close()
+        session?.order.close()
         session.take()?.channel.end(isOrderly: isOrderly)
         guard !output.hasLostSocket else { return gateway.disconnected() }
         guard wasOpen else { return }
@@ -184,7 +214,7 @@ package final class StreamConnection: ProtocolAdapter {
 
     package func tick(now: Instant) -> Bool {
         if let refusal = input.stall(now: now) { shutDown(refusal.text) }
-        return session?.streams.tick(now: now) == true || input.isPaused
+        return session?.tick(now: now) == true || input.isPaused
     }
 
     /// The frames that were read are still executed, such as a last StoreOffset.

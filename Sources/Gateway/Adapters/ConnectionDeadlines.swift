@@ -34,7 +34,11 @@ extension GatewayConnection {
             log("connection closed: the client is not reading its returned messages and other replies", level: .warning)
             return expire(.unreadReplies)
         }
-        var isActive = false
+        if isOpen && output.haveRecordsExpired(now: now) {
+            log("connection closed: the client is not reading its stream messages in a memory alarm", level: .warning)
+            return expire(.unreadReplies)
+        }
+        var isActive = output.hasUnreadRecords
         for channel in channelsInOrder where channel.subscriptions.tick(now: now) { isActive = true }
         if socketAdapter?.tick(now: now) == true { isActive = true }
         guard isOpen else { return isActive || phase == .handshake ? now : nil }

@@ -39,6 +39,7 @@ package final class ConnectionOutput {
     private var waitsForRoom = false
     private var partEnds: [Int] = []
     private var replies = UnreadReplies()
+    private var records = UnreadRecords()
 
     init(_ connection: GatewayConnection, transport: any ConnectionTransport) {
         self.connection = connection
@@ -163,6 +164,41 @@ package final class ConnectionOutput {
     func close() {
         (autoAcks, throttled) = ([], [])
         reportReplies(0, socketKeepsUp: true)
+    }
+
+    // MARK: Unread stream records
+
+    /// The offset in the connection's output of the next byte.
+    var position: Int { Int(truncatingIfNeeded: sentBytes) + bytes.count }
+
+    /// Counts what was written since `position` was `start` as messages from a stream.
+    func noteRecords(from start: Int) { records.add(start..<position, now: broker.now) }
+
+    /// Returns whether more messages from streams may be written. If not, the connection is flushed when they may.
+    ///
+    /// They can be read again at any time, so only a few wait here. They are counted apart from other deliveries, which
+    /// may keep the socket busy for good.
+    func hasRoomForRecords() -> Bool {
+        guard !isBackedUp else { return false }
+        guard !transport.isWritable else { return true }
+        countRecords()
+        guard records.bytes >= broker.configuration.outputHighWater else { return true }
+        waitsForRoom = true
+        return false
+    }
+
+    var hasUnreadRecords: Bool { records.bytes > 0 }
+
+    /// Returns whether the client has read nothing for too long while the node needs the memory of its messages.
+    func haveRecordsExpired(now: Instant) -> Bool {
+        guard hasUnreadRecords else { return false }
+        countRecords()
+        return broker.clientMemory.isShort && records.isStalled(now: now)
+    }
+
+    private func countRecords() {
+        let waiting = hasLostSocket ? 0 : transport.waitingBytes
+        records.noteAccepted(Int(truncatingIfNeeded: sentBytes) - waiting, now: broker.now)
     }
 
     // MARK: Unread replies

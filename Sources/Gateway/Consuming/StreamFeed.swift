@@ -54,6 +54,7 @@ final class StreamFeed {
         isStream = cursor.queue.type == .stream
         name = Bytes(cursor.queue.name)
         cursor.onChunks = { [self] in wake() }
+        cursor.onEvicted = { [self] in records = nil }
         cursor.onEnd = { subscription.endedByQueue() }
         wake(after: readsAMQP10 ? StreamFeed.firstTransferDelay : .zero)
     }
@@ -66,8 +67,7 @@ final class StreamFeed {
     }
 
     func snapshot(consumed: UInt64) -> StreamConsumerSnapshot {
-        let next = max(records?.offset ?? cursor.position, cursor.startOffset)
-        var snapshot = StreamConsumerSnapshot(nextOffset: next, endOffset: cursor.endOffset)
+        var snapshot = StreamConsumerSnapshot(nextOffset: cursor.position, endOffset: cursor.endOffset)
         snapshot.consumed = consumed
         return snapshot
     }
@@ -92,7 +92,7 @@ final class StreamFeed {
         isTurnPending = false
         budget = StreamFeed.turnBudget
         while let subscription, subscription.state == .active, budget > 0 {
-            guard !subscription.output.isBackedUp else {
+            guard subscription.output.hasRoomForRecords() else {
                 isTurnPending = true
                 return subscription.output.throttled.append(subscription)
             }
@@ -107,7 +107,9 @@ final class StreamFeed {
             }
             let bodies = MessageBodies(run.take(), lengths: lengths)
             lengths.removeAll(keepingCapacity: true)
+            let start = subscription.output.position
             subscription.deliver(firstNumber: subscription.deliveredCount + 1, MessageHistory(), bodies)
+            subscription.output.noteRecords(from: start)
         }
         if budget <= 0 { wake(after: StreamFeed.yieldTime) }
     }
@@ -116,13 +118,13 @@ final class StreamFeed {
 
     private func collect(atMost limit: Int, for subscription: Subscription) {
         var hasRoom: Bool { lengths.count < limit && run.count < StreamFeed.runSize && budget > 0 && unreadable == nil }
-        while hasRoom, var current = records.take() ?? nextChunk() {
+        while hasRoom, var current = nextChunk() {
             let data = current.chunk.data
             data.withUnsafeBytes { bytes in
                 while hasRoom && !current.isAtEnd {
                     budget -= StreamFeed.recordCost
                     switch current.next(in: bytes) {
-                    case .record(let offset, let range) where offset >= cursor.startOffset:
+                    case .record(let offset, let range) where offset >= cursor.position:
                         budget -= range.count
                         append(
                             UnsafeRawBufferPointer(rebasing: bytes[range]), current.chunk.format, offset: offset,
@@ -133,14 +135,21 @@ final class StreamFeed {
                 }
             }
             if !current.isAtEnd { records = current }
+            cursor.advance(to: current.offset)
         }
     }
 
-    /// Returns the next chunk that may have a wanted record. Only chunks of stream protocol clients have a filter.
+    /// Returns the rest of the next chunk that may have a wanted record. Only chunks of stream protocol clients have a
+    /// filter.
     private func nextChunk() -> ChunkRecords? {
-        while budget > 0, let chunk = cursor.next() {
+        if let rest = records.take() {
+            cursor.noteUse()
+            return rest
+        }
+        while budget > 0, let chunk = cursor.load() {
             if chunk.format == .envelopes || filter?.mayMatch(chunk.filter) ?? true { return ChunkRecords(chunk) }
             budget -= StreamFeed.recordCost
+            cursor.advance(to: chunk.endOffset)
         }
         return nil
     }

@@ -342,6 +342,8 @@ package final class Publisher {
         connection.holdReading()
     }
 
+    func isBlocked(on handle: QueueHandle) -> Bool { blockedOn[ObjectIdentifier(handle)] != nil }
+
     /// The queue has caught up.
     func unblock(from handle: QueueHandle) {
         guard blockedOn.removeValue(forKey: ObjectIdentifier(handle)) != nil else { return }

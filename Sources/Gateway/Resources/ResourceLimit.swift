@@ -81,6 +81,9 @@ package struct ResourceLimits: Hashable, Sendable {
     /// The bytes of messages that the node's shovels and federation links may hold: an eighth of the memory limit.
     package var links: Int { max(ResourceLimits.leastShare, Int(clamping: memory / 8)) }
 
+    /// The bytes of chunks that the node's stream readers may hold: a sixteenth of the memory limit, within bounds.
+    var streamReaders: Int { min(max(Int(clamping: memory / 16), 8 << 20), 256 << 20) }
+
     /// The bytes of blocked transactions that are freed at a time while a memory alarm lasts: a sixteenth of the limit.
     var alarmRelief: Int { max(ResourceLimits.leastShare / 2, Int(clamping: memory / 16)) }
 }

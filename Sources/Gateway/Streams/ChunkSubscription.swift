@@ -1,7 +1,7 @@
 import AMQP
 import Primitives
 package import StreamLog
-import Topology
+package import Topology
 
 /// A subscription of the stream protocol. It delivers one chunk for each credit.
 ///
@@ -47,7 +47,7 @@ package final class ChunkSubscription {
         var releasedVersion: UInt64 = 0
     }
 
-    let stream: QueueRecord
+    package let stream: QueueRecord
     private let request: Request
     private let owner: StreamChannel
     private var state = State.waiting
@@ -79,7 +79,7 @@ package final class ChunkSubscription {
     }
 
     private func wake() {
-        guard !isListed, credit > 0, case .reading(let cursor) = state, cursor.peek != nil else { return }
+        guard !isListed, credit > 0, case .reading = state else { return }
         isListed = true
         owner.becameReady(self)
     }

@@ -22,15 +22,15 @@ extension Operations {
         }
     }
 
-    /// Finds out which streams exist and can be read or written by the user.
+    /// Finds out which streams exist, are available, and can be read or written by the user.
     ///
     /// - Parameter answer: gets nil for each such stream, and a refusal for each other name.
     package func findStreams(_ names: [String], _ answer: @escaping Answer<[Refusal?]>) {
         attempt(answer) { () throws(Refusal) in
             let found = names.map { name -> Refusal? in
                 do throws(Refusal) {
-                    _ = try stream(named: name, access.best(of: [.read, .write], .queue, name) ?? .write)
-                    return nil
+                    let stream = try stream(named: name, access.best(of: [.read, .write], .queue, name) ?? .write)
+                    return broker.streams.outages.isUnavailable(stream) ? .outage(of: stream) : nil
                 } catch {
                     return error
                 }

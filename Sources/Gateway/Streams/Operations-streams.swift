@@ -1,4 +1,4 @@
-import Primitives
+package import Primitives
 import QueueClient
 import QueueHost
 import QuorumQueue
@@ -17,7 +17,32 @@ extension Operations {
     package func read(_ name: String, from position: StreamPosition, _ answer: @escaping Answer<StreamCursor>) {
         ask(.resolve(position), of: name, answer) { [broker] reply, record in
             guard case .position(let offset, let status) = reply else { return nil }
-            return StreamCursor(record, from: offset, status, requests: broker.streams)
+            return StreamCursor(record, from: offset, status, readers: broker.streams.readers)
+        }
+    }
+
+    /// Reads about 1 MiB of chunks from a position on, if the user may read the stream. There are none only if the
+    /// position is at or after the end.
+    package func readOnce(
+        _ name: String, from position: StreamPosition, timeout: Interval,
+        _ answer: @escaping Answer<(start: UInt64, end: UInt64, chunks: [StreamChunk])>
+    ) {
+        withLog(name, .read, answer) { record, ifGone in
+            ask(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
+                guard case .position(let start, let status) = reply else {
+                    return answer(.failure(silence(of: record)))
+                }
+                guard start < status.nextOffset else { return answer(.success((start, status.nextOffset, []))) }
+                let request = StreamRequest.read(from: start, byteLimit: StreamRequest.readLimit)
+                broker.streams.ask(request, of: record.group, timeout: timeout) { result in
+                    switch result {
+                    case .success(.chunks(let chunks, let latest)) where !chunks.isEmpty:
+                        answer(.success((start, max(status.nextOffset, latest.nextOffset), chunks)))
+                    case .failure(.streamDeleted): ifGone()
+                    default: answer(.failure(.unavailable("no reachable replica has the message at offset \(start)")))
+                    }
+                }
+            }
         }
     }
 

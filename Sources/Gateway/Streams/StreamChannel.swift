@@ -1,6 +1,6 @@
 package import Primitives
 package import StreamLog
-import Topology
+package import Topology
 
 /// The calls that a `StreamChannel` makes to its adapter. No call is made per message.
 package protocol StreamAdapter: AnyObject {
@@ -20,7 +20,8 @@ package protocol StreamAdapter: AnyObject {
 
 /// The publishers and subscriptions of one stream protocol client.
 ///
-/// The adapter runs one operation at a time, and calls `sendBatches` before each so that it follows earlier publishes.
+/// The adapter runs one operation at a time for each stream, and calls `sendBatches` before each so that it follows
+/// earlier publishes.
 package final class StreamChannel {
     /// The bytes of chunks that one connection may read in one tick of its event loop.
     private static let deliveryBudget = 2 << 20
@@ -47,7 +48,30 @@ package final class StreamChannel {
         channel.streams = self
     }
 
-    package var operations: Operations { Operations(on: channel) { [channel] in !channel.hasEnded } }
+    /// Returns the operations for one request.
+    package func operations(while isAwaited: @escaping () -> Bool) -> Operations {
+        Operations(on: channel) { [channel] in !channel.hasEnded && isAwaited() }
+    }
+
+    private var outages: StreamOutages { channel.broker.streams.outages }
+
+    /// Returns the reason to give up on a request that has been unanswered since `start`.
+    package func reasonToGiveUp(onRequestTo name: String?, since start: Instant) -> Refusal? {
+        let waited = channel.broker.now - start
+        if waited > channel.broker.configuration.operationTimeout { return .unavailable("there was no answer in time") }
+        guard let stream = name.flatMap({ channel.access.topology.queue($0, vhost: channel.access.vhost) }),
+            waited >= StreamOutages.suspicionTime, operations(while: { true }).hasLog(stream)
+        else { return nil }
+        outages.probe(stream.group)
+        return outages.isUnavailable(stream) ? .outage(of: stream) : nil
+    }
+
+    /// Refuses a stream that has had no leader for a few seconds.
+    package func checkAvailable(_ stream: QueueRecord) throws(Refusal) {
+        if outages.isUnavailable(stream) || writers[stream.group]?.session.isSetAside == true {
+            throw .outage(of: stream)
+        }
+    }
 
     /// Returns the channel's writer for a stream, and opens it on first use.
     func writer(for stream: QueueRecord) -> StreamWriter {
@@ -66,9 +90,11 @@ package final class StreamChannel {
 
     /// Adds a publisher, if the user may write to the stream. An empty reference turns deduplication off.
     package func declarePublisher(
-        _ id: UInt8, reference: String, stream name: String, _ answer: @escaping Operations.Answer<Void>
+        _ id: UInt8, reference: String, stream name: String, _ operations: Operations,
+        _ answer: @escaping Operations.Answer<Void>
     ) {
         operations.withStream(name, .write, answer) { [self] stream throws(Refusal) in
+            try checkAvailable(stream)
             guard reference.utf8.count <= StreamCommand.nameLimit else {
                 throw .invalid("a publisher's reference must not be longer than \(StreamCommand.nameLimit) bytes")
             }
@@ -109,13 +135,17 @@ package final class StreamChannel {
         }
     }
 
-    /// Removes a publisher after its last confirm, so that the client can use its ID again.
-    package func delete(_ publisher: StreamPublisher, _ done: @escaping () -> Void) {
+    /// Calls `done` after a publisher's last confirm.
+    package func whenConfirmed(_ publisher: StreamPublisher, _ done: @escaping () -> Void) {
         publisher.sendBatch()
-        writer(for: publisher.stream).session.whenCommitted { [self] in
-            publishers[publisher.id] = nil
-            done()
-        }
+        if outages.isUnavailable(publisher.stream) { return done() }
+        writer(for: publisher.stream).session.whenCommitted(done)
+    }
+
+    /// Removes a publisher, so that the client can use its ID again. It gets no further confirms.
+    package func remove(_ publisher: StreamPublisher) {
+        publisher.end()
+        if publishers[publisher.id] === publisher { publishers[publisher.id] = nil }
     }
 
     func beganBatch(_ publisher: StreamPublisher) {
@@ -133,21 +163,22 @@ package final class StreamChannel {
     /// While the event loop has too many unanswered bytes, a connection that has a share in them is not read.
     func checkMemory() {
         let isOverdrawn =
-            channel.broker.largeBodies.isFull && writers.values.reduce(0) { $0 + $1.pendingBytes } >= LargeBodies.least
+            channel.broker.largeBodies.isFull && writers.values.reduce(0) { $0 + $1.activeBytes } >= LargeBodies.least
         guard isOverdrawn != holdsReading else { return }
         holdsReading = isOverdrawn
         if isOverdrawn { channel.connection.holdReading() } else { channel.connection.releaseReading() }
+        channel.connection.wake()
     }
 
     // MARK: Reading
 
     /// Adds a subscription whose ID is not in use, if the user may read the stream.
-    package func subscribe(_ request: ChunkSubscription.Request, _ answer: @escaping Operations.Answer<Void>) {
-        let operations = operations
+    package func subscribe(
+        _ request: ChunkSubscription.Request, _ operations: Operations, _ answer: @escaping Operations.Answer<Void>
+    ) {
         operations.withStream(request.stream, .read, answer) { [self] stream throws(Refusal) in
-            if let limit = channel.broker.configuration.consumersPerChannel, subscriptions.count >= limit {
-                throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
-            }
+            try checkAvailable(stream)
+            try checkSubscriptionLimit()
             let (most, properties) = (StreamChannel.propertyLimit, request.properties)
             guard properties.count <= most.count,
                 properties.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) <= most.bytes
@@ -155,10 +186,10 @@ package final class StreamChannel {
             guard let group = request.group else {
                 return operations.read(stream.name, from: request.position) { [self] result in
                     answer(
-                        result.map { cursor in
+                        result.flatMap { cursor in
                             let subscription = ChunkSubscription(request, to: cursor.queue, on: self)
                             subscription.start(cursor)
-                            add(subscription)
+                            return add(subscription)
                         })
                 }
             }
@@ -171,18 +202,32 @@ package final class StreamChannel {
             }
             let subscription = ChunkSubscription(request, to: stream, on: self)
             subscription.join(group, partition: partition.map { UInt32($0) }) { [self] result in
-                answer(result.map { add(subscription) })
+                guard operations.isAwaited() else { return subscription.end() }
+                answer(result.flatMap { add(subscription) })
             }
         }
     }
 
-    private func add(_ subscription: ChunkSubscription) {
+    private func checkSubscriptionLimit() throws(Refusal) {
+        guard let limit = channel.broker.configuration.consumersPerChannel, subscriptions.count >= limit else { return }
+        throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
+    }
+
+    private func add(_ subscription: ChunkSubscription) -> Result<Void, Refusal> {
+        // Subscriptions to other streams may have been added in the meantime.
+        do {
+            try checkSubscriptionLimit()
+        } catch {
+            subscription.end()
+            return .failure(error)
+        }
         subscriptions[subscription.id] = subscription
         channel.announce("consumer.created", subscription.snapshot)
         // The permission may have been revoked while the stream was asked.
         if channel.access.isRevoked(.read, queue: subscription.stream.name) {
             channel.broker.node.schedule(after: .zero) { [self] in endForbidden() }
         }
+        return .success(())
     }
 
     package func unsubscribe(_ subscription: ChunkSubscription) {
@@ -193,12 +238,14 @@ package final class StreamChannel {
 
     /// Stores a consumer's offset. The answer does not wait for the commit, but later queries of this channel do.
     package func storeOffset(
-        _ offset: UInt64, of consumer: String, in name: String, _ answer: @escaping Operations.Answer<Void>
+        _ offset: UInt64, of consumer: String, in name: String, _ operations: Operations,
+        _ answer: @escaping Operations.Answer<Void>
     ) {
         operations.withStream(name, .read, answer) { [self] stream throws(Refusal) in
             guard (1...StreamCommand.nameLimit).contains(consumer.utf8.count) else {
                 throw .invalid("a consumer's name must be 1 to \(StreamCommand.nameLimit) bytes long")
             }
+            guard !writer(for: stream).session.isSetAside else { throw .outage(of: stream) }
             writer(for: stream).session.perform(.storeOffset(name: consumer, offset: offset))
             answer(.success(()))
         }
@@ -214,7 +261,10 @@ package final class StreamChannel {
     package func flush() {
         sendBatches()
         var budget = StreamChannel.deliveryBudget
-        while !ready.isEmpty && channel.connection.output.hasRoomOrWaits() {
+        let output: ConnectionOutput = channel.connection.output
+        let start = output.position
+        defer { if output.position > start { output.noteRecords(from: start) } }
+        while !ready.isEmpty && output.hasRoomOrWaits() {
             guard budget > 0 else { return channel.connection.markDirty() }
             guard let subscription = ready.popFirst() else { return }
             if subscription.deliverNext(budget: &budget) { ready.append(subscription) }
@@ -229,12 +279,35 @@ package final class StreamChannel {
     package func tick(now: Instant) -> Bool {
         checkMemory()
         var isActive = holdsReading
+        for writer in writers.values.sorted(by: { $0.stream.group < $1.stream.group }) where holdsUp(writer) {
+            isActive = true
+            setAsideIfUnavailable(writer)
+        }
         for publisher in publishers.values where publisher.releaseIdleMemory() { isActive = true }
         guard let asked = subscriptions.values.compactMap(\.askedAt).min() else { return isActive }
         if now - asked > channel.broker.configuration.operationTimeout {
             channel.adapter?.fail(.notAllowed("a single active consumer did not answer its ConsumerUpdate in time"))
         }
         return true
+    }
+
+    /// Whether the connection is not read because of a stream's unanswered commands.
+    private func holdsUp(_ writer: StreamWriter) -> Bool {
+        writer.session.holdsReading || holdsReading && writer.activeBytes > 0
+    }
+
+    /// Removes the publishers of a stream without a leader, if its backlog stops the connection's other streams.
+    private func setAsideIfUnavailable(_ writer: StreamWriter) {
+        let stream = writer.stream
+        guard
+            publishers.values.contains(where: { $0.stream.group != stream.group })
+                || subscriptions.values.contains(where: { $0.stream.group != stream.group })
+        else { return }
+        outages.probe(stream.group)
+        guard outages.isUnavailable(stream) else { return }
+        writer.session.setAside()
+        end(stream, reason: "it has no leader, and its backlog held up the connection's other streams")
+        checkMemory()
     }
 
     // MARK: Ending

@@ -1,102 +1,136 @@
 import Primitives
-package import StreamLog
+import StreamLog
 package import Topology
 
-/// Reads a stream, or the history of a queue, in order and across failovers. It reads ahead by at most about 2 MiB, so
-/// a consumer applies back-pressure by not calling `next`.
+/// Reads a stream, or the history of a queue, in order and across failovers. It reads only when its owner asks for a
+/// chunk, so a consumer without credit costs no reads. The chunks that it holds belong to `StreamReaders`, which may
+/// take them back.
 ///
 /// The owner has to call `close`, and to check the user's permission again when permissions change.
 package final class StreamCursor {
+    private static let readSizes = (16 << 10)...StreamRequest.readLimit
+
     package let queue: QueueRecord
     /// The offset that the consumer asked for. The first chunk starts there, unless that would split a sub-batch or the
     /// record has been removed.
     package let startOffset: UInt64
-    /// The offset after the last chunk that `next` has returned.
+    /// The offset of the first record that has not been consumed.
     package private(set) var position: UInt64
-    /// The end of the stream, at most about two seconds ago.
-    package private(set) var endOffset: UInt64
-    /// The first offset of the newest chunk at that time.
-    private(set) var lastChunkOffset: UInt64 = 0
-    /// Records that retention removed before this cursor reached them.
-    package private(set) var skippedCount: UInt64 = 0
-    /// Called when chunks have arrived.
-    package var onChunks: (() -> Void)?
+    /// Called when chunks have arrived. It must not use the cursor before it returns.
+    var onChunks: (() -> Void)?
+    /// Called when the node needs the memory of the current chunk. The owner must drop its own references to it.
+    var onEvicted: (() -> Void)?
     /// Called when the stream has been deleted. The cursor is closed by then.
-    package var onEnd: (() -> Void)?
+    var onEnd: (() -> Void)?
 
-    private let requests: StreamRequests
-    private var registration: UInt64?
-    private var request: UInt64?
-    private var buffer = Ring<StreamChunk>()
-    private var bufferedBytes = 0
-    /// The offset after the last buffered chunk.
-    private var readOffset: UInt64
+    let id: UInt64
+    private let readers: StreamReaders
+    private let stream: StreamReaders.Stream
+    /// The run that holds `position`, and the index of that chunk in it.
+    private var current: (run: ChunkRun, index: Int)?
+    private var following: ChunkRun?
+    /// The offset of the run that the cursor waits for.
+    private var awaited: UInt64?
+    /// It shrinks when runs are evicted before they are consumed, and grows when they are consumed.
+    private var readSize = StreamCursor.readSizes.upperBound
+    /// Only a consumer that has got through a run is worth reading ahead for.
+    private var readsAhead = false
+    private var isClosed = false
 
-    init(_ queue: QueueRecord, from offset: UInt64, _ status: StreamStatus, requests: StreamRequests) {
-        (self.queue, self.requests) = (queue, requests)
-        (startOffset, position, readOffset, endOffset) = (offset, offset, offset, status.nextOffset)
-        registration = requests.register(self)
-        readAhead()
+    init(_ queue: QueueRecord, from offset: UInt64, _ status: StreamStatus, readers: StreamReaders) {
+        (self.queue, self.readers, startOffset, position) = (queue, readers, offset, offset)
+        (id, stream) = (readers.nextNumber(), readers.stream(queue.group, status))
+        readers.add(self, to: stream)
     }
 
-    var group: GroupID { queue.group }
-    /// Whether it has read ahead as far as it may.
-    var isStalled: Bool { request == nil }
+    /// The end of the stream, at most about two seconds ago.
+    package var endOffset: UInt64 { stream.endOffset }
+    /// The first offset of the newest chunk at that time.
+    var lastChunkOffset: UInt64 { stream.lastChunkOffset }
 
-    /// The chunk that `next` would return.
-    package var peek: StreamChunk? { buffer.first }
+    // MARK: Consuming
 
-    /// Returns the next chunk; nil if none has arrived yet.
-    package func next() -> StreamChunk? {
-        guard let chunk = buffer.popFirst() else { return nil }
-        bufferedBytes -= chunk.footprint
-        position = chunk.endOffset
-        if buffer.isEmpty { buffer.removeAll() }
-        readAhead()
+    /// The next chunk, if it is in memory.
+    var peek: StreamChunk? { current.map { $0.run.chunks[$0.index].dropping(before: position) } }
+
+    /// Returns the next chunk without consuming it. If it is not in memory, `onChunks` is called when it is.
+    func load() -> StreamChunk? {
+        if current == nil { fetch(position) }
+        noteUse()
+        return peek
+    }
+
+    /// Protects the current chunk from eviction for a while, and reads ahead if there is memory.
+    func noteUse() {
+        guard let run = current?.run else { return }
+        run.lastUse = readers.now
+        if readsAhead, following == nil, awaited == nil, readers.allowsReadAhead { fetch(run.offsets.upperBound) }
+    }
+
+    /// Like `load`, but consumes the chunk.
+    func next() -> StreamChunk? {
+        guard let chunk = load() else { return nil }
+        advance(to: chunk.endOffset)
         return chunk
+    }
+
+    /// Consumes the records before an offset, which lies in the current chunk or at its end.
+    func advance(to offset: UInt64) {
+        position = max(position, offset)
+        guard let (run, index) = current, position >= run.chunks[index].endOffset else { return }
+        guard index + 1 == run.chunks.count else { return current = (run, index + 1) }
+        current = following.take().map(place)
+        (readSize, readsAhead) = (min(2 * readSize, StreamCursor.readSizes.upperBound), true)
+        readers.release(run, of: stream, by: self)
     }
 
     /// Stops reading. No callback follows.
     package func close() {
-        if let request = request.take() { requests.cancel(request) }
-        if let registration = registration.take() { requests.unregister(registration) }
-        (buffer, bufferedBytes, onChunks, onEnd) = (Ring(), 0, nil, nil)
+        guard !isClosed else { return }
+        (isClosed, onChunks, onEvicted, onEnd) = (true, nil, nil, nil)
+        dropRuns()
+        readers.remove(self, from: stream)
+    }
+
+    private func fetch(_ offset: UInt64) {
+        guard awaited == nil, !isClosed else { return }
+        awaited = offset
+        if let run = readers.fetch(offset, of: stream, size: readSize, for: self) { receive(run) }
+    }
+
+    private func place(in run: ChunkRun) -> (run: ChunkRun, index: Int) {
+        (run, run.chunks.partitioningIndex { $0.endOffset > position })
+    }
+
+    private func dropRuns() {
+        if let offset = awaited.take() { readers.cancelFetch(offset, of: stream, for: self) }
+        for run in [current.take()?.run, following.take()] {
+            if let run { readers.release(run, of: stream, by: self) }
+        }
+    }
+
+    // MARK: Events
+
+    func receive(_ run: ChunkRun) {
+        (awaited, run.readers[id]) = (nil, self)
+        if current == nil { current = place(in: run) } else { following = run }
+    }
+
+    /// Forgets a run that has been evicted. It is read again when the owner asks for its chunks.
+    func lose(_ run: ChunkRun) {
+        readsAhead = false
+        run.readers[id] = nil
+        if following === run { following = nil }
+        guard current?.run === run else { return }
+        current = nil
+        readSize = max(readSize / 4, StreamCursor.readSizes.lowerBound)
+        dropRuns()
+        onEvicted?()
     }
 
     func streamDeleted() {
         let notify = onEnd
         close()
         notify?()
-    }
-
-    func note(_ status: StreamStatus) {
-        endOffset = max(endOffset, status.nextOffset)
-        lastChunkOffset = max(lastChunkOffset, status.lastChunkOffset)
-    }
-
-    private func readAhead() {
-        guard request == nil, registration != nil else { return }
-        let limit = requests.readLimit
-        guard bufferedBytes < limit else { return }
-        request = requests.ask(.read(from: readOffset, byteLimit: limit), of: group) { [self] result in
-            request = nil
-            switch result {
-            case .success(.chunks(let chunks, let status)): take(chunks, status)
-            case .failure(.streamDeleted): streamDeleted()
-            case .success, .failure(.timedOut): readAhead()
-            }
-        }
-    }
-
-    private func take(_ chunks: [StreamChunk], _ status: StreamStatus) {
-        note(status)
-        for chunk in chunks where chunk.endOffset > readOffset {
-            skippedCount += chunk.firstOffset - min(chunk.firstOffset, readOffset)
-            readOffset = chunk.endOffset
-            bufferedBytes += chunk.footprint
-            buffer.append(chunk)
-        }
-        readAhead()
-        if !buffer.isEmpty { onChunks?() }
     }
 }

@@ -1,6 +1,6 @@
 import Primitives
 import StreamLog
-import Topology
+package import Topology
 
 /// A publisher of the stream protocol. It collects the entries of one tick into batches, each of which becomes one
 /// chunk. An entry allocates nothing while the publishing IDs are consecutive.
@@ -9,7 +9,7 @@ package final class StreamPublisher {
     private static let entryLimit = 4_096
 
     package let id: UInt8
-    let stream: QueueRecord
+    package let stream: QueueRecord
     let reference: String
 
     private let owner: StreamChannel

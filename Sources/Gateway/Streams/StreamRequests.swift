@@ -14,18 +14,15 @@ final class StreamRequests {
 
     typealias Answer = (Result<StreamReply, Failure>) -> Void
 
-    /// The bytes that the cursors of an event loop read ahead together, unless they are very many.
-    private static let readBudget = 16 << 20
     private static let answerTimeout = Interval.seconds(1)
     /// The wait after all replicas have refused. It doubles from the first value to the second.
     private static let backoff = (first: Interval.milliseconds(2), last: Interval.milliseconds(250))
-    /// How often cursors that are not reading learn where their stream ends.
-    private static let statusInterval = Interval.seconds(2)
 
     private struct Pending {
         let group: GroupID
         var question: StreamQuestion
         let deadline: Instant
+        let repeats: Bool
         let answer: Answer
         let onMissing: ((NodeID, _ until: UInt64) -> Void)?
         /// The node that was asked; nil while the request waits for its next round.
@@ -38,32 +35,30 @@ final class StreamRequests {
 
     private unowned let broker: BrokerLoop
     private var pending: [UInt64: Pending] = [:]
-    private var cursors: [UInt64: StreamCursor] = [:]
     /// No request is due before this.
     private var nextDue = Instant.distantFuture
-    private var nextStatus = Instant.zero
+    private(set) lazy var readers = StreamReaders(broker, self)
+    private(set) lazy var outages = StreamOutages(broker, self)
 
     init(_ broker: BrokerLoop) { self.broker = broker }
-
-    /// The most bytes that a cursor asks for at once.
-    var readLimit: Int { max(8 << 10, min(StreamRequest.readLimit, StreamRequests.readBudget / max(1, cursors.count))) }
 
     // MARK: Asking
 
     /// Sends a request, and returns a number for `cancel`. The answer comes once, and never before this returns.
     ///
+    /// - Parameter repeats: false to time out as soon as every replica has refused once.
     /// - Parameter onMissing: called each time a replica lacks the requested records, before the request is repeated.
     ///   Only a read with this callback gets the chunks that are gaps. For others, the offsets jump.
     @discardableResult
     func ask(
-        _ request: StreamRequest, of group: GroupID, timeout: Interval? = nil,
+        _ request: StreamRequest, of group: GroupID, timeout: Interval? = nil, repeats: Bool = true,
         onMissing: ((NodeID, _ until: UInt64) -> Void)? = nil, _ answer: @escaping Answer
     ) -> UInt64 {
         let question = StreamQuestion(
             request, from: broker.gateway, broker.node.incarnation, serial: broker.nextNumber())
         pending[question.id] = Pending(
             group: group, question: question, deadline: timeout.map { broker.now + $0 } ?? .distantFuture,
-            answer: answer, onMissing: onMissing)
+            repeats: repeats, answer: answer, onMissing: onMissing)
         send(question.id)
         return question.id
     }
@@ -95,7 +90,8 @@ final class StreamRequests {
         pending[id] = request
         node.schedule(after: delay) { [weak self] in
             guard let self, let waiting = pending[id], waiting.node == nil else { return }
-            if isDeleted(waiting.group) { finish(id, .failure(.streamDeleted)) } else { send(id) }
+            guard !isDeleted(waiting.group) else { return finish(id, .failure(.streamDeleted)) }
+            if waiting.repeats { send(id) } else { finish(id, .failure(.timedOut)) }
         }
     }
 
@@ -132,12 +128,12 @@ final class StreamRequests {
 
     /// Ends the requests and cursors of streams that have been deleted.
     func metadataChanged() {
-        for id in cursors.filter({ isDeleted($0.value.group) }).keys.sorted() { cursors[id]?.streamDeleted() }
+        readers.metadataChanged()
         for id in pending.filter({ isDeleted($0.value.group) }).keys.sorted() { finish(id, .failure(.streamDeleted)) }
     }
 
     func tick(now: Instant) {
-        if now >= nextStatus { refreshStalledCursors(now: now) }
+        readers.tick(now: now)
         guard now >= nextDue else { return }
         nextDue = .distantFuture
         for id in pending.keys.sorted() {
@@ -148,29 +144,6 @@ final class StreamRequests {
                 send(id)
             } else {
                 nextDue = min(nextDue, request.deadline, request.repeatAt)
-            }
-        }
-    }
-
-    // MARK: Cursors
-
-    /// Returns a number for `unregister`.
-    func register(_ cursor: StreamCursor) -> UInt64 {
-        let id = broker.nextNumber()
-        cursors[id] = cursor
-        return id
-    }
-
-    func unregister(_ id: UInt64) { cursors[id] = nil }
-
-    /// Keeps the lag of slow consumers current, with one request for each stream.
-    private func refreshStalledCursors(now: Instant) {
-        nextStatus = now + StreamRequests.statusInterval
-        let stalled = Dictionary(grouping: cursors.values.filter(\.isStalled), by: \.group)
-        for (group, readers) in stalled.sorted(by: { $0.key < $1.key }) {
-            ask(.read(from: 0, byteLimit: 0), of: group, timeout: StreamRequests.statusInterval) { result in
-                guard case .success(.chunks(_, let status)) = result else { return }
-                for cursor in readers { cursor.note(status) }
             }
         }
     }

@@ -22,6 +22,9 @@ package final class StreamSession: QueueUser {
     /// Called unless the session is closed first. Nothing follows.
     package var onEnd: ((End) -> Void)?
 
+    /// Whether the connection is read although the stream is behind. The owner sends no more messages meanwhile.
+    private(set) var isSetAside = false
+
     let id: SessionID
     private let handle: QueueHandle
     private let channel: GatewayChannel
@@ -53,7 +56,17 @@ package final class StreamSession: QueueUser {
     private func didSend() {
         guard isOpen else { return }
         handle.markDirty()
-        if handle.client.isBlocked { channel.publisher.block(on: handle) }
+        guard handle.client.isBlocked, !isSetAside else { return }
+        channel.publisher.block(on: handle)
+        channel.connection.wake()
+    }
+
+    var holdsReading: Bool { channel.publisher.isBlocked(on: handle) }
+
+    /// Lets the connection be read again, until the stream makes progress.
+    func setAside() {
+        isSetAside = true
+        channel.publisher.unblock(from: handle)
     }
 
     /// Calls `done` when the commands so far are committed, or the stream has ended the session.
@@ -95,6 +108,7 @@ package final class StreamSession: QueueUser {
     // MARK: Events
 
     func applied(through: UInt64) {
+        isSetAside = false
         onApplied?(through)
         while let first = waiting.first, first.sequence <= through {
             waiting.popFirst()

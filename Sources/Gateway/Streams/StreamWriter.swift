@@ -13,8 +13,9 @@ final class StreamWriter {
         let sentAt: Instant
     }
 
+    let stream: QueueRecord
     let session: StreamSession
-    private(set) var pendingBytes = 0
+    private var pendingBytes = 0
     private let owner: StreamChannel
     private var pending = Ring<PendingBatch>()
     /// Group members whose `join` is not committed yet.
@@ -22,7 +23,7 @@ final class StreamWriter {
 
     /// The session's callbacks hold the writer until the session ends.
     init(_ stream: QueueRecord, on owner: StreamChannel) {
-        self.owner = owner
+        (self.stream, self.owner) = (stream, owner)
         session = owner.channel.streamSession(for: stream)
         session.onApplied = { [self] in applied(through: $0) }
         session.onRefused = { [self] in joining.removeValue(forKey: $0)?(false) }
@@ -32,6 +33,9 @@ final class StreamWriter {
             abandon()
         }
     }
+
+    /// The unconfirmed bytes that count against reading the connection.
+    var activeBytes: Int { session.isSetAside ? 0 : pendingBytes }
 
     func append(_ batch: borrowing StreamBatch, ids: [ClosedRange<UInt64>], of publisher: StreamPublisher) {
         let (sequence, bytes) = (session.append(batch), batch.encodedLength)

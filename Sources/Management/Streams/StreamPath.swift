@@ -1,6 +1,5 @@
 import Gateway
 import Hummingbird
-import NIOCore
 import Primitives
 import Replication
 import StreamLog
@@ -19,7 +18,7 @@ struct StreamPath: Sendable {
     }
 
     /// How long a read waits for a replica that has the records.
-    private static let readTimeout = TimeAmount.seconds(6)
+    private static let readTimeout = Interval.seconds(6)
 
     let vhost: String
     let name: String
@@ -44,17 +43,10 @@ struct StreamPath: Sendable {
         try await operate { $0.resolve(position, in: $1, $2) }
     }
 
-    /// Reads at most `limit` records, and at most about 1 MiB. No cursor outlives the call, so a request that is
-    /// abandoned leaves nothing behind.
+    /// Reads at most `limit` records, and at most about 1 MiB.
     func read(from position: StreamPosition, limit: Int) async throws -> Portion {
-        let (start, end, chunks): (UInt64, UInt64, [StreamChunk]) = try await view.operate(in: vhost, for: principal) {
-            operations, broker, answer in
-            operations.read(name, from: position) { result in
-                switch result {
-                case .success(let cursor): StreamPath.drain(cursor, on: broker.replication.eventLoop, answer)
-                case .failure(let refusal): answer(.failure(refusal))
-                }
-            }
+        let (start, end, chunks) = try await operate {
+            $0.readOnce($1, from: position, timeout: StreamPath.readTimeout, $2)
         }
         // Converting messages takes time, so it is done here rather than on the broker's loop.
         var records: [StreamRecord] = []
@@ -62,31 +54,5 @@ struct StreamPath: Sendable {
             records += StreamRecord.all(in: chunk, of: name, from: start, limit: limit - records.count)
         }
         return Portion(startOffset: start, endOffset: end, records: records)
-    }
-
-    /// Answers with the first chunks that a cursor gets, and closes it.
-    private static func drain(
-        _ cursor: StreamCursor, on eventLoop: any EventLoop,
-        _ answer: @escaping Operations.Answer<(UInt64, UInt64, [StreamChunk])>
-    ) {
-        func finish() {
-            var chunks: [StreamChunk] = []
-            while let chunk = cursor.next() { chunks.append(chunk) }
-            cursor.close()
-            answer(.success((cursor.startOffset, cursor.endOffset, chunks)))
-        }
-        guard cursor.startOffset < cursor.endOffset else { return finish() }
-        let timeout = eventLoop.assumeIsolated().scheduleTask(in: readTimeout) {
-            cursor.close()
-            answer(.failure(.unavailable("no reachable replica has the message at offset \(cursor.startOffset)")))
-        }
-        cursor.onChunks = {
-            timeout.cancel()
-            finish()
-        }
-        cursor.onEnd = {
-            timeout.cancel()
-            answer(.failure(.missing(.queue(cursor.queue.name, vhost: cursor.queue.vhost))))
-        }
     }
 }

@@ -1,0 +1,49 @@
+import Primitives
+import StreamLog
+import Topology
+
+/// Finds out which streams have had no leader for a few seconds, so that clients can be told instead of kept waiting.
+/// An ordinary failover is shorter, and stays a pause.
+final class StreamOutages {
+    /// Client libraries abandon a request after ten seconds.
+    private static let threshold = Interval.seconds(4)
+    /// How long a client's request or publish may be unanswered before its stream is probed.
+    static let suspicionTime = Interval.milliseconds(500)
+
+    private unowned let broker: BrokerLoop
+    private unowned let requests: StreamRequests
+    /// When each unanswered probe was sent.
+    private var probes: [GroupID: Instant] = [:]
+
+    init(_ broker: BrokerLoop, _ requests: StreamRequests) { (self.broker, self.requests) = (broker, requests) }
+
+    /// Asks a stream's leader for a sign of life. A leader that is merely busy answers.
+    func probe(_ group: GroupID) {
+        guard probes[group] == nil else { return }
+        probes[group] = broker.now
+        requests.ask(.resolve(.next), of: group, timeout: broker.configuration.operationTimeout) { [self] _ in
+            probes[group] = nil
+        }
+    }
+
+    func isUnavailable(_ stream: QueueRecord) -> Bool {
+        guard let since = probes[stream.group] else { return lacksMajority(stream) }
+        return broker.now - since >= StreamOutages.threshold || lacksMajority(stream)
+    }
+
+    private func lacksMajority(_ stream: QueueRecord) -> Bool {
+        let node = broker.node
+        guard let members = node.topology.queue(group: stream.group)?.members else { return false }
+        let absent = members.count { member in
+            !node.isUp(member) && broker.mail.silentSince[member].map { broker.now - $0 >= Self.threshold } ?? false
+        }
+        guard absent > 0, 2 * absent >= members.count else { return false }
+        probe(stream.group)
+        // In a partial partition, the leader may reach members that this node does not.
+        return absent == members.count || probes[stream.group].map { broker.now - $0 >= Self.suspicionTime } ?? false
+    }
+}
+
+extension Refusal {
+    static func outage(of stream: QueueRecord) -> Refusal { .unavailable("stream '\(stream.name)' has no leader") }
+}

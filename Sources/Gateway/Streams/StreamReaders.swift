@@ -1,0 +1,236 @@
+import Primitives
+import StreamLog
+import Topology
+
+/// Reads chunks for the cursors of one event loop, within one memory budget.
+///
+/// Cursors at the same offset share one read, and its chunks. A read of records that exist reserves memory first, and
+/// waits for its turn if there is none. A read at the end of a stream reserves nothing, because it may stay open for
+/// hours, and its result is no larger than what publishers have just sent.
+final class StreamReaders {
+    /// While reads wait for memory, none asks for more than one block of the files.
+    private static let crowdedReadSize = 256 << 10
+    /// A read that takes longer gives its reservation back, so that a slow replica delays only its own readers.
+    private static let reservationTime = Interval.seconds(1)
+    /// How often streams whose cursors are all paused are asked where they end.
+    private static let statusInterval = Interval.seconds(2)
+
+    /// What the cursors of one stream have in common.
+    final class Stream {
+        let group: GroupID
+        /// The end of the stream and the first offset of its newest chunk, at most about two seconds ago.
+        fileprivate(set) var endOffset: UInt64 = 0
+        fileprivate(set) var lastChunkOffset: UInt64 = 0
+        fileprivate var cursors: [UInt64: StreamCursor] = [:]
+        fileprivate var reads: [UInt64: Read] = [:]
+        /// By how much a read may exceed its limit: the largest chunk of the last one. Nil before the first.
+        fileprivate var chunkSize: Int?
+
+        fileprivate init(_ group: GroupID) { self.group = group }
+
+        fileprivate func note(_ status: StreamStatus) {
+            endOffset = max(endOffset, status.nextOffset)
+            lastChunkOffset = max(lastChunkOffset, status.lastChunkOffset)
+        }
+    }
+
+    fileprivate final class Read {
+        let stream: Stream
+        let offset: UInt64
+        let size: Int
+        /// Empty once the read is over.
+        var cursors: [UInt64: StreamCursor] = [:]
+        var request: UInt64?
+        var reserved = 0
+
+        init(_ stream: Stream, from offset: UInt64, size: Int) {
+            (self.stream, self.offset, self.size) = (stream, offset, size)
+        }
+    }
+
+    private unowned let broker: BrokerLoop
+    private unowned let requests: StreamRequests
+    private let budget: Int
+    private var cache = ChunkCache()
+    private var streams: [GroupID: Stream] = [:]
+    private var reserved = 0
+    private var reservations = Ring<(read: Read, request: UInt64, since: Instant)>()
+    private var waiting = Ring<Read>()
+    /// Reads that no replica could answer. They queue up again at the next tick.
+    private var failed: [Read] = []
+    private var nextStatus = Instant.zero
+
+    init(_ broker: BrokerLoop, _ requests: StreamRequests) {
+        (self.broker, self.requests) = (broker, requests)
+        budget = broker.configuration.resourceLimits.streamReaders / max(1, broker.configuration.eventLoops)
+    }
+
+    var now: Instant { broker.now }
+
+    /// Whether there is memory for chunks that no cursor needs yet.
+    var allowsReadAhead: Bool {
+        cache.evictUnused(downTo: budget / 2 - reserved)
+        return waiting.isEmpty && cache.bytes + reserved <= budget / 2
+    }
+
+    // MARK: Cursors
+
+    func nextNumber() -> UInt64 { broker.nextNumber() }
+
+    func stream(_ group: GroupID, _ status: StreamStatus) -> Stream {
+        let stream = streams[group] ?? Stream(group)
+        streams[group] = stream
+        stream.note(status)
+        return stream
+    }
+
+    func add(_ cursor: StreamCursor, to stream: Stream) { stream.cursors[cursor.id] = cursor }
+
+    func remove(_ cursor: StreamCursor, from stream: Stream) {
+        stream.cursors[cursor.id] = nil
+        if stream.cursors.isEmpty { streams[stream.group] = nil }
+    }
+
+    /// Returns the run that holds an offset if it is in memory. Otherwise the cursor receives it later.
+    func fetch(_ offset: UInt64, of stream: Stream, size: Int, for cursor: StreamCursor) -> ChunkRun? {
+        if let run = cache.run(of: stream.group, holding: offset) { return run }
+        if let read = stream.reads[offset] {
+            read.cursors[cursor.id] = cursor
+        } else {
+            let read = Read(stream, from: offset, size: size)
+            (read.cursors[cursor.id], stream.reads[offset]) = (cursor, read)
+            enqueue(read)
+        }
+        return nil
+    }
+
+    func cancelFetch(_ offset: UInt64, of stream: Stream, for cursor: StreamCursor) {
+        guard let read = stream.reads[offset] else { return }
+        read.cursors[cursor.id] = nil
+        guard read.cursors.isEmpty else { return }
+        stream.reads[offset] = nil
+        // A read with a reservation keeps it until its answer, which is on its way, has arrived.
+        if read.reserved == 0, let request = read.request.take() { requests.cancel(request) }
+    }
+
+    func release(_ run: ChunkRun, of stream: Stream, by cursor: StreamCursor) {
+        run.readers[cursor.id] = nil
+        guard run.readers.isEmpty else { return }
+        if stream.cursors.count > 1 { cache.keepUnused(run) } else { cache.evict(run) }
+        if !waiting.isEmpty { admit() }
+    }
+
+    // MARK: Reads
+
+    private func enqueue(_ read: Read) {
+        guard read.offset < read.stream.endOffset else { return send(read, size: read.size) }
+        waiting.append(read)
+        admit()
+    }
+
+    private func admit() {
+        while let read = waiting.first {
+            if read.cursors.isEmpty {
+                waiting.popFirst()
+                continue
+            }
+            if let run = cache.run(of: read.stream.group, holding: read.offset) {
+                waiting.popFirst()
+                hand(run, toCursorsOf: read)
+                continue
+            }
+            let size = waiting.count > 1 ? min(read.size, StreamReaders.crowdedReadSize) : read.size
+            let needed = size + (read.stream.chunkSize ?? budget / 4)
+            cache.evictUnused(downTo: budget - reserved - needed)
+            let used = cache.bytes + reserved
+            guard used + needed <= budget || used <= budget / 2 else { return }
+            waiting.popFirst()
+            (read.reserved, reserved) = (needed, reserved + needed)
+            send(read, size: size)
+        }
+    }
+
+    private func send(_ read: Read, size: Int) {
+        let request = requests.ask(
+            .read(from: read.offset, byteLimit: size), of: read.stream.group, repeats: read.reserved == 0
+        ) { [self] result in
+            read.request = nil
+            endReservation(of: read)
+            switch result {
+            case .success(.chunks(let chunks, let status)): receive(chunks, status, for: read)
+            case .failure(.streamDeleted): end(read.stream)
+            case .success, .failure(.timedOut): failed.append(read)
+            }
+            admit()
+        }
+        read.request = request
+        if read.reserved > 0 { reservations.append((read, request, now)) }
+    }
+
+    private func endReservation(of read: Read) { (reserved, read.reserved) = (reserved - read.reserved, 0) }
+
+    private func receive(_ chunks: [StreamChunk], _ status: StreamStatus, for read: Read) {
+        read.stream.note(status)
+        guard !read.cursors.isEmpty else { return }
+        guard let run = ChunkRun(chunks, of: read.stream.group, from: read.offset, now: now) else {
+            return enqueue(read)
+        }
+        read.stream.chunkSize = chunks.lazy.map(\.footprint).max()
+        cache.insert(run)
+        hand(run, toCursorsOf: read)
+    }
+
+    private func hand(_ run: ChunkRun, toCursorsOf read: Read) {
+        let cursors = read.cursors.values.sorted { $0.id < $1.id }
+        (read.cursors, read.stream.reads[read.offset]) = ([:], nil)
+        for cursor in cursors { cursor.receive(run) }
+        for cursor in cursors { cursor.onChunks?() }
+    }
+
+    private func end(_ stream: Stream) {
+        for cursor in stream.cursors.values.sorted(by: { $0.id < $1.id }) { cursor.streamDeleted() }
+    }
+
+    // MARK: Events
+
+    private var streamsInOrder: [Stream] { streams.values.sorted { $0.group < $1.group } }
+
+    func metadataChanged() {
+        let deleted = streams.values.filter { broker.node.topology.queue(group: $0.group) == nil }
+        for stream in deleted.sorted(by: { $0.group < $1.group }) { end(stream) }
+    }
+
+    func tick(now: Instant) {
+        while let first = reservations.first,
+            first.read.reserved == 0 || now - first.since >= StreamReaders.reservationTime
+        {
+            reservations.popFirst()
+            if first.read.request ?? first.request == first.request { endReservation(of: first.read) }
+        }
+        for read in failed { waiting.append(read) }
+        failed = []
+        cache.evictUnused(downTo: 0)
+        admit()
+        if !waiting.isEmpty || cache.bytes > budget { evictFromReaders(now: now) }
+        if now >= nextStatus { refreshStatus(now: now) }
+    }
+
+    private func evictFromReaders(now: Instant) {
+        for run in cache.evictable(now: now) where !waiting.isEmpty || cache.bytes > budget {
+            let cursors = run.readers.values.sorted { $0.id < $1.id }
+            cache.evict(run)
+            for cursor in cursors { cursor.lose(run) }
+            admit()
+        }
+    }
+
+    /// Keeps the lag of paused consumers current. A read at the end of a stream does that by itself.
+    private func refreshStatus(now: Instant) {
+        nextStatus = now + StreamReaders.statusInterval
+        for stream in streamsInOrder where stream.reads[stream.endOffset] == nil {
+            requests.ask(.read(from: 0, byteLimit: 0), of: stream.group, timeout: StreamReaders.statusInterval) {
+                if case .success(.chunks(_, let status)) = $0 { stream.note(status) }
+            }
+        }
+    }
+}
