@@ -122,5 +122,7 @@ def test_a_link_that_was_cut_off_while_it_was_full_asks_for_fewer_messages(warre
     time.sleep(2)
     link.cut()
     link.restore()
+    shovel.wait_until(reason="taken its messages back")
+    node.take(name, 2)
     wait_for(lambda: prefetch_counts() == [1], describe=prefetch_counts)
     assert shovel.status()["pending"] <= 4

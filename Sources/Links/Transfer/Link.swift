@@ -47,6 +47,7 @@ package final class Link {
     /// The fingerprint of the last message that nothing but this link can identify.
     private var lastFingerprint: UInt64
     private var retries = RetrySchedule()
+    private var recovery = SourceRecovery()
     private var loopGuard: LoopGuard?
     /// The link has asked for its source's length, and has no answer yet.
     private var isAsking = false
@@ -106,7 +107,9 @@ package final class Link {
         guard phase == .running else { return }
         let state = state
         let held = state == .refused ? target.connection?.refusalReason : blockedReason
-        let reasons = [source.failure ?? target.failure ?? loopGuard?.problem ?? held, keeper.problem].compactMap { $0 }
+        let kept = window.hasKeptMessages ? "the source has taken its messages back while the target was stalled" : nil
+        let cause = source.failure ?? target.failure ?? loopGuard?.problem ?? held
+        let reasons = [cause, keeper.problem, kept].compactMap { $0 }
         reporter.report(state, reason: reasons.isEmpty ? nil : reasons.joined(separator: "; "))
     }
 
@@ -122,9 +125,10 @@ package final class Link {
     private func adjustIntake() {
         let connection = source.prepared
         let load = LinkIntake.Load(count: window.count, bytes: window.bytes, partial: connection?.partialBytes ?? 0)
-        let isOpen = connection != nil && (options.amqp10Source == nil ? alarm == nil : isTargetReady)
+        let isOpen =
+            connection != nil && !window.hasKeptMessages && (options.amqp10Source == nil ? alarm == nil : isTargetReady)
         intake.update(load, isOpen: isOpen, mayBorrow: !context.broker.isShortOfMemory, at: context.now)
-        if phase == .running { connection?.setPrefetch(intake.prefetch) }
+        if phase == .running { connection?.setPrefetch(recovery.limit(prefetch: intake.prefetch)) }
         connection?.setReading(isReading)
     }
 
@@ -190,16 +194,20 @@ package final class Link {
                 advance()
             }
         }
-        // A Warren source would requeue what the link still holds from its previous consumer.
-        guard consumer == .none, wantsMessages, window.isEmpty, let queue else { return }
+        guard wantsMessages, let queue else { return }
+        if consumer == .active && recovery.isConsumerOutdated { return consume(queue, on: connection) }
+        guard consumer == .none else { return }
         // An AMQP 1.0 source is attached at once, without credit, which keeps its queue from expiring.
-        guard options.amqp10Source != nil || (isTargetReady && intake.prefetch > 0) else { return }
-        consumer = .changing
+        // A Warren source would requeue what the link still holds from its previous AMQP 0-9-1 consumer.
+        guard options.amqp10Source != nil || (window.isEmpty && isTargetReady && intake.prefetch > 0) else { return }
         consume(queue, on: connection)
     }
 
     private func consume(_ queue: SourceQueue, on connection: any EndConnection) {
         var queue = queue
+        consumer = .changing
+        // A consumer that will be replaced leaves the tag to its successor.
+        if recovery.beginConsumer(connection.control) { queue.consumerTag = "" }
         stream?.resume(&queue.consumerArguments)
         if connection.supportsLinks {
             queue.consumerArguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token))
@@ -220,7 +228,10 @@ package final class Link {
         guard window.count + messages.count <= 2 * Int(options.prefetch) else {
             return connection.fail("the broker delivers more messages than the prefetch count allows")
         }
-        for index in messages.indices { messages[index].fingerprint = fingerprint(of: messages[index]) }
+        recovery.received(count: messages.count)
+        for index in messages.indices {
+            (messages[index].fingerprint, messages[index].receivedAt) = (fingerprint(of: messages[index]), lastDelivery)
+        }
         role.rewrite(&messages, from: connection.uri, to: target.uri)
         if context.planted(.dropsRedeliveries) && !connection.supportsLinks {
             for index in messages.indices where messages[index].isRedelivered { messages[index].isDropped = true }
@@ -379,13 +390,22 @@ extension Link: LinkConnectionOwner {
         advance()
     }
 
+    private func resetWindow(afterFailureOf source: any EndConnection) {
+        // Neither a stream nor a Warren queue that knows the link counts failed deliveries.
+        let mayCount = stream?.isStream != true && !source.supportsLinks
+        guard mayCount || window.hasKeptMessages else { return window.resetSource() }
+        let unread = intake.isReading ? 0 : max(0, Int(recovery.limit(prefetch: intake.prefetch)) - window.count)
+        let isStalled = !isTargetReady || window.isRefused || retries.isBackingOff || loopGuard?.problem != nil
+        recovery.sourceFailed(&window, isTargetStalled: isStalled, unread: unread, at: context.now)
+    }
+
     func failed(_ connection: any EndConnection, _ reason: String) {
         let delay: Interval?
         if connection === source.connection {
             delay = source.noteFailure(reason, at: context.now)
             intake.sourceFailed(whileConsuming: consumer != .none, at: context.now)
             stream?.sourceFailed(reason)
-            window.resetSource()
+            resetWindow(afterFailureOf: connection)
             consumer = .none
         } else {
             delay = target.noteFailure(reason, at: context.now)

@@ -115,7 +115,7 @@ package struct TransferWindow {
     }
 
     /// Removes the messages that can be acknowledged, and returns the last one's delivery tag and how many of them
-    /// were first deliveries.
+    /// were first deliveries. Kept messages are removed without a result.
     package mutating func takeAcknowledgement() -> (tag: UInt64, count: Int, fresh: Int)? {
         var count = 0
         while count < slots.count && slots[count].state == .confirmed { count += 1 }
@@ -128,7 +128,7 @@ package struct TransferWindow {
         }
         base += count
         cursor = max(cursor, base)
-        return count == 0 ? nil : (tag, count, fresh)
+        return tag == 0 ? nil : (tag, count, fresh)
     }
 
     /// Starts a round after a refusal. No publish may be in flight.
@@ -154,4 +154,21 @@ package struct TransferWindow {
         (base, cursor) = (end, end)
         (messages, slots, bytes, pending) = (Ring(), Ring(), 0, 0)
     }
+
+    /// As `resetSource`, but keeps the oldest unconfirmed message, and those that were redeliveries, because this
+    /// failure may have taken them over the source's delivery limit.
+    package mutating func resetSourceKeepingEndangered() {
+        var kept: [LinkMessage] = []
+        for index in 0..<slots.count where slots[index].state != .confirmed {
+            if kept.isEmpty || messages[index].isRedelivered { kept.append(messages[index]) }
+        }
+        resetSource()
+        for var message in kept {
+            (message.deliveryTag, message.isRedelivered) = (0, true)
+            append(message)
+        }
+    }
+
+    /// Whether the messages are from a source connection that is gone. No others are added until they have left.
+    package var hasKeptMessages: Bool { messages.first?.isKept == true }
 }

@@ -279,6 +279,7 @@ extension AMQP10EndConnection: LinkSocketDelegate {
             lastTag += 1
             var message = LinkMessage()
             (message.format, message.body, message.deliveryTag) = (.amqp10, payload, lastTag)
+            message.isRedelivered = payload.hasFailedDeliveries
             deliveries.append(message)
         }
         if let failure {
@@ -313,6 +314,20 @@ extension AMQP10EndConnection: LinkSocketDelegate {
         case .closed(let error): return error?.line ?? "the broker closed the connection"
         }
         return nil
+    }
+}
+
+extension Bytes {
+    /// Whether this AMQP 1.0 message begins with a header whose `delivery-count` is not zero.
+    fileprivate var hasFailedDeliveries: Bool {
+        withUnsafeBytes { buffer in
+            var reader = ByteReader(buffer)
+            guard (try? MessageSection(reading: &reader)) == .header,
+                case .list(let fields)? = try? reader.readAMQP10Value(),
+                case .uint(let count)? = fields.dropFirst(HeaderField.deliveryCount.rawValue).first
+            else { return false }
+            return count > 0
+        }
     }
 }
 

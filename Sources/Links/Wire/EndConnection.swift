@@ -33,6 +33,7 @@ protocol EndConnection: AnyObject {
     func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void)
     /// Sets the most messages that the source may deliver without an acknowledgement. It must precede `consume`.
     func setPrefetch(_ count: UInt16)
+    /// An AMQP 0-9-1 end then cancels its previous consumer. In this order, an auto-delete queue stays.
     func consume(from queue: SourceQueue, done: @escaping () -> Void)
     /// Asks for no more messages. Those that were delivered can still be acknowledged.
     func cancelConsumer(done: @escaping () -> Void)

@@ -47,13 +47,19 @@ extension LinkConnection: EndConnection {
         if !supportsLinks { consume.arguments[LinkFrame.streamArgument] = nil }
         call(.basicConsume(consume)) { [self] reply in
             guard case .basicConsumeOk(let accepted) = reply else { return fail("unexpected \(reply.name)") }
+            let previous = consumerTag
             consumerTag = accepted.consumerTag
-            done()
+            if previous.isEmpty {
+                done()
+            } else {
+                call(.basicCancel(BasicCancel(consumerTag: previous))) { _ in done() }
+            }
         }
     }
 
     func cancelConsumer(done: @escaping () -> Void) {
         call(.basicCancel(BasicCancel(consumerTag: consumerTag))) { _ in done() }
+        consumerTag = ""
     }
 
     func closeSource(then done: @escaping () -> Void) {

@@ -16,7 +16,9 @@ package struct LinkMessage: Sendable {
     var mayBeStored = false
     /// Set by a role for a message that is acknowledged at the source without being forwarded.
     package var isDropped = false
+    /// Zero once the source has taken the message back.
     package var deliveryTag: UInt64 = 0
+    package var receivedAt = Instant.zero
     /// The exchange and the routing key that the target stores in place of those that it routes by.
     var origin: (exchange: Bytes, key: Bytes)?
     /// What a Warren source calls the message, also when it delivers it again.
@@ -26,5 +28,7 @@ package struct LinkMessage: Sendable {
 
     package init() {}
 
+    /// Whether the link forwards the message although it can no longer acknowledge it.
+    var isKept: Bool { deliveryTag == 0 }
     var size: Int { properties.count + body.count }
 }

@@ -1,0 +1,118 @@
+"""A link whose target is stalled does not use up the delivery limit of its source."""
+import contextlib
+
+import pika
+import pytest
+
+from amqp10 import queue_address
+from peers import RabbitMQCluster, WarrenCluster, wait_for
+from shovels import Shovel, collect, numbered
+
+LONG = pytest.mark.long
+FULL = {"max-length": 1, "overflow": "reject-publish"}
+
+
+@pytest.fixture(scope="module")
+def warren(tmp_path_factory):
+    with WarrenCluster(tmp_path_factory.mktemp("warren")) as cluster:
+        yield cluster[0]
+
+
+@pytest.fixture(scope="module")
+def impatient_rabbitmq(tmp_path_factory):
+    cluster = RabbitMQCluster(tmp_path_factory.mktemp("rabbitmq"), 1, "consumer_timeout = 1000", name="impatient")
+    (cluster[0].directory / "advanced.config").write_text("[{rabbit, [{channel_tick_interval, 200}]}].\n")
+    with cluster:
+        yield cluster[0]
+
+
+@contextlib.contextmanager
+def full_queue(warren, queue):
+    warren.put(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": FULL})
+    warren.declare(queue)
+    warren.publish(queue, [b"first"])
+    yield
+    warren.delete(f"policies/%2F/{queue}")
+
+
+def outlast_timeouts(source, queue, arguments, count):
+    """Waits until the broker has ended this many consumers of another queue, one after the other."""
+    source.declare(queue, arguments)
+    source.publish(queue, numbered(0, count))
+    for _ in range(count):
+        with contextlib.suppress(pika.exceptions.ChannelClosedByBroker), source.channel() as channel:
+            channel.basic_qos(prefetch_count=1)
+            for method, _, _ in channel.consume(queue, inactivity_timeout=30):
+                assert method is not None, "the consumer did not time out"
+
+
+@LONG
+@pytest.mark.parametrize(("origin", "protocol"), [
+    ("warren", "amqp10"), ("warren", "amqp091"), ("impatient_rabbitmq", "amqp091")])
+def test_consumer_timeouts_drop_nothing_while_the_target_is_full(request, warren, name, origin, protocol):
+    source, moved = request.getfixturevalue(origin), f"{name}-moved"
+    timeout = {"x-consumer-timeout": 500, "x-delivery-limit-action": "drop"} if source is warren else {}
+    source.declare(name, {"x-delivery-limit": 1} | timeout)
+    source.publish(name, numbered(0, 20))
+    end = {"src_queue": name} if protocol == "amqp091" else {
+        "src_protocol": protocol, "src_address": queue_address(name)}
+    with contextlib.ExitStack() as stack:
+        with full_queue(warren, moved):
+            shovel = stack.enter_context(Shovel(warren, name, source.uri(), dest_queue=moved, **end))
+            shovel.wait_until(detailed_state="refused")
+            outlast_timeouts(source, f"{name}-clock", timeout, 4)
+        wait_for(lambda: warren.depth(moved) >= 21, describe=lambda: (warren.depth(moved), shovel.status()))
+        assert len(collect(warren, moved, numbered(0, 20))) <= 22
+
+
+def test_lost_connections_drop_nothing_while_the_target_takes_few_messages(warren, rabbitmq, proxy, name):
+    link = proxy(rabbitmq.amqp)
+    rabbitmq.declare(name, {"x-delivery-limit": 1})
+    rabbitmq.publish(name, numbered(0, 30))
+    received = []
+    with contextlib.ExitStack() as stack:
+        with full_queue(warren, name):
+            source = rabbitmq.uri(port=link.port)
+            shovel = stack.enter_context(
+                Shovel(warren, name, source, src_queue=name, dest_queue=name, src_prefetch_count=20))
+            shovel.wait_until(detailed_state="refused", pending=20)
+            for _ in range(3):
+                link.cut()
+                shovel.wait_until(state="terminated")
+                link.restore()
+                forwarded = shovel.wait_until(detailed_state="refused")["forwarded"]
+                received += [body for _, _, body in warren.take(name, 3)]
+                wait_for(lambda least=forwarded + 3: shovel.status()["forwarded"] >= least)
+                shovel.wait_until(detailed_state="refused")
+        missing = set(numbered(0, 30)) - set(received)
+        wait_for(lambda: warren.depth(name) >= len(missing), describe=lambda: (missing, shovel.status()))
+        received += collect(warren, name, missing)
+        assert len(received) <= 1 + 30 + 3
+
+        def prefetch_counts():
+            return [one["prefetch_count"] for one in rabbitmq.get(f"queues/%2F/{name}").get("consumer_details", [])]
+
+        wait_for(lambda: prefetch_counts() == [20], describe=prefetch_counts)
+
+
+@pytest.mark.parametrize(("origin", "protocol"), [("rabbitmq", "amqp091"), ("warren", "amqp10")])
+def test_a_link_forwards_the_messages_whose_last_delivery_it_had(request, warren, proxy, name, origin, protocol):
+    source, moved = request.getfixturevalue(origin), f"{name}-moved"
+    link = proxy(source.amqp)
+    source.declare(name, {"x-delivery-limit": 1} | ({"x-delivery-limit-action": "drop"} if source is warren else {}))
+    source.publish(name, numbered(0, 10))
+    with source.channel() as channel:
+        for tag in [channel.basic_get(name)[0].delivery_tag for _ in range(10)]:
+            channel.basic_reject(tag)
+    wait_for(lambda: source.depth(name) == 10)
+    end = {"src_queue": name} if protocol == "amqp091" else {
+        "src_protocol": protocol, "src_address": queue_address(name)}
+    with contextlib.ExitStack() as stack:
+        with full_queue(warren, moved):
+            shovel = stack.enter_context(Shovel(warren, name, source.uri(port=link.port), dest_queue=moved, **end))
+            shovel.wait_until(detailed_state="refused", pending=10)
+            link.cut()
+            shovel.wait_until(state="terminated")
+            link.restore()
+        wait_for(lambda: warren.depth(moved) >= 11, describe=lambda: (warren.depth(moved), shovel.status()))
+        collect(warren, moved, numbered(0, 10))
