@@ -8,11 +8,15 @@ import Primitives
 /// A passive declaration counts as a use of a queue, except for RabbitMQ's quorum queues. On RabbitMQ the keeper
 /// therefore also adds a consumer without credit, as long as the queue has no other. That consumer gets no message, so
 /// neither the consumer timeout nor the delivery limit applies.
+///
+/// A declaration does not count the consumers that wait behind a single active one. The keeper's consumer therefore has
+/// the lowest priority on RabbitMQ 4. Version 3 ignores that, so there it is replaced regularly to let others pass.
 final class SourceKeeper {
     private static let interval = Interval.milliseconds(500)
     /// A link often waits for a moment.
     private static let delay = Interval.milliseconds(200)
     private static let retryDelay = Interval.seconds(2)
+    private static let replacementInterval = Interval.seconds(2)
 
     private let name: String
     private let context: LinkContext
@@ -26,6 +30,7 @@ final class SourceKeeper {
     /// The connection of the consumer without credit.
     private var holder: (connection: any EndConnection, isConsuming: Bool)?
     private var nextAttempt = Instant.zero
+    private var nextReplacement = Instant.zero
 
     /// Why the queue is not protected.
     private(set) var problem: String?
@@ -76,11 +81,13 @@ final class SourceKeeper {
             guard case .queueDeclareOk(let found) = reply, let version = source.serverProperties.rabbitMQVersion,
                 !queue.hasPrefix("amq.gen-"), found.consumerCount <= (holder?.isConsuming == true ? 1 : 0)
             else {
-                // The keeper must not be a queue's single active consumer while another one waits.
                 if holder?.isConsuming == true { holder.take()?.connection.leave(context) }
                 return problem = nil
             }
             if holder == nil && context.now >= nextAttempt { hold(queue, at: source.uri, version: version) }
+            if version < 4, let holder, holder.isConsuming, context.now >= nextReplacement {
+                consume(queue, on: holder.connection)
+            }
         }
     }
 
@@ -96,6 +103,18 @@ final class SourceKeeper {
         holder = (AMQP10EndConnection(to: uri, address: address, name: name, context, owner: self), false)
     }
 
+    private func consume(_ queue: String, on connection: any EndConnection) {
+        // Version 3 takes the credit of an AMQP 0-9-1 consumer from `x-credit`.
+        let arguments: FieldTable =
+            connection is LinkConnection
+            ? ["x-credit": .table(["credit": .int64(0), "drain": false])] : ["x-priority": .int64(Int64(Int32.min))]
+        holder?.isConsuming = false
+        connection.consume(from: SourceQueue(queue, consumerArguments: arguments)) { [self] in
+            holder?.isConsuming = true
+            (problem, nextReplacement) = (nil, context.now + SourceKeeper.replacementInterval)
+        }
+    }
+
     private func note(_ reason: String) {
         problem = "the source queue may expire while the link waits: \(reason)"
         nextAttempt = context.now + SourceKeeper.retryDelay
@@ -108,13 +127,8 @@ extension SourceKeeper: LinkConnectionOwner {
             substitute?.isOpen = true
             return
         }
-        // Version 3 takes the credit of an AMQP 0-9-1 consumer from this argument.
-        let credit: FieldTable = ["x-credit": .table(["credit": .int64(0), "drain": false])]
         connection.setPrefetch(0)
-        connection.consume(from: SourceQueue(queue, consumerArguments: credit)) { [self] in
-            holder?.isConsuming = true
-            problem = nil
-        }
+        consume(queue, on: connection)
     }
 
     func failed(_ connection: any EndConnection, _ reason: String) {
