@@ -56,6 +56,19 @@ def test_a_shovel_from_an_exchange_does_not_feed_itself(warren, channel, name, p
     assert warren.depth(f"{name}-copies") == 1
 
 
+def test_a_ring_of_shovels_is_held_only_while_it_makes_copies(warren, channel, name):
+    channel.queue_declare(f"{name}-next", durable=True)
+    channel.queue_bind(f"{name}-next", name, "k")
+    with (Shovel(warren, f"{name}-back", src_queue=f"{name}-next", dest_queue=name) as back,
+          Shovel(warren, name, src_queue=name, dest_exchange=name, dest_exchange_key="k") as shovel):
+        back.wait_until(state="running")
+        warren.publish(name, [b"held"])
+        shovel.wait_until(state="terminated", reason=LOOP, forwarded=0, pending=1)
+        assert warren.depth(f"{name}-copies") == 0
+        channel.queue_unbind(f"{name}-copies", name, "#")
+        wait_for(lambda: back.status()["forwarded"] >= 3)
+
+
 def test_only_a_message_that_would_return_is_held(warren, channel, name):
     channel.queue_bind(name, name, "back")
     with Shovel(warren, name, src_queue=name, dest_exchange=name) as shovel:

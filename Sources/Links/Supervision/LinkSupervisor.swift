@@ -119,6 +119,7 @@ package final class LinkSupervisor {
             slots = Dictionary(plans.map { ($0.slot, $0.plan) }) { first, _ in first }.map { ($0.key, $0.value) }
                 .sorted { $0.slot < $1.slot }
             placement = LinkPlacement(in: node.topology)
+            context.localShovels = LocalShovels(plans.map(\.plan))
             isResponsible = slots.contains { epoch(of: $0.slot) != nil }
         }
         if !isStopped {

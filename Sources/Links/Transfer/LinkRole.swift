@@ -88,6 +88,8 @@ package final class LinkContext {
     private let dialer: any LinkDialer
     let budget: LinkBudget
     private var lastNumber: UInt64 = 0
+    /// Replaced whenever the definitions have changed.
+    var localShovels = LocalShovels()
     /// What has changed since the last call of `LinkRole.update`.
     var bindingChanges = BindingChanges()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.

@@ -6,8 +6,8 @@ import Messages
 import Primitives
 import Topology
 
-/// Finds the messages that a shovel within one virtual host would publish to its own source queue. They would come
-/// back for ever, and leave a copy in each other queue on their way.
+/// Finds the messages that a shovel within this cluster would publish to its own source queue, directly or through
+/// other shovels. They would come back for ever, and leave a copy in each other queue on their way.
 ///
 /// Each message is routed before it is sent, because the route depends on the message and on the present bindings.
 struct LoopGuard {
@@ -16,12 +16,21 @@ struct LoopGuard {
     /// A route that is known not to loop is remembered, up to this many.
     private static let cacheLimit = 256
 
-    private struct Route: Hashable {
-        var exchange: Bytes
-        var key: Bytes
+    /// The most steps that are followed through other shovels.
+    private static let stepLimit = 256
+
+    private typealias Route = LocalShovels.Route
+
+    /// A message in a queue on its way.
+    private struct Step: Hashable {
+        var queue: GroupID
+        var route: Route
+        /// Whether an exchange has routed it to several queues so far.
+        var isCopied: Bool
     }
 
-    private let vhost: String
+    private let sourceVhost: String
+    private let targetVhost: String
     private let source: String
     private let isSourceAnAddress: Bool
     /// What an AMQP 1.0 target's address means.
@@ -30,16 +39,15 @@ struct LoopGuard {
     private var harmless: Set<Route> = []
     /// The version of the metadata for which `harmless` and `problem` hold.
     private var screenedAt: LogIndex?
+    private var shovels: LocalShovels
 
     /// Why the shovel holds a message back; nil if it does not.
     private(set) var problem: String?
 
-    /// Fails unless a shovel without a limit has both ends in the same virtual host of this cluster.
+    /// Fails unless a shovel without a limit has both ends in this cluster.
     init?(from: LinkURI, queue: SourceQueue, to: LinkURI, _ options: LinkOptions, _ context: LinkContext) {
-        vhost = from.vhost ?? "/"
-        guard options.mayLoop, from.host == nil, to.host == nil, vhost.hasSameBytes(as: to.vhost ?? "/") else {
-            return nil
-        }
+        guard options.mayLoop, from.host == nil, to.host == nil else { return nil }
+        (sourceVhost, targetVhost, shovels) = (from.vhost ?? "/", to.vhost ?? "/", context.localShovels)
         (source, isSourceAnAddress, self.context) = (queue.name, options.amqp10Source != nil, context)
         targetRoute = options.amqp10Target.flatMap(AMQP10Address.route)
     }
@@ -47,8 +55,8 @@ struct LoopGuard {
     /// Lets the window send its messages up to the first one that would loop.
     mutating func screen(_ window: inout TransferWindow) {
         let version = context.broker.node.topology.lastApplied
-        let hasChanged = version != screenedAt
-        if hasChanged { (harmless, screenedAt) = ([], version) }
+        let hasChanged = version != screenedAt || shovels !== context.localShovels
+        if hasChanged { (harmless, screenedAt, shovels) = ([], version, context.localShovels) }
         guard hasChanged || problem == nil || !window.isHoldingBack else { return }
         problem = nil
         window.admit(again: hasChanged) { !loops($0) }
@@ -57,16 +65,20 @@ struct LoopGuard {
     private mutating func loops(_ message: LinkMessage) -> Bool {
         let route = route(of: message)
         // The target removes `BCC`, so that header can return a message only once.
-        let otherKeys = route.exchange.isEmpty ? [] : message.routingKeys(inHeader: "CC")
-        guard !otherKeys.isEmpty || !harmless.contains(route) else { return false }
-        let (exchange, sources) = (String(decoding: route.exchange), sourceQueues)
+        let otherKeys = message.routingKeys(inHeader: "CC")
+        guard !otherKeys.isEmpty || !harmless.contains(route) || message.origin != nil else { return false }
+        let exchange = String(decoding: route.exchange)
         for _ in 0..<LoopGuard.trials {
-            let routing = context.broker.routeInternally(to: exchange, in: vhost, key: route.key, otherKeys: otherKeys)
-            {
-                message.routingProperties
+            var isCacheable = true
+            let doesReturn = returns(message, sentWith: route) { route, vhost in
+                let routing = context.broker.routeInternally(
+                    to: String(decoding: route.exchange), in: vhost, key: route.key,
+                    otherKeys: route.exchange.isEmpty ? [] : otherKeys
+                ) { message.routingProperties }
+                if routing?.isCacheable == false { isCacheable = false }
+                return routing?.queues ?? []
             }
-            let (queues, isCacheable) = (routing?.queues ?? [], routing?.isCacheable ?? true)
-            guard !sources.isEmpty, sources.allSatisfy(queues.contains) else {
+            guard doesReturn else {
                 if harmless.count == LoopGuard.cacheLimit { harmless = [] }
                 if isCacheable { harmless.insert(route) }
                 return false
@@ -77,6 +89,30 @@ struct LoopGuard {
             "exchange '\(exchange)' routes the key '\(String(decoding: route.key))' back to the shovel's source, so "
             + "the message would circle for ever; change the bindings or the shovel's destination"
         return true
+    }
+
+    /// Whether the message reaches the source at once, or is copied in a ring of shovels that leads back there.
+    private func returns(
+        _ message: LinkMessage, sentWith first: Route, routing: (Route, _ vhost: String) -> [GroupID]
+    ) -> Bool {
+        let (sources, queues) = (sourceQueues, routing(first, targetVhost))
+        guard !sources.isEmpty else { return false }
+        if sources.allSatisfy(queues.contains) { return true }
+        let stored = message.origin.map { Route(exchange: $0.exchange, key: $0.key) } ?? first
+        var steps = queues.map { Step(queue: $0, route: stored, isCopied: queues.count > 1) }
+        var visited = Set<Step>()
+        while visited.count < LoopGuard.stepLimit, let step = steps.popLast() {
+            guard let hop = shovels.hop(from: step.queue, in: context.broker.node.topology),
+                visited.insert(step).inserted
+            else { continue }
+            let route = hop.route(ofMessageWith: step.route)
+            if step.isCopied && route == first && sources.contains(step.queue) { return true }
+            let next = routing(route, hop.vhost)
+            steps += next.map {
+                Step(queue: $0, route: hop.keepsRouting ? step.route : route, isCopied: step.isCopied || next.count > 1)
+            }
+        }
+        return false
     }
 
     private func route(of message: LinkMessage) -> Route {
@@ -90,7 +126,7 @@ struct LoopGuard {
     /// The source queue. An AMQP 1.0 source that names an exchange has a queue with an unknown name, which is reached
     /// if all queues with its binding are.
     private var sourceQueues: [GroupID] {
-        let topology = context.broker.node.topology
+        let (topology, vhost) = (context.broker.node.topology, sourceVhost)
         guard let (exchange, key) = isSourceAnAddress ? AMQP10Address.route(of: source) : ("", source) else {
             return []
         }

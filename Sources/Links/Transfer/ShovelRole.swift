@@ -34,12 +34,13 @@ final class ShovelRole: LinkRole {
         }
         options.streamSource = StreamSource(definition)
         self.options = options
-        if case .exchange(let exchange, let key) = definition.source {
-            let suffix = token ^ UInt64(CRC32C.checksum(Bytes("\(exchange)\0\(key)")))
-            bufferName = "shovel: \(id.name.clipped(toBytes: 200)) \(String(suffix, radix: 16))"
-        } else {
-            bufferName = nil
-        }
+        bufferName = ShovelRole.bufferName(id, token: token, definition.source)
+    }
+
+    static func bufferName(_ id: LinkID, token: UInt64, _ source: ShovelDefinition.Source) -> String? {
+        guard case .exchange(let exchange, let key) = source else { return nil }
+        let suffix = token ^ UInt64(CRC32C.checksum(Bytes("\(exchange)\0\(key)")))
+        return "shovel: \(id.name.clipped(toBytes: 200)) \(String(suffix, radix: 16))"
     }
 
     var wantsMessages: Bool { true }
