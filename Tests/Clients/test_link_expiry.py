@@ -36,9 +36,9 @@ def link_queue(source, name):
 
 
 @pytest.mark.parametrize(("origin", "kind", "protocol"), [
-    ("rabbitmq", "quorum", "amqp091"),
+    pytest.param("rabbitmq", "quorum", "amqp091", marks=LONG),
     pytest.param("rabbitmq", "classic", "amqp091", marks=LONG),
-    pytest.param("warren", "quorum", "amqp091", marks=LONG),
+    ("warren", "quorum", "amqp091"),
     pytest.param("warren", "quorum", "amqp10", marks=LONG)])
 def test_a_queue_outlasts_an_absent_target(request, warren, proxy, name, origin, kind, protocol):
     source, away = request.getfixturevalue(origin), proxy(warren.amqp)
@@ -58,6 +58,7 @@ def test_a_queue_outlasts_an_absent_target(request, warren, proxy, name, origin,
     assert not any("x-delivery-count" in (properties.headers or {}) for _, properties, _ in moved)
 
 
+@LONG
 def test_the_queue_of_an_exchange_outlasts_an_absent_target(warren, proxy, name):
     away = proxy(warren.amqp)
     away.cut()

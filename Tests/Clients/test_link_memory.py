@@ -71,6 +71,7 @@ def test_many_backlogs_move_within_a_small_limit(request, warren_cluster, name, 
     assert peak_memory(node) < 192 * MIB * 3 // 2
 
 
+@pytest.mark.long
 def test_stalled_links_hold_no_more_than_the_budget_and_stop_no_other(warren_cluster, name):
     node, source = limited(warren_cluster, 128), warren_cluster(1, name="source")[0]
     queues = [f"{name}-{number}" for number in range(9)]
