@@ -168,7 +168,7 @@ def test_a_backlog_moves_to_small_nodes_through_a_killed_one(
 
         def has_begun():
             status, copy = survivor.ask("GET", f"queues/{name}/s1/copy")
-            return status == 200 and copy["copied_offset"] and migration.shovels(survivor)
+            return status == 200 and copy.get("copied_offset") and migration.shovels(survivor)
 
         migration.timeout = 90 + queues * messages // 50
         migration.start(*options)
