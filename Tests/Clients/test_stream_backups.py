@@ -5,6 +5,7 @@ import random
 import subprocess
 import threading
 
+import pytest
 from peers import wait_for
 from single import BINARY, free_port
 from stream_clients import read, send, stream_client, tracking
@@ -75,9 +76,11 @@ def test_a_history_is_restored_with_its_offsets_and_times(warren_cluster, tmp_pa
     assert (source.get(path), source.depth("jobs")) == (history, 1)
 
 
+@pytest.mark.long
 def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_path):
     source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"
-    bodies = [random.Random(number).randbytes(50_000) for number in range(40)]
+    # The damaged messages are lost only once the log has released them, which takes this many more.
+    bodies = [random.Random(number).randbytes(250_000) for number in range(160)]
     source.declare("log", STREAM)
     for body in bodies:
         source.publish("log", [body])
@@ -92,13 +95,13 @@ def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_pat
 
     errors = warren(source, "backup", file, status=1).stderr
     first, last = (int(word) for word in errors.partition("lacks offsets")[2].split()[:3:2])
-    assert 0 < first <= last < 39 and "of queue 'log' in vhost '/'" in errors
+    assert 0 < first <= last < 159 and "of queue 'log' in vhost '/'" in errors
     wait_for(lambda: source.get("queues/%2F/log").get("missing_messages"))
     warren(source, "stream", "give-up", "log", "--from", first, "--to", last)
     assert f"lacks offsets {first} to {last}" in warren(source, "backup", tmp_path / "later").stderr
     kept = [(offset, body) for offset, body in enumerate(bodies) if not first <= offset <= last]
     assert warren(target, "restore", file).stdout == f"2 queues, {len(kept) + 1} messages\n"
     target.publish("log", [b"new"])
-    assert read(target, "log", len(kept) + 1) == [*kept, (40, b"new")]
+    assert read(target, "log", len(kept) + 1) == [*kept, (160, b"new")]
     assert target.take("jobs", 1)[0][2] == b"job"
     assert warren(target, "backup", file).stdout == f"2 queues, {len(kept) + 1} messages\n"
