@@ -102,6 +102,7 @@ def test_a_redelivery_is_not_taken_for_an_identical_message(route, name):
             for body, priority in ((b"add 1", 5), (b"report", 0)):
                 source.basic_publish("", name, body, pika.BasicProperties(priority=priority))
                 assert next(arrivals)[2] == body
+            shovel.wait_until(forwarded=2)
             way.link.black_hole()
             source.basic_publish("", name, b"add 1", pika.BasicProperties(priority=5))
             way.link.cut()
