@@ -5,6 +5,7 @@ import pathlib
 import re
 import socket
 import struct
+import subprocess
 import threading
 
 import pytest
@@ -132,6 +133,32 @@ def test_an_alarm_that_unread_sockets_cause_ends_by_itself(start):
         client.send(wire.SUBSCRIBE, struct.pack(">IB", 1, 0) + text("large") + wire.FIRST + b"\1\0" + wire.table({}))
     wait_for(lambda: "memory alarm raised" in cluster[0].log(), 60)
     wait_for(lambda: "memory alarm cleared" in cluster[0].log(), 60)
+
+
+def tampering(files, fault):
+    """The arguments that make a traced process meet a fault on some files."""
+    paths = [word for file in files for word in ("-P", str(file), "-P", file.name)]
+    return ["strace", "-f", "-qq", "-o", os.devnull, *paths, "-e", f"inject={fault}"]
+
+
+def segments(node):
+    return sorted((node.directory / "data").glob("stream-*.seg"))
+
+
+@pytest.mark.long
+def test_a_reader_gets_its_chunks_although_every_read_of_the_files_is_late(start):
+    cluster, log_in = start()
+    node, client = cluster[0], log_in()
+    fill(client, "slow", 10, 500_000)
+    wait_for(lambda: node.get("queues/%2F/slow").get("disk_bytes", 0) > 5_000_000)
+    delay = tampering(segments(node), "pread64:delay_enter=2500000")
+    with subprocess.Popen([*delay, "-p", str(node.process.pid)]) as tracer:
+        try:
+            tasks = pathlib.Path(f"/proc/{node.process.pid}/task")
+            wait_for(lambda: all("TracerPid:\t0" not in (task / "status").read_text() for task in tasks.iterdir()))
+            replay(client, "slow", 1)
+        finally:
+            tracer.terminate()
 
 
 def metadata_code(client, stream):

@@ -21,6 +21,7 @@ final class StreamReaders {
         /// The end of the stream and the first offset of its newest chunk, at most about two seconds ago.
         fileprivate(set) var endOffset: UInt64 = 0
         fileprivate(set) var lastChunkOffset: UInt64 = 0
+        private var firstOffset: UInt64 = 0
         fileprivate var cursors: [UInt64: StreamCursor] = [:]
         fileprivate var reads: [UInt64: Read] = [:]
         /// By how much a read may exceed its limit: the largest chunk of the last one. Nil before the first.
@@ -28,7 +29,10 @@ final class StreamReaders {
 
         fileprivate init(_ group: GroupID) { self.group = group }
 
+        fileprivate func hasRecords(from offset: UInt64) -> Bool { max(offset, firstOffset) < endOffset }
+
         fileprivate func note(_ status: StreamStatus) {
+            firstOffset = max(firstOffset, status.firstOffset)
             endOffset = max(endOffset, status.nextOffset)
             lastChunkOffset = max(lastChunkOffset, status.lastChunkOffset)
         }
@@ -42,6 +46,9 @@ final class StreamReaders {
         var cursors: [UInt64: StreamCursor] = [:]
         var request: UInt64?
         var reserved = 0
+        var reservedAt = Instant.zero
+        /// Whether it is in `waiting` or `failed`. A late answer may arrive meanwhile.
+        var isQueued = false
 
         init(_ stream: Stream, from offset: UInt64, size: Int) {
             (self.stream, self.offset, self.size) = (stream, offset, size)
@@ -54,7 +61,7 @@ final class StreamReaders {
     private var cache = ChunkCache()
     private var streams: [GroupID: Stream] = [:]
     private var reserved = 0
-    private var reservations = Ring<(read: Read, request: UInt64, since: Instant)>()
+    private var reservations = Ring<(read: Read, since: Instant)>()
     private var waiting = Ring<Read>()
     /// Reads that no replica could answer. They queue up again at the next tick.
     private var failed: [Read] = []
@@ -110,7 +117,7 @@ final class StreamReaders {
         guard read.cursors.isEmpty else { return }
         stream.reads[offset] = nil
         // A read with a reservation keeps it until its answer, which is on its way, has arrived.
-        if read.reserved == 0, let request = read.request.take() { requests.cancel(request) }
+        if read.reserved == 0 { cancelRequest(of: read) }
     }
 
     func release(_ run: ChunkRun, of stream: Stream, by cursor: StreamCursor) {
@@ -123,7 +130,9 @@ final class StreamReaders {
     // MARK: Reads
 
     private func enqueue(_ read: Read) {
-        guard read.offset < read.stream.endOffset else { return send(read, size: read.size) }
+        guard !read.isQueued else { return }
+        guard read.stream.hasRecords(from: read.offset) else { return send(read, size: read.size) }
+        read.isQueued = true
         waiting.append(read)
         admit()
     }
@@ -136,6 +145,7 @@ final class StreamReaders {
             }
             if let run = cache.run(of: read.stream.group, holding: read.offset) {
                 waiting.popFirst()
+                cancelRequest(of: read)
                 hand(run, toCursorsOf: read)
                 continue
             }
@@ -145,26 +155,43 @@ final class StreamReaders {
             let used = cache.bytes + reserved
             guard used + needed <= budget || used <= budget / 2 else { return }
             waiting.popFirst()
-            (read.reserved, reserved) = (needed, reserved + needed)
-            send(read, size: size)
+            (read.isQueued, read.reserved, read.reservedAt) = (false, needed, now)
+            reserved += needed
+            reservations.append((read, now))
+            if let request = read.request { requests.resume(request) } else { send(read, size: size) }
         }
     }
 
     private func send(_ read: Read, size: Int) {
-        let request = requests.ask(
-            .read(from: read.offset, byteLimit: size), of: read.stream.group, repeats: read.reserved == 0
-        ) { [self] result in
+        let onPause: (() -> Void)? = read.reserved == 0 ? nil : { [self] in postpone(read) }
+        let request = StreamRequest.read(from: read.offset, byteLimit: size)
+        read.request = requests.ask(request, of: read.stream.group, onPause: onPause) { [self] result in
             read.request = nil
             endReservation(of: read)
             switch result {
             case .success(.chunks(let chunks, let status)): receive(chunks, status, for: read)
             case .failure(.streamDeleted): end(read.stream)
-            case .success, .failure(.timedOut): failed.append(read)
+            case .success, .failure(.timedOut): postpone(read)
             }
             admit()
         }
-        read.request = request
-        if read.reserved > 0 { reservations.append((read, request, now)) }
+    }
+
+    /// Frees the memory of a read that no replica has answered. Its request stays open, because slow files may be late
+    /// for every attempt.
+    private func postpone(_ read: Read) {
+        endReservation(of: read)
+        if read.cursors.isEmpty {
+            cancelRequest(of: read)
+        } else if !read.isQueued {
+            read.isQueued = true
+            failed.append(read)
+        }
+        admit()
+    }
+
+    private func cancelRequest(of read: Read) {
+        if let request = read.request.take() { requests.cancel(request) }
     }
 
     private func endReservation(of read: Read) { (reserved, read.reserved) = (reserved - read.reserved, 0) }
@@ -205,7 +232,7 @@ final class StreamReaders {
             first.read.reserved == 0 || now - first.since >= StreamReaders.reservationTime
         {
             reservations.popFirst()
-            if first.read.request ?? first.request == first.request { endReservation(of: first.read) }
+            if first.read.reservedAt == first.since { endReservation(of: first.read) }
         }
         for read in failed { waiting.append(read) }
         failed = []

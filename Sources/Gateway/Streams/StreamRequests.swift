@@ -15,6 +15,8 @@ final class StreamRequests {
     typealias Answer = (Result<StreamReply, Failure>) -> Void
 
     private static let answerTimeout = Interval.seconds(1)
+    /// A replica answers or refuses a read of existing records within two seconds.
+    private static let readTimeout = Interval.seconds(3)
     /// The wait after all replicas have refused. It doubles from the first value to the second.
     private static let backoff = (first: Interval.milliseconds(2), last: Interval.milliseconds(250))
 
@@ -22,7 +24,7 @@ final class StreamRequests {
         let group: GroupID
         var question: StreamQuestion
         let deadline: Instant
-        let repeats: Bool
+        let onPause: (() -> Void)?
         let answer: Answer
         let onMissing: ((NodeID, _ until: UInt64) -> Void)?
         /// The node that was asked; nil while the request waits for its next round.
@@ -46,24 +48,27 @@ final class StreamRequests {
 
     /// Sends a request, and returns a number for `cancel`. The answer comes once, and never before this returns.
     ///
-    /// - Parameter repeats: false to time out as soon as every replica has refused once.
+    /// - Parameter onPause: for a read of records that are known to exist. It is called when every replica has been
+    ///   tried. The request is then repeated only by `resume`, but still accepts a late answer.
     /// - Parameter onMissing: called each time a replica lacks the requested records, before the request is repeated.
     ///   Only a read with this callback gets the chunks that are gaps. For others, the offsets jump.
     @discardableResult
     func ask(
-        _ request: StreamRequest, of group: GroupID, timeout: Interval? = nil, repeats: Bool = true,
-        onMissing: ((NodeID, _ until: UInt64) -> Void)? = nil, _ answer: @escaping Answer
+        _ request: StreamRequest, of group: GroupID, timeout: Interval? = nil,
+        onMissing: ((NodeID, _ until: UInt64) -> Void)? = nil, onPause: (() -> Void)? = nil, _ answer: @escaping Answer
     ) -> UInt64 {
         let question = StreamQuestion(
             request, from: broker.gateway, broker.node.incarnation, serial: broker.nextNumber())
         pending[question.id] = Pending(
             group: group, question: question, deadline: timeout.map { broker.now + $0 } ?? .distantFuture,
-            repeats: repeats, answer: answer, onMissing: onMissing)
+            onPause: onPause, answer: answer, onMissing: onMissing)
         send(question.id)
         return question.id
     }
 
     func cancel(_ id: UInt64) { pending[id] = nil }
+
+    func resume(_ id: UInt64) { send(id) }
 
     /// Asks the next replica of this round: the hinted leader, the local one, and then the others.
     private func send(_ id: UInt64, hint: NodeID? = nil) {
@@ -76,9 +81,10 @@ final class StreamRequests {
             [hint, members.contains(here) ? here : nil].compactMap { $0 } + members[start...] + members[..<start]
         request.node = candidates.first { node.isUp($0) && !request.tried.contains($0) }
         if let target = request.node {
-            let isPoll = !request.question.request.needsLeader
+            let pollTime = request.question.request.needsLeader ? .zero : StreamRequest.pollTime
+            let timeout = request.onPause == nil ? StreamRequests.answerTimeout + pollTime : StreamRequests.readTimeout
             request.tried.append(target)
-            request.repeatAt = broker.now + StreamRequests.answerTimeout + (isPoll ? StreamRequest.pollTime : .zero)
+            request.repeatAt = broker.now + timeout
             nextDue = min(nextDue, request.repeatAt, request.deadline)
             pending[id] = request
             return node.send(.stream(request.question), group: request.group, to: target)
@@ -91,7 +97,7 @@ final class StreamRequests {
         node.schedule(after: delay) { [weak self] in
             guard let self, let waiting = pending[id], waiting.node == nil else { return }
             guard !isDeleted(waiting.group) else { return finish(id, .failure(.streamDeleted)) }
-            if waiting.repeats { send(id) } else { finish(id, .failure(.timedOut)) }
+            if let onPause = waiting.onPause { onPause() } else { send(id) }
         }
     }
 

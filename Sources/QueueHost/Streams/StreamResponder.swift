@@ -134,7 +134,11 @@ final class StreamResponder {
     }
 
     private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for question: StreamQuestion) {
-        guard fileReads.count < StreamResponder.limits.reading else { return refuse(question) }
+        // A gateway repeats a late read. Reading twice would make slow files slower still.
+        let isUnderWay = (0..<fileReads.count).contains {
+            fileReads[$0].question.id == question.id && fileReads[$0].question.gateway == question.gateway
+        }
+        guard fileReads.count < StreamResponder.limits.reading, !isUnderWay else { return refuse(question) }
         fileReads.append((question, now + StreamResponder.fileTimeout))
         stream.wake(at: now + StreamResponder.fileTimeout)
         let offset = offsets.lowerBound
