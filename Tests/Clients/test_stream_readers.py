@@ -161,6 +161,37 @@ def test_a_reader_gets_its_chunks_although_every_read_of_the_files_is_late(start
             tracer.terminate()
 
 
+@pytest.mark.long
+def test_messages_are_not_given_up_while_a_replica_has_not_opened_its_files(start):
+    cluster, log_in = start(2)
+    damaged, intact = cluster[0], cluster[1]
+    # Damaged messages are lost only once the log has released them, which takes this many.
+    fill(log_in(), "log", 80, 500_000)
+    wait_for(lambda: sum(file.stat().st_size for file in segments(intact)) > 40_000_000)
+    intact.kill()
+    command = intact.command
+    intact.command = [*tampering(segments(intact), "openat:error=EMFILE"), "-D", *command]
+    intact.start()
+    with segments(damaged)[0].open("r+b") as file:
+        file.seek(100_000)
+        file.write(bytes(16))
+    assert log_in().subscribe(0, "log") == 1
+
+    answers = []
+
+    def has_found_the_damage():
+        answers.append(damaged.ask("POST", "warren/streams/%2F/log/give-up", {"from": 0, "to": 0}))
+        return not re.search("no messages are known to be lost|did not answer", str(answers[-1]))
+
+    wait_for(has_found_the_damage)
+    status, answer = answers[-1]
+    assert status == 409 and "has not caught up" in str(answer)
+    intact.kill()
+    intact.command = command
+    intact.start()
+    replay(log_in(), "log", 80)
+
+
 def metadata_code(client, stream):
     client.send(wire.METADATA, struct.pack(">I", 0) + texts([stream]))
     answer = client.expect(wire.METADATA | wire.RESPONSE)[1]

@@ -44,6 +44,13 @@ struct LostRanges {
             let known = lost.isEmpty ? "no messages are known to be lost" : "the lost offsets are \(lost)"
             throw HTTPError(.conflict, message: "offsets \(OffsetRanges([offsets])) are not all lost; \(known)")
         }
+        // A replica that has just started does not know yet what its files and its log hold.
+        if let behind = parts.first(where: { $0.offsets.upperBound < offsets.upperBound }) {
+            throw HTTPError(
+                .conflict,
+                message: "\(Nodes.name(of: NodeID(behind.node), in: topology)) has not caught up and may have the "
+                    + "messages; try again later")
+        }
         try await stream.operate { operations, _, answer in operations.giveUp(offsets, of: record, answer) }
     }
 }
