@@ -85,6 +85,7 @@ package final class Credit {
     /// - Parameter drains: the credit is to be used up now; see ``CreditObserver/drained(available:)``.
     package func grant(_ count: UInt64, drains: Bool = false) {
         (remaining, drain) = (count, drains ? .wanted : .none)
+        if drains { subscription?.feed?.drainBegan() }
         if count > 0, subscription?.channel.broker.planted(.ignoresCredit) == true { remaining += 1 }
         resume()
     }
@@ -143,6 +144,8 @@ package final class Credit {
         self.isActive = isActive
         observer?.activityChanged(isActive: isActive)
     }
+
+    var wantsDrain: Bool { if case .wanted = drain { true } else { false } }
 
     /// The stream has no further message now.
     func streamIsExhausted() {

@@ -45,6 +45,8 @@ final class StreamFeed {
     private var hasReportedSkip = false
     /// The records at which a shovel stops, because it must not skip them.
     private var unreadable: Range<UInt64>?
+    /// Counts the client's drains. A cursor without credit does not follow the end of its stream, so each drain asks.
+    private var drains = (begun: 0, asked: 0, answered: 0)
 
     /// Starts to deliver in a later turn.
     init(_ cursor: StreamCursor, filter: StreamFilter?, for subscription: Subscription) {
@@ -102,7 +104,7 @@ final class StreamFeed {
             collect(atMost: allowance, for: subscription)
             guard !lengths.isEmpty else {
                 if let unreadable { return end(subscription, at: unreadable) }
-                if budget > 0 && cursor.position >= cursor.endOffset { subscription.credit?.streamIsExhausted() }
+                if budget > 0, let credit = subscription.credit, credit.wantsDrain { continueDrain(credit) }
                 break
             }
             let bodies = MessageBodies(run.take(), lengths: lengths)
@@ -112,6 +114,20 @@ final class StreamFeed {
             subscription.output.noteRecords(from: start)
         }
         if budget <= 0 { wake(after: StreamFeed.yieldTime) }
+    }
+
+    // MARK: Draining
+
+    func drainBegan() { drains.begun += 1 }
+
+    private func continueDrain(_ credit: Credit) {
+        guard cursor.isAtEnd, drains.asked == drains.answered else { return }
+        guard drains.answered < drains.begun else { return credit.streamIsExhausted() }
+        drains.asked = drains.begun
+        cursor.refreshEnd { [self] in
+            drains.answered = drains.asked
+            wake()
+        }
     }
 
     // MARK: Collecting a run

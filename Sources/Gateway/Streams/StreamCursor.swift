@@ -48,6 +48,12 @@ package final class StreamCursor {
     /// The first offset of the newest chunk at that time.
     var lastChunkOffset: UInt64 { stream.lastChunkOffset }
 
+    /// Whether no record is left before `endOffset`.
+    var isAtEnd: Bool { !stream.hasRecords(from: position) }
+
+    /// Calls `done` when `endOffset` covers everything that has been confirmed, or when the leader has not answered.
+    func refreshEnd(_ done: @escaping () -> Void) { readers.refreshEnd(of: stream, done) }
+
     // MARK: Consuming
 
     /// The next chunk, if it is in memory.

@@ -29,7 +29,7 @@ final class StreamReaders {
 
         fileprivate init(_ group: GroupID) { self.group = group }
 
-        fileprivate func hasRecords(from offset: UInt64) -> Bool { max(offset, firstOffset) < endOffset }
+        func hasRecords(from offset: UInt64) -> Bool { max(offset, firstOffset) < endOffset }
 
         fileprivate func note(_ status: StreamStatus) {
             firstOffset = max(firstOffset, status.firstOffset)
@@ -125,6 +125,13 @@ final class StreamReaders {
         guard run.readers.isEmpty else { return }
         if stream.cursors.count > 1 { cache.keepUnused(run) } else { cache.evict(run) }
         if !waiting.isEmpty { admit() }
+    }
+
+    func refreshEnd(of stream: Stream, _ done: @escaping () -> Void) {
+        requests.ask(.resolve(.next), of: stream.group, timeout: StreamReaders.statusInterval) { result in
+            if case .success(.position(_, let status)) = result { stream.note(status) }
+            done()
+        }
     }
 
     // MARK: Reads
