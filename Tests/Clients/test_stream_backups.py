@@ -87,6 +87,9 @@ def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_pat
     source.declare("jobs")
     source.publish("jobs", [b"job"])
     wait_for(lambda: source.get("queues/%2F/log").get("disk_bytes", 0) > sum(map(len, bodies)))
+    earlier = tmp_path / "earlier"
+    warren(source, "backup", earlier)
+    whole = earlier.read_bytes()
     # The node keeps the newest chunks in memory only while it has readers, so the backup reads the file.
     segment, = (source.directory / "data").glob("stream-*.seg")
     with segment.open("r+b") as damaged:
@@ -96,6 +99,8 @@ def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_pat
     errors = warren(source, "backup", file, status=1).stderr
     first, last = (int(word) for word in errors.partition("lacks offsets")[2].split()[:3:2])
     assert 0 < first <= last < 159 and "of queue 'log' in vhost '/'" in errors
+    assert "earlier.incomplete" in warren(source, "backup", earlier, status=1).stderr
+    assert earlier.read_bytes() == whole and (tmp_path / "earlier.incomplete").stat().st_size == file.stat().st_size
     wait_for(lambda: source.get("queues/%2F/log").get("missing_messages"))
     warren(source, "stream", "give-up", "log", "--from", first, "--to", last)
     assert f"lacks offsets {first} to {last}" in warren(source, "backup", tmp_path / "later").stderr

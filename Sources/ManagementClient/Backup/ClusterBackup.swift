@@ -53,14 +53,18 @@ package struct ClusterBackup: Sendable {
 
     // MARK: Out
 
-    /// - Parameter path: the file; what is there is replaced once the backup is complete.
+    /// - Parameter path: the file; what is there is replaced once the backup is complete, unless that lacks messages.
     /// - Throws: `ManagementFailure`, `BackupFailure`.
     package func write(to path: String) async throws -> BackupSummary {
         let path = try BackupFile.target(path)
         var file = try BackupFile(beside: path)
         do {
-            let summary = try await writeAll(to: &file)
-            try BackupFile.move(file.path, to: path)
+            var summary = try await writeAll(to: &file)
+            // The earlier backup may have the last copy of the lost messages.
+            let keepsEarlier = summary.lacksMessages && access(path, F_OK) == 0
+            let destination = keepsEarlier ? path + ".incomplete" : path
+            try BackupFile.move(file.path, to: destination)
+            if keepsEarlier { summary.omissions.append("\(path) is unchanged, and this backup is in \(destination)") }
             return summary
         } catch {
             unlink(file.path)
