@@ -153,3 +153,14 @@ def test_offsets_in_the_messages_of_a_queue_mean_nothing(here, source, name):
             assert set(collect(here, f"{name}-copy", numbered(first, first + 5))) == set(numbered(first, first + 5))
             shovel.pause()
             shovel.resume()
+
+
+@pytest.mark.long
+def test_equal_offsets_in_a_queue_do_not_stall_the_shovel(here, rabbitmq, name):
+    rabbitmq.declare(name)
+    # With this prefetch count, the shovel stores its position after every message.
+    with Shovel(here, name, rabbitmq.uri(), src_queue=name, dest_queue=name, src_prefetch_count=65_535) as shovel:
+        shovel.wait_until(detailed_state="running")
+        for count in range(1, 5):
+            rabbitmq.publish(name, [b"same"], headers={"x-stream-offset": 7})
+            shovel.wait_until(forwarded=count)

@@ -49,7 +49,9 @@ final class PositionStore {
 
     /// Starts a write if one is due. After a failure, even an urgent one waits a little.
     func save(_ position: StreamPosition?, isUrgent: Bool) {
-        guard position != saved, !isWriting else { return }
+        guard !isWriting else { return }
+        // Messages of a queue that carry offsets are counted too, although they may leave nothing to write.
+        guard position != saved else { return unsavedCount = 0 }
         let wait = !isUrgent ? PositionStore.interval : hasFailed ? .milliseconds(50) : .zero
         guard lastWrite.map({ context.now - $0 >= wait }) ?? true, !isOutdated, stored?.epoch ?? 0 <= epoch else {
             return
