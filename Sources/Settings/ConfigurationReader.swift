@@ -36,7 +36,9 @@ package struct ConfigurationReader {
             } catch {
                 guard !ConfigurationReader.mayBeUnresolved(setting) else {
                     // An empty value leads to a warning, and closes what depends on it.
-                    return Setting(key: setting.key, value: "", origin: error.description)
+                    var empty = Setting(key: setting.key, value: "", origin: error.description)
+                    empty.isUnresolved = true
+                    return empty
                 }
                 problems.append(error)
                 return setting

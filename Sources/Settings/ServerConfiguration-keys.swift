@@ -71,6 +71,7 @@ extension ServerConfiguration {
             guard let section = ServerConfiguration.optionalSection(of: setting.key) else { throw problem }
             return disable(section, because: problem)
         }
+        links.staticShovels.noteReference(of: setting)
         // What a value's own parser has to say.
         for place in warnings.indices.dropFirst(count) { warnings[place] = "\(setting.origin): \(warnings[place])" }
         hasOrigins[setting.key] = setting.origin

@@ -16,6 +16,8 @@ package struct Setting: Hashable, Sendable {
     var isFromFile = false
     /// The value as it was written, if it refers to other keys, variables or files.
     var template: String?
+    /// Whether the value is empty because a reference in it is broken. `origin` then says which.
+    var isUnresolved = false
 
     /// One setting.
     package init(key: String, value: String, origin: String) {

@@ -17,6 +17,8 @@ package struct StaticShovelSettings: Sendable {
     private var terms: [String: String] = [:]
     /// The values of each shovel, by the rest of their keys.
     private var fields: [String: [String: String]] = [:]
+    /// Why a key has no value, by the part after the prefix.
+    private var brokenReferences: [String: String] = [:]
     /// Whether a shovel stays in the cluster when it is no longer configured. That is also so while a file with
     /// shovels cannot be parsed.
     package private(set) var keepsRemoved = false
@@ -43,10 +45,18 @@ package struct StaticShovelSettings: Sendable {
         fields[String(path[..<dot]), default: [:]][String(path[dot...].dropFirst())] = value
     }
 
+    /// An empty exchange or routing key is valid, so a shovel must not take it for the value of a broken reference.
+    mutating func noteReference(of setting: Setting) {
+        guard setting.key.hasPrefix(Self.prefix) else { return }
+        brokenReferences[String(setting.key.dropFirst(Self.prefix.count))] = setting.isUnresolved ? setting.origin : nil
+    }
+
     fileprivate var names: [String] { Set(terms.keys).union(fields.keys).sorted() }
 
     /// Keys complete or override the term of the same name.
     fileprivate func definition(of name: String) throws(ConfigurationError) -> TopologyValue {
+        let broken = brokenReferences.filter { $0.key == name || $0.key.hasPrefix(name + ".") }
+        if let reason = broken.values.min() { throw ConfigurationError(reason) }
         var values: [String: TopologyValue] = [:]
         if let term = terms[name] { values = try ErlangShovel(name, parsing: term).values }
         var members: [String: [String: String]] = [:]

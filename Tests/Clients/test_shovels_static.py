@@ -1,10 +1,12 @@
 """Shovels from the configuration."""
 import os
+import subprocess
 
 import pytest
 
 from peers import WarrenCluster, wait_for
 from shovels import bodies, numbered
+from single import BINARY
 
 ADVANCED = """[{rabbitmq_shovel, [{shovels, [
   {current, [
@@ -80,6 +82,14 @@ def test_a_shovel_follows_the_configuration(warren_cluster):
     assert bodies(node, "copy", 5) == numbered(5, 10)
     restart(node)
     await_states(node)
+
+
+def test_a_broken_reference_is_not_taken_for_an_empty_routing_key(tmp_path):
+    lines = keys("one", src_queue="a", dest_exchange="b", dest_exchange_key="$(NO_KEY)")
+    (tmp_path / "warren.conf").write_text("\n".join(lines))
+    command = [BINARY, "config", "check", "--config", tmp_path / "warren.conf"]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert "NO_KEY" in done.stderr.partition("shovel.static.one has no effect")[2]
 
 
 @pytest.mark.long
