@@ -65,6 +65,16 @@ import Testing
         #expect(all.map(\.prefetch) == [0, 1, 1, 1, 1])
     }
 
+    @Test func aLinkThatGetsNoTurnIsReported() {
+        let (all, later) = (intakes(5, .localCredit), now + .seconds(10))
+        for intake in all { update(intake) }
+        #expect(!all[4].isStarved(at: now))
+        #expect(all.map { $0.isStarved(at: later) } == [false, false, false, false, true])
+        all[0].close()
+        update(all[4])
+        #expect(!all[4].isStarved(at: later))
+    }
+
     @Test func anAlarmStopsTheSourceOrElseTheReading() {
         let all = [LinkIntake.Control.fixedPrefetch, .prefetch, .credit, .localCredit].flatMap { intakes(1, $0) }
         for intake in all { update(intake, isOpen: false) }

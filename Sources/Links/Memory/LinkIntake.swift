@@ -39,6 +39,8 @@ package final class LinkIntake {
     private static let overhead = 256
     /// A source that sends nothing for this long is taken to be empty.
     private static let idleTime = Interval.seconds(1)
+    /// Turns change far more often than this, unless the targets of the links that have them are stalled.
+    private static let starvationTime = Interval.seconds(10)
 
     private let budget: LinkBudget
     private let maximum: UInt16
@@ -50,6 +52,7 @@ package final class LinkIntake {
     /// Whether the source may send one message that is larger than the allowance.
     private var isInvited = false
     private var turn = Turn.none
+    private var waitingSince: Instant?
     private var charged = 0
     private var isClosed = false
 
@@ -67,6 +70,11 @@ package final class LinkIntake {
     }
 
     package var isReading: Bool { pausedSince == nil }
+
+    /// Whether the link has waited so long for a turn that an operator should know.
+    package func isStarved(at now: Instant) -> Bool {
+        waitingSince.map { now - $0 >= LinkIntake.starvationTime } ?? false
+    }
 
     /// - Parameter isEmpty: whether the source had no ready message.
     package func sourceOpened(_ control: Control, isEmpty: Bool) {
@@ -110,6 +118,7 @@ package final class LinkIntake {
         let isStuck = load.count == 0 && load.partial >= readLimit
         if isFinishedWithTurn(load, exceeds: held > allowance, at: now) { endTurn() }
         setWantsTurn(isOpen && (isStuck || (needsInvitation && !isInvited && load.count == 0)))
+        waitingSince = turn == .requested ? waitingSince ?? now : nil
         if turn == .open(since: nil) { (turn, isInvited) = (.open(since: now), true) }
 
         let canStopSource = control == .credit || control == .localCredit

@@ -106,7 +106,7 @@ package final class Link {
         if case .draining = phase { drain() }
         guard phase == .running else { return }
         let state = state
-        let held = state == .refused ? target.connection?.refusalReason : blockedReason
+        let held = state == .refused ? target.connection?.refusalReason : blockedReason ?? shortage
         let kept = window.hasKeptMessages ? "the source has taken its messages back while the target was stalled" : nil
         let cause = source.failure ?? target.failure ?? loopGuard?.problem ?? held
         let reasons = [cause, keeper.problem, kept].compactMap { $0 }
@@ -120,6 +120,9 @@ package final class Link {
     /// An alarm stops a link with a local target before it has published. Any other link may be what ends the alarm.
     private var alarm: String? { target.uri.host == nil ? context.broker.alarmReason : nil }
     private var blockedReason: String? { target.connection?.blockedReason ?? alarm }
+    private var shortage: String? {
+        intake.isStarved(at: context.now) ? "the large messages of other links fill the node's memory for links" : nil
+    }
     private var isTargetReady: Bool { target.prepared != nil && blockedReason == nil }
 
     private func adjustIntake() {
@@ -147,7 +150,7 @@ package final class Link {
         if source.failure != nil || target.failure != nil { return .failed }
         if keeper.problem != nil || loopGuard?.problem != nil { return .failed }
         guard source.prepared != nil, target.prepared != nil else { return .starting }
-        if blockedReason != nil { return .blocked }
+        if blockedReason != nil || shortage != nil { return .blocked }
         if stream?.isStarting == true { return .starting }
         if retries.isBackingOff && window.pending > 0 { return .refused }
         if consumer == .changing && reporter.status.state != .running {
