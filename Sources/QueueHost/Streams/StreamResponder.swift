@@ -120,13 +120,15 @@ final class StreamResponder {
             return reply(.chunks([], extent), to: question)
         }
         guard !read(from: offset, byteLimit: StreamResponder.fetchSize, for: question) else { return }
+        // Applied records that wait for a full or slow disk are not lost, even if this replica is leaving.
+        guard offset >= stream.writer.nextOffset else { return refuse(question) }
         // The log may still bring the records, unless a snapshot replaces it or the group goes on without this replica.
         let isLogApplied = host.progress(of: stream.group).map { $0.applied >= $0.lastIndex } ?? false
         let hasOnlyFiles = stream.isLeaving || isLogApplied && stream.queue == nil
         let end = hasOnlyFiles ? StreamChunk.offsetLimit : stream.repair.fetchedEnd
         if offset < end {
             readFiles(offset..<end, byteLimit: StreamResponder.fetchSize, for: question)
-        } else if isLogApplied && offset >= stream.writer.nextOffset {
+        } else if isLogApplied {
             reply(.missing(until: StreamChunk.offsetLimit), to: question)
         } else {
             refuse(question)
