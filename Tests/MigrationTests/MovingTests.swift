@@ -109,6 +109,12 @@ import Testing
         #expect(watch.moved == 70)
     }
 
+    @Test func aMigrationOfStreamsAloneHasNoFiguresOfQueues() throws {
+        let streams = [QueueName(vhost: "/", name: "log"): StreamProgress(.complete(end: 120))]
+        let progress = MigrationProgress(try state([]), streams: streams, phase: .drained, moved: 0, needsShovels: true)
+        #expect(progress.headline == "RabbitMQ is drained: 1 of 1 stream copied.")
+    }
+
     @Test func aBrokenShovelIsReportedAndDelaysTheEnd() throws {
         let state = try state([queue("q")], shovels: shovel("q", state: "failed"))
         let progress = MigrationProgress(state, phase: .drained, moved: 0, needsShovels: true)

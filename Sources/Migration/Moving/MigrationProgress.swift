@@ -66,6 +66,8 @@ package struct MigrationProgress: Sendable {
     }
 
     package var isDrained: Bool { phase == .drained }
+    /// Whether there are queues for shovels to move.
+    var hasQueues: Bool { queues > 0 }
     package var phaseName: String { phase.rawValue }
 
     package var json: JSON {
@@ -82,10 +84,14 @@ package struct MigrationProgress: Sendable {
 
     /// The figures, in one line.
     package var headline: String {
-        var figures =
-            "\(remaining.counting("message")) on RabbitMQ, \(moved) moved by this run, "
-            + "\(emptyQueues) of \(queues.counting("queue")) empty, \(shovels.counting("shovel")) running"
-        if streams.count > 0 { figures += ", \(streams.complete) of \(streams.count.counting("stream")) copied" }
+        var parts: [String] = []
+        if hasQueues || moved > 0 || streams.count == 0 {
+            let place = streams.count == 0 ? "on RabbitMQ" : "in RabbitMQ's queues"
+            parts += ["\(remaining.counting("message")) \(place)", "\(moved) moved by this run"]
+            parts += ["\(emptyQueues) of \(queues.counting("queue")) empty", "\(shovels.counting("shovel")) running"]
+        }
+        if streams.count > 0 { parts.append("\(streams.complete) of \(streams.count.counting("stream")) copied") }
+        var figures = parts.joined(separator: ", ")
         if streams.remaining > 0 { figures += " with \(streams.remaining.counting("offset")) to go" }
         return switch phase {
         case .moving: "Moving: \(figures)."

@@ -113,7 +113,9 @@ package struct Migrator: Sendable {
                 if progress.isDrained && !follows {
                     // Applications may have declared bindings or exchanges since the last import.
                     try await importDefinitions(skipsUnsupported: true)
-                    return report(.progress(progress))
+                    report(.progress(progress))
+                    let step = progress.hasQueues ? "The shovels keep running. Remove them" : "Run the command again"
+                    return report(.notice("\(step) with --finish when all clients have moved."))
                 }
                 report(.progress(progress))
             } catch {

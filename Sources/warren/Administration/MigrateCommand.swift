@@ -131,7 +131,6 @@ struct MigrateCommand: NodeCommand {
         try await migrator.importDefinitions()
         guard !definitionsOnly else { return true }
         try await migrator.move(follows: follow)
-        output.show(.notice("The shovels keep running. Remove them with --finish when all clients have moved."))
         return true
     }
 }
