@@ -92,7 +92,8 @@ extension RabbitMQKeys {
             keys: ["shovel.topology.predeclared"]),
         passedOver(
             "shovels and federation links are configured only by their definitions and URIs",
-            keys: ["amqp10_client.*", "amqp_client.*", "federation.*", "shovel.*"]),
+            keys: ["amqp10_client.*", "amqp_client.*", "federation.*"]),
+        passedOver("the keys of a static shovel have the form shovel.static.NAME.KEY", keys: ["shovel.*"]),
         passedOver(
             "TLS is configured by the individual ssl_options.* keys", unless: "none", keys: ["ssl_options"]),
         passedOver("Warren does not use it", keys: ["aws.*", "event_exchange.*", "tracing.*"]),

@@ -92,6 +92,22 @@ def test_a_broken_reference_is_not_taken_for_an_empty_routing_key(tmp_path):
     assert "NO_KEY" in done.stderr.partition("shovel.static.one has no effect")[2]
 
 
+def test_the_commands_know_a_static_shovel(warren_cluster):
+    node = warren_cluster(1, *keys("good", src_queue="a", dest_queue="b"), "shovel.statc.bad.src-uri=amqp://")[0]
+    await_states(node, good="running")
+    assert "have the form shovel.static.NAME.KEY" in node.log()
+
+    def run(verb):
+        command = [BINARY, "shovel", verb, "good", "--node", f"127.0.0.1:{node.http}"]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+
+    rows = [line.split() for line in run("show").stdout.splitlines()]
+    assert all(row in rows for row in (["state", "running"], ["type", "static"], ["src_queue", "a"]))
+    for verb in ("pause", "resume", "restart", "delete"):
+        done = run(verb)
+        assert done.returncode == 1 and "is static: change shovel.static.good.*" in done.stderr
+
+
 @pytest.mark.long
 def test_a_cluster_runs_a_shovel_once_until_no_node_has_it(warren_cluster):
     cluster = warren_cluster(3, *keys("one", src_exchange="amq.fanout", dest_queue="copy"))

@@ -32,9 +32,16 @@ struct ShovelCommand: AsyncParsableCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let link = self.link
-            let parameter = try await finding(link.described(as: "shovel")) { () throws(ManagementFailure) in
-                try await client.get(["shovels", "vhost"] + link.path)
+            let parameter: JSON
+            do throws(ManagementFailure) {
+                parameter = try await client.get(["shovels", "vhost"] + link.path)
+            } catch {
+                // The API has no definition of a static shovel, but its status names the two ends.
+                let status = try await link.staticShovel(after: error, client)
+                let ends = status.filter { $0.key.hasPrefix("src_") || $0.key.hasPrefix("dest_") || $0.key == "type" }
+                let json = JSON.object(status)
+                print(format.isJSON ? json.description : LinkListing.shovel(json, definition: .object(ends)))
+                return true
             }
             let all = try await client.get(["shovels", link.vhost.name]).array ?? []
             guard case .object(var status)? = all.first(where: { $0["name"]?.string == link.name }) else {
@@ -135,7 +142,9 @@ struct ShovelCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await delete(link.described(as: "shovel"), at: ["parameters", "shovel"] + link.path, by: client)
+            try await link.changeShovel(client) { () throws(ManagementFailure) in
+                try await client.delete(["parameters", "shovel"] + link.path)
+            }
         }
     }
 
@@ -148,7 +157,9 @@ struct ShovelCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await put(link.described(as: "shovel"), at: ["shovels", "vhost"] + link.path + ["pause"], by: client)
+            try await link.changeShovel(client) { () throws(ManagementFailure) in
+                try await client.put(["shovels", "vhost"] + link.path + ["pause"], [:])
+            }
         }
     }
 
@@ -161,7 +172,9 @@ struct ShovelCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await put(link.described(as: "shovel"), at: ["shovels", "vhost"] + link.path + ["resume"], by: client)
+            try await link.changeShovel(client) { () throws(ManagementFailure) in
+                try await client.put(["shovels", "vhost"] + link.path + ["resume"], [:])
+            }
         }
     }
 
@@ -174,8 +187,40 @@ struct ShovelCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await delete(
-                link.described(as: "shovel"), at: ["shovels", "vhost"] + link.path + ["restart"], by: client)
+            try await link.changeShovel(client) { () throws(ManagementFailure) in
+                try await client.delete(["shovels", "vhost"] + link.path + ["restart"])
+            }
+        }
+    }
+}
+
+extension LinkArguments {
+    /// Returns the status of the static shovel of this name, if a request has failed to find a dynamic one.
+    fileprivate func staticShovel(
+        after failure: ManagementFailure, _ client: ManagementClient
+    ) async throws(ManagementFailure) -> [String: JSON] {
+        guard case .refused(404, _) = failure else { throw failure }
+        // A user who may change shovels may not be allowed to list them.
+        let all = (try? await client.get(["shovels"]))?.array ?? []
+        let found = all.first { $0["name"]?.string == name && $0["type"]?.string == "static" }
+        guard case .object(let status)? = found else {
+            throw .refused(status: 404, reason: "there is no \(described(as: "shovel"))")
+        }
+        return status
+    }
+
+    fileprivate func changeShovel(
+        _ client: ManagementClient, _ change: () async throws(ManagementFailure) -> Void
+    ) async throws(ManagementFailure) -> Bool {
+        do throws(ManagementFailure) {
+            try await change()
+            return true
+        } catch {
+            _ = try await staticShovel(after: error, client)
+            throw .refused(
+                status: 405,
+                reason: "shovel '\(name)' is static: change shovel.static.\(name).* or advanced.config on every node, "
+                    + "and restart a node")
         }
     }
 }
