@@ -14,10 +14,17 @@ package enum StreamListing {
             table.append([
                 text("name"), text("vhost"), text("leader"), "\(count("online"))/\(count("members"))", text("messages"),
                 text("first_offset"), stream["first_timestamp"]?.integer.map(clock.text) ?? "", text("disk_bytes"),
-                text("consumers"), text("max_offset_lag"), text("state"),
+                text("consumers"), text("max_offset_lag"), state(of: stream),
             ])
         }
         return table.text
+    }
+
+    private static func state(of stream: JSON) -> String {
+        let state = stream["state"]?.text ?? ""
+        guard case .object(let missing)? = stream["missing_messages"] else { return state }
+        let note = "messages missing on \(missing.count) of \(stream["members"]?.array?.count ?? 0) replicas"
+        return state == "running" ? note : "\(state), \(note)"
     }
 
     /// One message on one line: its offset, time, routing key and body.

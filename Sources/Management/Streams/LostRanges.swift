@@ -2,6 +2,7 @@ import Gateway
 import Hummingbird
 import ManagementFormat
 import Primitives
+import QueueHost
 import StreamLog
 import Topology
 
@@ -29,6 +30,9 @@ struct LostRanges {
             operations.withQueue(name, .configure, answer) { record, _ in answer(.success(record)) }
         }
         let topology = try await view.look { $0.topology }
+        guard record.type == .stream || StreamSettings(of: record, in: topology).role == .history else {
+            throw HTTPError(.badRequest, message: "queue '\(record.name)' is not a stream and has no history")
+        }
         guard topology.isEnabled(.lostStreamRanges) else {
             throw HTTPError(.conflict, message: "messages can be given up only after all nodes have been upgraded")
         }

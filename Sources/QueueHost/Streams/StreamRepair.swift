@@ -165,8 +165,8 @@ final class StreamRepair {
             if knowsAllPeers, leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reported.waitEnd {
                 reported.waitEnd = gap.upperBound
                 host.report(
-                    "the leader has lost offset \(gap.lowerBound) of the stream; this replica catches up only after "
-                        + "\(peers.filter { answers[$0] == nil }) have answered or were removed with --force",
+                    "the leader has lost offset \(gap.lowerBound) of \(subject); this replica catches up only "
+                        + "after \(peers.filter { answers[$0] == nil }) have answered or were removed with --force",
                     about: stream.group, isFault: true)
             }
             return pause(for: StreamRepair.retryDelay)
@@ -176,10 +176,15 @@ final class StreamRepair {
         if isLost && gap.lowerBound >= reported.lossEnd {
             reported.lossEnd = cursor
             host.report(
-                "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of the stream; consumers wait there until "
+                "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of \(subject); consumers wait there until "
                     + "`warren stream give-up` lets them continue", about: stream.group, isFault: true)
         }
         stream.wake(at: host.now)
+    }
+
+    private var subject: String {
+        guard let queue = host.topology.queue(group: stream.group) else { return "the stream" }
+        return "the \(queue.type == .stream ? "stream" : "history of") '\(queue.name)' in vhost '\(queue.vhost)'"
     }
 
     private func noteRefusal(by peer: NodeID, of offset: UInt64, lacksUntil: UInt64?) {
