@@ -74,6 +74,7 @@ package struct ManagementServer: Sendable {
         Membership(view: view).addRoutes(to: restricted)
         Backups(view: view).addRoutes(to: restricted)
         StreamBackupRoutes(view: view).addRoutes(to: restricted)
+        LinkBackupRoutes(view: view).addRoutes(to: restricted)
         MQTTBackupRoutes(view: view).addRoutes(to: restricted)
         FeatureFlags(view: view).addRoutes(to: restricted)
         Queues(view: view).addRoutes(to: restricted)

@@ -2,11 +2,13 @@
 import concurrent.futures
 import itertools
 import random
+import struct
 import subprocess
 import threading
 
 import pytest
 from peers import wait_for
+from shovels import LOCAL, Shovel, collect, numbered
 from single import BINARY, free_port
 from stream_clients import read, send, stream_client, tracking
 
@@ -76,6 +78,64 @@ def test_a_history_is_restored_with_its_offsets_and_times(warren_cluster, tmp_pa
     assert (source.get(path), source.depth("jobs")) == (history, 1)
 
 
+def without_notes(file):
+    """Cuts the last section of a backup down to the count of messages, which is all that release 0.2.0 writes there."""
+    data, start = file.read_bytes(), 12
+    while data[start] != 4:
+        start += 9 + struct.unpack_from("<I", data, start + 1)[0]
+    count, checksum = data[start + 9:start + 17], 0xFFFFFFFF
+    for byte in count:
+        checksum ^= byte
+        for _ in range(8):
+            checksum = checksum >> 1 ^ 0x82F63B78 * (checksum & 1)
+    file.write_bytes(data[:start] + struct.pack("<BII", 4, 8, checksum ^ 0xFFFFFFFF) + count)
+
+
+@pytest.mark.parametrize("place", ["local", pytest.param("remote", marks=pytest.mark.long)])
+def test_a_restored_shovel_continues_at_its_position(warren_cluster, tmp_path, place):
+    source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"
+    remote = warren_cluster()[0] if place == "remote" else None
+    origin = remote or source
+    origin.declare("log", STREAM)
+    origin.publish("log", [b"before the shovel"])
+    shovel = Shovel(source, "copy", remote.uri() if remote else LOCAL, src_queue="log", dest_queue="copy")
+    shovel.wait_until(state="running")
+    origin.publish("log", numbered(0, 10))
+    wait_for(lambda: [link["state"]["next"] for link in source.get("warren/link-states")["links"]] == [11])
+    shovel.pause()
+    origin.publish("log", numbered(10, 20))
+    warren(source, "backup", file)
+
+    assert "shovel 'copy'" not in warren(target, "restore", file).stderr
+    warren(target, "shovel", "resume", "copy")
+    (remote or target).publish("log", numbered(20, 25))
+    assert collect(target, "copy", numbered(24, 25)) == numbered(0, 25)
+
+    warren(target, "shovel", "delete", "copy")
+    for queue in target.get("queues"):
+        target.delete(f"queues/%2F/{queue['name']}")
+    without_notes(file)
+    assert "shovel 'copy' in vhost '/' has no position in the backup" in warren(target, "restore", file).stderr
+
+
+@pytest.mark.long
+def test_a_restored_federation_link_keeps_its_upstream_queue(warren_cluster, tmp_path):
+    upstream, source, target = (warren_cluster(name=name)[0] for name in ("up", "old", "new"))
+    source.put("exchanges/%2F/events", {"type": "fanout", "durable": True})
+    source.declare("q")
+    source.require("POST", "bindings/%2F/e/events/q/q", {})
+    source.put("parameters/federation-upstream/%2F/up", {"value": {"uri": upstream.uri()}})
+    source.put("policies/%2F/f", {"pattern": "^events$", "definition": {"federation-upstream": "up"}})
+    wait_for(lambda: [link["status"] for link in source.get("federation-links")] == ["running"])
+    source.put("cluster-name", {"name": "renamed"})
+    warren(source, "backup", tmp_path / "backup")
+    source.kill()
+    upstream.publish("", [b"waiting"], exchange="events")
+    warren(target, "restore", tmp_path / "backup")
+    warren(target, "federation", "resume", "up")
+    assert target.take("q", 1)[0][2] == b"waiting"
+
+
 @pytest.mark.long
 def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_path):
     source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"
@@ -102,10 +162,18 @@ def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_pat
     assert "earlier.incomplete" in warren(source, "backup", earlier, status=1).stderr
     assert earlier.read_bytes() == whole and (tmp_path / "earlier.incomplete").stat().st_size == file.stat().st_size
     wait_for(lambda: source.get("queues/%2F/log").get("missing_messages"))
+    assert "messages missing on 1 of 1 replicas" in warren(source, "stream", "list").stdout
+    wait_for(lambda: f"no replica has offsets {first} to {last} of the stream 'log' in vhost '/'" in source.log())
+    start = {"x-stream-offset": "first"}
+    with Shovel(source, "s", src_queue="log", dest_exchange="amq.fanout", src_consumer_args=start) as shovel:
+        shovel.wait_until(f"waits at offset {first}, which no running replica has", state="running")
+    assert "is not a stream" in warren(source, "stream", "give-up", "jobs", "--from", 0, "--to", 0, status=1).stderr
     warren(source, "stream", "give-up", "log", "--from", first, "--to", last)
     assert f"lacks offsets {first} to {last}" in warren(source, "backup", tmp_path / "later").stderr
     kept = [(offset, body) for offset, body in enumerate(bodies) if not first <= offset <= last]
-    assert warren(target, "restore", file).stdout == f"2 queues, {len(kept) + 1} messages\n"
+    done = warren(target, "restore", file)
+    assert done.stdout == f"2 queues, {len(kept) + 1} messages\n"
+    assert f"lacks offsets {first} to {last} of queue 'log'" in done.stderr
     target.publish("log", [b"new"])
     assert read(target, "log", len(kept) + 1) == [*kept, (160, b"new")]
     assert target.take("jobs", 1)[0][2] == b"job"

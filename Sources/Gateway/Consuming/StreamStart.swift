@@ -1,5 +1,5 @@
 import Primitives
-import Topology
+package import Topology
 
 /// What a shovel is told when it begins to consume, so that it can continue at the same place later.
 package struct StreamStart: Hashable, Sendable {
@@ -13,7 +13,7 @@ package struct StreamStart: Hashable, Sendable {
 
 extension QueueRecord {
     /// Shovels store it, so it must not change between releases. It is not 0.
-    var streamIdentity: UInt64 { max(1, createdAt.milliseconds << 20 ^ id) }
+    package var streamIdentity: UInt64 { max(1, createdAt.milliseconds << 20 ^ id) }
 }
 
 extension Subscription {

@@ -39,6 +39,8 @@ extension StreamPosition {
             source: source, filter: filter, epoch: UInt64(bitPattern: epoch), pass: UInt64(bitPattern: pass),
             stream: UInt64(bitPattern: stream))
         if case .timestamp(let seconds)? = fields["since"] { since = seconds }
+        // The JSON of a backup has no timestamps.
+        if case .int(let seconds)? = fields["since"] { since = UInt64(clamping: seconds) }
         if case .int(let offset)? = fields["next"] { next = offset }
         if case .list(let parts)? = fields["landmark"], case .int(let offset)? = parts.first,
             case .int(let checksum)? = parts.last

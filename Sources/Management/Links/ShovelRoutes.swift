@@ -3,6 +3,8 @@ import HTTPTypes
 import Hummingbird
 import Links
 import ManagementFormat
+import Primitives
+import StreamLog
 import Topology
 
 /// `/api/shovels`: the status of the cluster's shovels, and the requests that control them. No answer contains
@@ -53,13 +55,30 @@ struct ShovelRoutes {
         }
         guard !shovels.isEmpty else { return JSONAnswer(value: []) }
         let reports = try await LinkReports(view, vhost: vhost, ofShovels: true)
-        return JSONAnswer(value: .array(shovels.map { ShovelRoutes.describe($0, reports) }))
+        let waits = try await lostOffsetWaits(of: shovels, in: topology)
+        return JSONAnswer(value: .array(shovels.map { ShovelRoutes.describe($0, reports, wait: waits[$0.id]) }))
     }
 
-    private static func describe(_ shovel: StoredLink, _ reports: LinkReports) -> JSON {
+    /// Finds the shovels that stand at lost messages of this cluster's streams. To their links, the source seems idle.
+    private func lostOffsetWaits(of shovels: [StoredLink], in topology: Topology) async throws -> [LinkName: String] {
+        var positions: [LinkName: (source: QueueRecord, offset: UInt64)] = [:]
+        for shovel in shovels where !shovel.isPaused {
+            positions[shovel.id] = shovel.parameter.flatMap { StoredShovel($0, in: topology)?.localPosition }
+        }
+        guard !positions.isEmpty, topology.isEnabled(.lostStreamRanges) else { return [:] }
+        let holdings = try await view.streamHoldings(of: Array(Set(positions.values.map { $0.source.group })))
+        return positions.compactMapValues { position -> String? in
+            let offset = position.offset
+            guard holdings[position.source.group]?.lost.contains(offset..<offset + 1) == true else { return nil }
+            return "waits at offset \(offset), which no running replica has; see 'warren status'"
+        }
+    }
+
+    private static func describe(_ shovel: StoredLink, _ reports: LinkReports, wait: String?) -> JSON {
         let id = LinkID(.shovel, vhost: shovel.id.vhost, name: shovel.id.name)
         var report = reports.report(on: id, isPaused: shovel.isPaused)
         if let reason = shovel.reasonForPause { report.status.reason = reason }
+        if let wait, report.status.state == .running { report.status.reason = wait }
         let status = report.status
         var members = report.members
         members["name"] = .string(id.name)

@@ -14,8 +14,9 @@ package enum BackupSection: Sendable {
     case history(Bytes)
     /// A page of records of a virtual host's MQTT store.
     case mqtt(vhost: String, page: Bytes)
-    /// Nothing is missing: so many messages were written.
-    case end(messages: UInt64)
+    /// The backup is complete, with this many messages. `notes` is empty, or a JSON object with the `omissions` and the
+    /// states of the `links`. Earlier releases ignore it.
+    case end(messages: UInt64, notes: Bytes)
 
     /// As the file names it.
     fileprivate var kind: UInt8 {
@@ -114,7 +115,9 @@ package struct BackupFile {
         case .mqtt(let vhost, let page):
             content.writeLengthPrefixed(vhost)
             content.write(page)
-        case .end(let messages): content.write(messages)
+        case .end(let messages, let notes):
+            content.write(messages)
+            content.write(notes)
         }
         let bytes = content.take()
         var writer = ByteWriter(capacity: bytes.count + 9)
@@ -143,7 +146,9 @@ package struct BackupFile {
                 let vhost = try reader.readString(limit: BackupFile.nameLimit)
                 return .queue(vhost: vhost, name: try reader.readString(limit: BackupFile.nameLimit))
             case 3: return .messages(content)
-            case 4: return .end(messages: try reader.read())
+            case 4:
+                let messages = try reader.read(UInt64.self)
+                return .end(messages: messages, notes: content[reader.offset..<content.count])
             case 5: return .chunks(content)
             case 6:
                 let vhost = try reader.readString(limit: BackupFile.nameLimit)

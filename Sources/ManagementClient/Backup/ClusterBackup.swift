@@ -19,7 +19,8 @@ package struct BackupSummary: Hashable, Sendable {
     package var existingSessions = 0
     /// The messages in the histories of queues. They are not part of `messages`.
     package var historyMessages: UInt64 = 0
-    /// One line for each history that was left out, and for each range of offsets whose messages are lost.
+    /// One line for each history that was left out, each range of offsets whose messages are lost, and each restored
+    /// shovel that does not continue where it was.
     package var omissions: [String] = []
     /// Whether a stream or a history lacks messages that no operator has given up.
     package var lacksMessages = false
@@ -75,6 +76,7 @@ package struct ClusterBackup: Sendable {
     private func writeAll(to file: inout BackupFile) async throws -> BackupSummary {
         let definitions = try await client.patiently { try await client.definitions(of: nil, isCurrent: true) }
         try file.append(.definitions(Bytes("\(definitions)")))
+        let links = try await LinkBackup(client: client).read()
         // Queues with names of the server's are not defined anew, as their clients declare others.
         let queues = try await listed((definitions["queues"]?.array ?? []).compactMap { QueuePlace($0) })
             .filter(\.isReplicatedQueue)
@@ -100,7 +102,9 @@ package struct ClusterBackup: Sendable {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
             summary.mqtt = total ?? summary.mqtt
         }
-        try file.append(.end(messages: summary.messages))
+        var notes: [String: JSON] = ["omissions": .array(summary.omissions.map { .string($0) })]
+        if let links { notes["links"] = .array(try await LinkBackup(client: client).verified(links)) }
+        try file.append(.end(messages: summary.messages, notes: Bytes("\(JSON.object(notes))")))
         try file.finish()
         return summary
     }
@@ -224,6 +228,7 @@ package struct ClusterBackup: Sendable {
         var queue = QueuePlace(vhost: "", name: "")
         var next: UInt64 = 0
         var own: JSON?
+        var parameters: [JSON] = []
         while let section = try file.next() {
             switch section {
             case .definitions(let text):
@@ -233,7 +238,7 @@ package struct ClusterBackup: Sendable {
                 let users = definitions["users"]?.array ?? []
                 own = users.first { $0["name"]?.string == client.user }
                 definitions["users"] = .array(users.filter { $0["name"]?.string != client.user })
-                let parameters = definitions["parameters"]?.array ?? []
+                parameters = definitions["parameters"]?.array ?? []
                 definitions["parameters"] = .array(parameters.map(\.pausedIfLink))
                 _ = try await client.take(Array("\(JSON.object(definitions))".utf8), into: nil)
                 summary.pausedLinks = try await countPaused(parameters.filter(\.isLink))
@@ -265,7 +270,12 @@ package struct ClusterBackup: Sendable {
                 summary.mqtt = (summary.mqtt ?? MQTTContents()).adding(answer["contents"])
                 summary.existingSessions += Int(clamping: answer["existing_sessions"]?.integer ?? 0)
             case .history: break
-            case .end(let messages): summary.messages = messages
+            case .end(let messages, let text):
+                summary.messages = messages
+                let notes = text.isEmpty ? JSON.null : try ManagementClient.decode([UInt8](text.toArray()))
+                summary.omissions += (notes["omissions"]?.array ?? []).compactMap(\.string)
+                let links = notes["links"]?.array
+                summary.omissions += try await LinkBackup(client: client).restore(links, parameters: parameters)
             }
         }
         // Whoever restores needs his password up to here.

@@ -94,7 +94,7 @@ struct StreamBackup {
 
     private func report(_ written: Written, of subject: String, in summary: inout BackupSummary) {
         for (offsets, kind) in written.losses {
-            let reason = kind == .missing ? "no running replica has them" : "they were given up"
+            let reason = kind == .missing ? "no running replica had them" : "they were given up"
             summary.omissions.append(
                 "the backup lacks offsets \(offsets.lowerBound) to \(offsets.upperBound - 1) of \(subject): \(reason)")
             if kind == .missing { summary.lacksMessages = true }

@@ -1,0 +1,42 @@
+import Gateway
+import Primitives
+package import Topology
+
+/// What the metadata say about a shovel whose source may be a stream.
+package struct StoredShovel {
+    let parameter: LinkParameter
+    let source: StreamSource
+    let position: StreamPosition?
+    /// The source, if it is in this cluster.
+    let localSource: QueueRecord?
+    private let isRemote: Bool
+
+    package init?(_ parameter: LinkParameter, in topology: Topology) {
+        guard parameter.component == .shovel,
+            let definition = ShovelDefinition(stored: parameter.value, vhost: parameter.vhost),
+            let source = StreamSource(definition), let uri = definition.sourceURIs.first
+        else { return nil }
+        (self.parameter, self.source, isRemote) = (parameter, source, uri.host != nil)
+        let stored = StreamPosition(LinkState(shovel: parameter.token).value(in: topology))
+        position = stored?.source == source.digest ? stored : nil
+        let name = uri.host == nil ? definition.source.queue : nil
+        localSource = name.flatMap { topology.queue($0, vhost: uri.vhost ?? "/") }
+    }
+
+    /// The next offset, if it belongs to a stream or a history that this cluster has now.
+    package var localPosition: (source: QueueRecord, offset: UInt64)? {
+        guard let localSource, position?.stream == localSource.streamIdentity, let next = position?.next else {
+            return nil
+        }
+        return (localSource, UInt64(clamping: next))
+    }
+
+    /// Nil unless a shovel that a backup has no position for could skip messages.
+    func warningWithoutPosition(isComplete: Bool) -> String? {
+        guard position == nil, source.lookBack != nil else { return nil }
+        let isStream = source.isDeclared || localSource?.type == .stream
+        guard isStream || (isRemote && !isComplete) else { return nil }
+        return "has no position in the backup, so it may skip messages\(isStream ? "" : " if its source is a stream"). "
+            + "Before you resume it, set its x-stream-offset to the first offset that the target lacks, or to 'first'"
+    }
+}

@@ -1,0 +1,81 @@
+import Gateway
+import Primitives
+package import Topology
+
+/// A `LinkState` in a form that another cluster can take over from a backup.
+package struct SavedLinkState: Sendable {
+    package enum Owner: Sendable {
+        /// A restored shovel has another token, so it is found by its name.
+        case shovel(vhost: String, name: String)
+        case exchangeLink(key: String)
+    }
+
+    package var owner: Owner
+    /// Nil for a shovel of which a backup has no position.
+    package var value: TopologyValue?
+    /// The identity of the stream to which a position belongs, if that stream is in the same cluster.
+    package var localStream: UInt64?
+
+    package init(_ owner: Owner, value: TopologyValue?, localStream: UInt64? = nil) {
+        (self.owner, self.value, self.localStream) = (owner, value, localStream)
+    }
+
+    package static func all(in topology: Topology) -> [SavedLinkState] {
+        let positions = topology.linkParameters.compactMap { parameter -> SavedLinkState? in
+            guard let shovel = StoredShovel(parameter, in: topology), let position = shovel.position else { return nil }
+            return SavedLinkState(
+                .shovel(vhost: parameter.vhost, name: parameter.name), value: position.stored,
+                localStream: shovel.localPosition?.source.streamIdentity)
+        }
+        let names = topology.parameters.filter { LinkState.isState($0.name) && UpstreamNames($0.value) != nil }
+        return positions + names.map { SavedLinkState(.exchangeLink(key: $0.name), value: $0.value) }
+    }
+
+    /// What a restore does about one link.
+    package enum Restoration: Sendable {
+        case store(TopologyCommand)
+        /// The text follows the shovel's name.
+        case warn(String)
+        case nothing
+    }
+
+    /// - Parameters:
+    ///   - isComplete: whether the backup has all positions that its cluster had.
+    ///   - pass: a random number. The restored stream gives later offsets to other records than the original did, and
+    ///     a target must not take those for repetitions.
+    package func restoration(in topology: Topology, isComplete: Bool, pass: UInt64) -> Restoration {
+        switch owner {
+        case .exchangeLink(let key):
+            guard LinkState.isState(key), topology.parameter(key) == nil, let names = UpstreamNames(value) else {
+                return .nothing
+            }
+            return .store(.ifUnchanged(.parameter(name: key, nil), .setParameter(name: key, names.stored)))
+        case .shovel(let vhost, let name):
+            let parameter = topology.linkParameter(.shovel, vhost: vhost, name: name)
+            let shovel = parameter.flatMap { StoredShovel($0, in: topology) }
+            guard var position = StreamPosition(value) else {
+                return shovel?.warningWithoutPosition(isComplete: isComplete).map { .warn($0) } ?? .nothing
+            }
+            let saved = position.next.map { "offset \($0)" } ?? "its start"
+            guard let shovel, shovel.source.digest == position.source else {
+                return .warn("was at \(saved), but is not defined with the same source here, so it may skip messages")
+            }
+            guard shovel.parameter.isPaused, !shovel.parameter.hasStarted || shovel.position == nil else {
+                return .warn("has already run in this cluster, so it does not go back to \(saved)")
+            }
+            (position.epoch, position.pass) = (0, pass)
+            // With any other identity than the stream's, the shovel begins at the first record.
+            if localStream != nil, let queue = shovel.localSource {
+                if queue.type == .stream {
+                    position.stream = queue.streamIdentity
+                } else if position.landmark != nil {
+                    // A history is not always restored, so the landmark decides.
+                    position.stream = 0
+                }
+            }
+            let state = LinkState(shovel: shovel.parameter.token)
+            let basis = TopologyBasis.parameter(name: state.key, state.value(in: topology))
+            return .store(.ifUnchanged(basis, .setParameter(name: state.key, position.stored)))
+        }
+    }
+}

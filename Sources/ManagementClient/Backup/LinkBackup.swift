@@ -1,0 +1,59 @@
+import ManagementFormat
+
+/// Saves and restores the positions of shovels in their streams, and the names that federation links use upstream.
+struct LinkBackup {
+    private static let path = ["warren", "link-states"]
+
+    let client: ManagementClient
+
+    /// Call it before any message is saved: a position that is newer than the target's messages would skip some.
+    ///
+    /// - Returns: nil if the cluster's release keeps no positions.
+    func read() async throws -> [JSON]? { try await current()?["links"]?.array }
+
+    private func current() async throws -> JSON? {
+        try await client.patiently { try await client.getIfThere(LinkBackup.path) }
+    }
+
+    /// Detaches the positions from streams that were deleted since `read`, whose offsets may mean other messages in the
+    /// backup. Such a shovel begins at the first message.
+    func verified(_ links: [JSON]) async throws -> [JSON] {
+        guard links.contains(where: { $0["stream"] != nil }) else { return links }
+        let streams = Set((try await current()?["streams"]?.array ?? []).compactMap(\.string))
+        return links.map { link in
+            guard case .object(var members) = link, !streams.contains(link["stream"]?.string ?? "") else { return link }
+            members["stream"] = nil
+            return .object(members)
+        }
+    }
+
+    /// - Parameters:
+    ///   - links: nil for a backup without positions.
+    ///   - parameters: those of the backup's definitions.
+    /// - Returns: a line for each shovel that does not continue where it was.
+    func restore(_ links: [JSON]?, parameters: [JSON]) async throws -> [String] {
+        let saved = Set((links ?? []).map { [$0["vhost"], $0["name"]] })
+        let others = parameters.filter { $0["component"]?.string == "shovel" }.compactMap { shovel -> JSON? in
+            guard let vhost = shovel["vhost"], let name = shovel["name"], !saved.contains([vhost, name]) else {
+                return nil
+            }
+            return ["vhost": vhost, "name": name, "complete": .bool(links != nil)]
+        }
+        var warnings: [String] = []
+        for link in (links ?? []) + others {
+            guard let warning = try await restore(link), let name = link["name"]?.string else { continue }
+            let vhost = link["vhost"]?.string ?? ""
+            let shovel = vhost.isEmpty ? "static shovel '\(name)'" : "shovel '\(name)' in vhost '\(vhost)'"
+            warnings.append("\(shovel) \(warning)")
+        }
+        return warnings
+    }
+
+    private func restore(_ link: JSON) async throws -> String? {
+        do {
+            return try await client.patiently { try await client.post(LinkBackup.path, link) }["warning"]?.string
+        } catch ManagementFailure.refused(let status, _) where status == 404 || status == 405 {
+            return link["state"] == nil ? nil : "may skip messages, because this release cannot restore its position"
+        }
+    }
+}
