@@ -118,3 +118,20 @@ def test_a_cluster_runs_a_shovel_once_until_no_node_has_it(warren_cluster):
         restart(node)
     await_states(cluster[0])
     assert cluster[0].depth("copy") == 0
+
+
+@pytest.mark.long
+def test_a_paused_shovel_gets_its_position_from_a_backup(warren_cluster, tmp_path):
+    copy = [*keys("copy", src_queue="log", dest_queue="copy"),
+            "shovel.static.copy.src-queue-args.x-queue-type=stream"]
+    paused = [*copy, "shovel.static.copy.paused=true"]
+    source, target = warren_cluster(1, *copy)[0], warren_cluster(1, *paused)[0]
+    await_states(source, copy="running")
+    restart(source, *paused)
+    for node, verb in ((source, "backup"), (target, "restore")):
+        await_states(node, copy="paused")
+        if node is source:
+            node.publish("log", numbered(0, 5))
+        subprocess.run([BINARY, verb, tmp_path / "backup", "--node", f"127.0.0.1:{node.http}"], timeout=60, check=True)
+    restart(target, *copy)
+    assert bodies(target, "copy", 5) == numbered(0, 5)
