@@ -37,8 +37,9 @@ final class StreamRepair {
     private var installation: Installation?
     /// The end of the records that were fetched for a snapshot.
     private(set) var fetchedEnd: UInt64 = 0
-    /// What the peers have answered about the current gap: up to where they lack it too, or nil for no answer.
+    /// What the peers have answered about `askedOffset`: up to where they lack it too, or nil for no answer.
     private var refusals: [NodeID: UInt64?] = [:]
+    private var askedOffset: UInt64 = 0
     /// The search for gaps continues here. During an installation, all replicas have said that they lack earlier gaps.
     private var cursor: UInt64 = 0
     /// The records of which every replica has said that it lacks them.
@@ -136,6 +137,8 @@ final class StreamRepair {
     }
 
     private func ask(for gap: Range<UInt64>) {
+        // New damage or a trim may have made this another gap than the one that the peers have refused.
+        if gap.lowerBound != askedOffset { (askedOffset, refusals) = (gap.lowerBound, [:]) }
         // A new replica knows only the group's first members until it has a snapshot.
         let leader = host.leaderHint(for: stream.group).node
         let known = installation == nil ? host.peers(in: stream.group) : []
