@@ -37,13 +37,14 @@ def source(request, here):
 SOURCES = pytest.mark.parametrize("source", ["local", pytest.param("rabbitmq", marks=pytest.mark.long)], indirect=True)
 
 
-def shovel_from(broker, name, uri=LOCAL, start=None, protocol="amqp091"):
+def shovel_from(broker, name, uri=LOCAL, start=None, protocol="amqp091", **fields):
     """A shovel from the stream `name` to the queue `name-copy`."""
     broker.declare(f"{name}-copy")
     end = {"src_address": queue_address(name)} if protocol == "amqp10" else {"src_queue": name}
     arguments = {} if start is None else {"x-stream-offset": start}
     return Shovel(
-        broker, name, uri, dest_queue=f"{name}-copy", src_protocol=protocol, src_consumer_args=arguments, **end)
+        broker, name, uri, dest_queue=f"{name}-copy", src_protocol=protocol, src_consumer_args=arguments, **end,
+        **fields)
 
 
 def recreate(broker, name):
@@ -69,7 +70,8 @@ def test_a_pause_neither_skips_nor_repeats(here, source, name, start):
 
 
 @SOURCES
-@pytest.mark.parametrize(("start", "protocol"), [("next", "amqp091"), ("last", "amqp091"), ("next", "amqp10")])
+@pytest.mark.parametrize(("start", "protocol"), [
+    ("next", "amqp091"), ("last", "amqp091"), (None, "amqp091"), ("next", "amqp10"), (None, "amqp10")])
 def test_the_start_is_fixed_before_the_first_record(here, source, name, start, protocol):
     broker, uri = source
     if protocol == "amqp10" and uri != LOCAL and not broker.get("overview")["rabbitmq_version"].startswith("4"):
@@ -141,6 +143,23 @@ def test_a_compressed_sub_batch_stops_the_shovel(here, stream_port, name, protoc
         assert here.depth(f"{name}-copy") == 1
         shovel_from(here, name, start=3, protocol=protocol)
         assert bodies(here, f"{name}-copy", 2) == [b"0", b"3"]
+
+
+@SOURCES
+@pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_an_idle_queue_is_not_taken_for_a_stream(here, source, name, kind, protocol):
+    broker, uri = source
+    if protocol == "amqp10" and uri != LOCAL and not broker.get("overview")["rabbitmq_version"].startswith("4"):
+        pytest.skip("AMQP 1.0 needs RabbitMQ 4")
+    broker.declare(name, {"x-queue-type": kind})
+    # Without reconnecting, a subscription that the source refuses would end the shovel.
+    with shovel_from(here, name, uri.removesuffix("/%2F"), protocol=protocol, reconnect_delay=0) as shovel:
+        shovel.wait_until(state="running")
+        shovel.pause()
+        broker.publish(name, numbered(0, 3))
+        shovel.resume()
+        assert bodies(here, f"{name}-copy", 3) == numbered(0, 3)
 
 
 @SOURCES

@@ -35,6 +35,8 @@ final class StreamProgress {
         /// It has begun where the definition says, and in time.
         var isPrompt = false
         var isQueue = false
+        /// The source has been asked whether it is a stream, and has neither answered nor delivered.
+        var isUndecided = false
         /// The record that has to come first, and since when the link has been waiting for it.
         var landmark: (record: StreamRecord, since: Instant)?
         /// The offset that follows the last delivery.
@@ -70,7 +72,8 @@ final class StreamProgress {
     var isStream: Bool { position != nil }
     /// Whether the source is a Warren stream, whose records a Warren target recognizes.
     var isIdentified: Bool { position?.stream ?? 0 != 0 }
-    var isSaved: Bool { position == store.saved }
+    var isUndecided: Bool { reading.isUndecided }
+    var isSaved: Bool { position == store.saved && !isUndecided }
     /// Whether a successor would not yet know where this pass through the stream has begun.
     var isStarting: Bool {
         guard let position else { return false }
@@ -134,6 +137,19 @@ final class StreamProgress {
         save()
     }
 
+    /// Asks a source that has said nothing about itself whether it is a stream. Its first delivery would show that too,
+    /// but a successor would skip the records that come until then.
+    func detect(_ queue: String, on connection: any EndConnection, then advance: @escaping () -> Void) {
+        guard position == nil, !reading.isQueue, !refusesOffsets, reading.connection === connection else { return }
+        reading.isUndecided = true
+        connection.detectStream(queue) { [self] isStream in
+            guard reading.isUndecided else { return }
+            reading.isUndecided = false
+            if isStream && position == nil && adopt(on: connection) { save() }
+            advance()
+        }
+    }
+
     /// The source has turned out to be a stream. Returns false if the consumer has begun too late, and is given up.
     private func adopt(on connection: any EndConnection) -> Bool {
         position = startingPosition()
@@ -168,6 +184,7 @@ final class StreamProgress {
     /// - Returns: false if it has failed the connection.
     func take(_ messages: inout [LinkMessage], from connection: any EndConnection) -> Bool {
         guard !reading.isQueue, let head = messages.first else { return true }
+        reading.isUndecided = false
         guard head.identity == nil, !refusesOffsets, let first = StreamRecord(head) else {
             (reading.isQueue, reading.landmark, position) = (true, nil, nil)
             return true

@@ -153,7 +153,7 @@ package final class Link {
         if blockedReason != nil || shortage != nil { return .blocked }
         if stream?.isStarting == true { return .starting }
         if retries.isBackingOff && window.pending > 0 { return .refused }
-        if consumer == .changing && reporter.status.state != .running {
+        if (consumer == .changing || stream?.isUndecided == true) && reporter.status.state != .running {
             return reporter.status.state == .standby ? .standby : .starting
         }
         return role.wantsMessages ? .running : .standby
@@ -218,6 +218,7 @@ package final class Link {
         connection.consume(from: queue) { [self] in
             (consumer, lastDelivery) = (.active, context.now)
             stream?.began(on: connection)
+            stream?.detect(queue.name, on: connection) { [weak self] in self?.advance() }
             updateGuarantee()
             advance()
         }

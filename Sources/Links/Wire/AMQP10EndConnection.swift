@@ -120,6 +120,12 @@ final class AMQP10EndConnection: EndConnection {
 
     var streamStart: StreamStart? { link?.answer.flatMap { StreamStart(linkProperties: $0.extensions.properties) } }
 
+    /// Other brokers also copy the messages of a topic, which has no offsets.
+    func detectStream(_ queue: String, done: @escaping (Bool) -> Void) {
+        let product = client.server?.extensions.properties.first { $0.key.text == "product" }?.value.text
+        done(product == "RabbitMQ" && link?.answer?.source?.distributionMode == "copy")
+    }
+
     func cancelConsumer(done: @escaping () -> Void) {
         setPrefetch(0)
         isCancelled = true
