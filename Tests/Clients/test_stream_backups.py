@@ -136,6 +136,29 @@ def test_a_restored_federation_link_keeps_its_upstream_queue(warren_cluster, tmp
     assert target.take("q", 1)[0][2] == b"waiting"
 
 
+@pytest.mark.parametrize("first_reader", ["backup", "consumer"])
+def test_the_only_replica_repairs_its_files_from_its_log(warren_cluster, tmp_path, first_reader):
+    node = warren_cluster()[0]
+    bodies = [random.Random(number).randbytes(50_000) for number in range(40)]
+    node.declare("log", STREAM)
+    for body in bodies:
+        node.publish("log", [body])
+    wait_for(lambda: node.get("queues/%2F/log").get("disk_bytes", 0) > sum(map(len, bodies)))
+    segment, = (node.directory / "data").glob("stream-*.seg")
+    with segment.open("r+b") as damaged:
+        for position in (500_000, 1_500_000):
+            damaged.seek(position)
+            damaged.write(bytes(16))
+
+    if first_reader == "backup":
+        assert warren(node, "backup", tmp_path / "backup").stdout == "1 queues, 40 messages\n"
+    assert read(node, "log", len(bodies)) == list(enumerate(bodies))
+    assert len(list((node.directory / "data").glob("stream-*.seg"))) > 1
+    wait_for(lambda: not node.get("queues/%2F/log").get("missing_messages"))
+    warren(node, "status")
+    warren(node, "stream", "give-up", "log", "--from", 10, "--to", 10, status=1)
+
+
 @pytest.mark.long
 def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_path):
     source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"

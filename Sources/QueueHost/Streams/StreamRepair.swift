@@ -1,3 +1,4 @@
+import LogStore
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -6,7 +7,7 @@ import StreamLog
 import Topology
 
 /// Fetches the records that a replica's files lack from the other replicas: damaged ones, and those that a leader's
-/// snapshot covers. Committed records never change, so any replica that has them will do.
+/// snapshot covers. Committed records never change, so any replica that has them will do, and so will its own log.
 final class StreamRepair {
     /// The number of the event loop in whose name replicas ask one another. No real loop has it.
     static let loop = UInt16.max
@@ -23,6 +24,7 @@ final class StreamRepair {
     private enum Phase {
         case idle
         case asking(NodeID, id: UInt64, from: UInt64, since: Instant)
+        case readingLog([StreamAppend], id: UInt64, from: UInt64, since: Instant)
         case writing
     }
 
@@ -48,6 +50,8 @@ final class StreamRepair {
     private var answerTimeout = StreamRepair.answerTimeouts.lowerBound
     /// Fetched records are not synced yet.
     private var isDirty = false
+    /// How many reads of the log have failed in a row.
+    private var logFailures = 0
     private var reported = (damage: false, lossEnd: UInt64(0), waitEnd: UInt64(0))
 
     init(_ stream: StreamReplica) { self.stream = stream }
@@ -103,6 +107,11 @@ final class StreamRepair {
             setAnswerTimeout(answerTimeout * 2)
             noteRefusal(by: peer, of: offset, lacksUntil: nil)
         }
+        if case .readingLog(_, _, _, let since) = phase {
+            let deadline = since + StreamRepair.answerTimeouts.upperBound
+            guard host.now >= deadline else { return stream.wake(at: deadline) }
+            enter(.idle)
+        }
         guard case .idle = phase else { return }
         if let pending = installation, host.now >= pending.deadline { installation.take()?.done(false) }
         guard host.now >= retryAt else { return stream.wake(at: retryAt) }
@@ -121,10 +130,62 @@ final class StreamRepair {
             reported.damage = true
             host.report(
                 "the stream's files lack offsets \(gap.lowerBound) to \(gap.upperBound - 1); "
-                    + "fetching them from other replicas",
+                    + "fetching them from other replicas or the log",
                 about: stream.group, isFault: true)
         }
-        ask(for: gap)
+        guard installation == nil, let logged = stream.writer.logged.start, logged < gap.upperBound else {
+            return ask(for: gap)
+        }
+        if logged > gap.lowerBound { ask(for: gap.lowerBound..<logged) } else { readLog(for: gap) }
+    }
+
+    private func readLog(for gap: Range<UInt64>) {
+        // After a failure, only one entry is read, so that no other entry's damage is held against it.
+        let appends = stream.writer.logged.appends(in: gap, limit: logFailures == 0 ? 1_024 : 1)
+        var (locations, size) = ([EntryLocation](), 0)
+        for append in appends where append.index != locations.last?.index {
+            guard size < EntryHeader.sizeLimit, let location = stream.queue?.replica.location(of: append.index) else {
+                break
+            }
+            locations.append(location)
+            size += Int(location.length)
+        }
+        guard !locations.isEmpty, let id = stream.queue?.replica.read(locations) else {
+            return noteLogFailure(at: gap.lowerBound)
+        }
+        enter(.readingLog(appends, id: id, from: gap.lowerBound, since: host.now))
+        stream.wake(at: host.now + StreamRepair.answerTimeouts.upperBound)
+    }
+
+    /// Returns whether the read was this repair's.
+    func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) -> Bool {
+        guard case .readingLog(let appends, id, let offset, _) = phase, let queue = stream.queue else { return false }
+        enter(.idle)
+        if case .failure(.damaged(let location)) = result { queue.replica.reportDamage(at: location) }
+        let entries = Dictionary(((try? result.get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
+        var chunks: [StreamChunk] = []
+        for append in appends {
+            guard let entry = entries[append.index], let chunk = append.chunk(from: entry, in: queue) else { break }
+            chunks.append(chunks.isEmpty ? chunk.dropping(before: offset) : chunk)
+        }
+        if chunks.isEmpty {
+            noteLogFailure(at: offset)
+        } else {
+            logFailures = 0
+            insert(chunks, from: offset)
+        }
+        review()
+        return true
+    }
+
+    /// After three failures, the record is left to the other replicas.
+    private func noteLogFailure(at offset: UInt64) {
+        logFailures += 1
+        if logFailures >= 3 {
+            logFailures = 0
+            stream.writer.logged.forget(before: offset + 1)
+        }
+        pause(for: StreamRepair.retryDelay)
     }
 
     private func setAnswerTimeout(_ time: Interval) {

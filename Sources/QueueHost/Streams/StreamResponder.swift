@@ -157,8 +157,10 @@ final class StreamResponder {
             if stream.service.planted(.readsPastGaps), read(from: gap.upperBound, byteLimit: byteLimit, for: question) {
                 return
             }
-            // Records that the log still has are not lost: a restart writes them again.
-            let logged = stream.writer.syncedEnd..<max(stream.writer.syncedEnd, stream.writer.availableEnd)
+            // Records that the log still has are not lost. A reader waits only for those that need no restart.
+            var start = stream.writer.syncedEnd
+            if case .read = question.request { start = stream.writer.logged.start ?? stream.writer.availableEnd }
+            let logged = start..<max(start, stream.writer.availableEnd)
             guard !logged.contains(offset) else { return refuse(question) }
             let end = gap.overlaps(logged) ? logged.lowerBound : gap.upperBound
             reply(.missing(until: end), to: question)

@@ -22,6 +22,8 @@ package final class StreamService {
     let memoryLimit: Int
     /// The streams that are waiting for another node's chunks or writing them.
     var fetchCount = 0
+    /// The size of all `LoggedAppends` together.
+    var loggedCount = 0
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<StreamBug>()
 

@@ -43,7 +43,8 @@ final class StreamWriter {
     private var isFailing = false
     private var persisting: (through: UInt64, done: () -> Void)?
     /// The log still holds the records from this offset on.
-    private(set) var syncedEnd: UInt64 = 0
+    private(set) var syncedEnd: UInt64 = 0 { didSet { logged.forget(before: syncedEnd) } }
+    var logged: LoggedAppends
     /// A sync that has found records missing is not repeated before this.
     private var syncAt = Instant.zero
     private var sinceSync = (bytes: 0, time: Instant.zero)
@@ -59,6 +60,7 @@ final class StreamWriter {
     init(_ stream: StreamReplica) {
         self.stream = stream
         service = stream.service
+        logged = LoggedAppends(stream.service)
     }
 
     private var now: Instant { stream.host.now }
@@ -77,6 +79,7 @@ final class StreamWriter {
     func release() {
         account(unwritten: -bytes.unwritten, written: -bytes.written)
         (waiting, recent, writtenCount, source) = (Ring(), Ring(), 0, EntrySource())
+        logged.forget(before: .max)
         generation += 1
     }
 
@@ -104,6 +107,7 @@ final class StreamWriter {
                 let chunk = next.chunk(from: entry, in: queue)
             {
                 take(chunk)
+                logged.add(next)
             } else if source.failures < 3 {
                 readEntries(for: queue)
                 break
@@ -147,9 +151,9 @@ final class StreamWriter {
         source.read = queue.replica.read(locations.values.sorted { $0.index < $1.index })
     }
 
-    /// Returns whether the read was this writer's.
+    /// Returns whether the read was this stream's.
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) -> Bool {
-        guard source.read == id else { return false }
+        guard source.read == id else { return stream.repair.entriesRead(id, result) }
         source.read = nil
         source.entries = Dictionary(((try? result.get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
         if case .failure(.damaged(let location)) = result { stream.queue?.replica.reportDamage(at: location) }
@@ -277,7 +281,7 @@ final class StreamWriter {
 
 extension StreamAppend {
     /// Completes the chunk with the messages of its entry.
-    fileprivate func chunk(from entry: Entry, in queue: HostedQueue) -> StreamChunk? {
+    func chunk(from entry: Entry, in queue: HostedQueue) -> StreamChunk? {
         var chunk = chunk
         switch source {
         case .bodies, .compressed:

@@ -1,0 +1,43 @@
+import Primitives
+import StreamLog
+
+/// Remembers which log entries hold a replica's records until a snapshot releases them, so that the replica can repair
+/// its files from its own log.
+struct LoggedAppends {
+    /// The most appends that the streams of a node remember together. Beyond it, each new one replaces an older one.
+    private static let limit = 131_072
+
+    private unowned let service: StreamService
+    /// Consecutive, and without their messages.
+    private var appends = Ring<StreamAppend>()
+
+    init(_ service: StreamService) { self.service = service }
+
+    /// The first offset that is remembered.
+    var start: UInt64? { appends.first?.chunk.firstOffset }
+
+    mutating func add(_ append: StreamAppend) {
+        var append = append
+        // The filter would keep its whole entry in memory.
+        if !append.chunk.filter.isEmpty { append.chunk.filter = append.chunk.filter.compacted() }
+        appends.append(append)
+        if service.loggedCount < LoggedAppends.limit { service.loggedCount += 1 } else { appends.popFirst() }
+    }
+
+    /// Forgets the appends that begin before an offset.
+    mutating func forget(before offset: UInt64) {
+        while let start, start < offset {
+            appends.popFirst()
+            service.loggedCount -= 1
+        }
+        if appends.isEmpty { appends = Ring() }
+    }
+
+    /// Returns the first appends, at most `limit`, with records in a range.
+    func appends(in offsets: Range<UInt64>, limit: Int) -> [StreamAppend] {
+        let place = (0..<appends.count).partitioningIndex { appends[$0].chunk.endOffset > offsets.lowerBound }
+        return (place..<min(appends.count, place + limit)).map { appends[$0] }.filter {
+            $0.chunk.firstOffset < offsets.upperBound
+        }
+    }
+}
