@@ -44,6 +44,21 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
         #expect(replica.state.messageCount == 5)
     }
 
+    @Test mutating func aClientsMessageIsNotAddedToAFullChunk() {
+        let count = Int(UInt16.max)
+        let full = StreamChunk(
+            envelopes: Bytes([UInt8](repeating: 1, count: count)), lengths: [UInt32](repeating: 1, count: count))
+        replica.publish([[77]])
+        replica.publish([RestoredChunk.body(of: full, from: .copy).toArray(), [78]])
+        #expect(replica.chunks.map(\.entryCount) == [1, count, 1])
+    }
+
+    @Test mutating func wideGapsLeaveRoomForSumsOfMessageCounts() {
+        let width: UInt64 = 1 << 61
+        replica.publish([copied(0), gap(1..<width), gap(width..<2 * width), gap(2 * width..<3 * width)])
+        #expect(replica.state.nextOffset == 3 * width && replica.state.messageCount <= 1 << 40)
+    }
+
     @Test mutating func aStreamWithoutCopiedMessagesStartsFarAhead() {
         replica.publish([[77]])
         #expect(messages == [[reserve, 77]] && replica.state.firstOffset == reserve)

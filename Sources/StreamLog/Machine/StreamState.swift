@@ -105,8 +105,9 @@ package struct StreamState: Sendable {
             firstOffset: firstOffset, nextOffset: nextOffset, lastChunkOffset: max(firstOffset, lastChunkOffset))
     }
 
+    /// Further gaps count as messages and can be of any width, so the result is capped to keep sums from overflowing.
     package var messageCount: UInt64 {
-        nextOffset - firstOffset - UInt64(widestGap.clamped(to: firstOffset..<nextOffset).count)
+        min(nextOffset - firstOffset - UInt64(widestGap.clamped(to: firstOffset..<nextOffset).count), 1 << 40)
     }
 
     package var approximateSnapshotSize: Int {
@@ -156,7 +157,7 @@ package struct StreamState: Sendable {
         let last = appended.count - 1
         guard last >= 0, appended[last].chunk.format == .envelopes, case .bodies(let open) = appended[last].source,
             open.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit, restoredOffset != nextOffset,
-            copying?.isMixed != false
+            copying?.isMixed != false, appended[last].chunk.entryCount < Int(UInt16.max)
         else { return append(StreamChunk(envelopes: Bytes(), lengths: [UInt32(range.count)]), index, .bodies(range)) }
         appended[last].source = .bodies(open.lowerBound..<range.upperBound)
         appended[last].chunk.lengths.append(UInt32(range.count))
