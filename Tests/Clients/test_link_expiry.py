@@ -106,3 +106,19 @@ def test_a_waiting_shovel_yields_to_a_single_active_consumer(warren, rabbitmq, p
     with Shovel(warren, name, rabbitmq.uri(), warren.uri(port=away.port), src_queue=name, dest_queue=name):
         wait_for(lambda: rabbitmq.get(f"queues/%2F/{name}").get("consumers") == 1)
         assert bodies(rabbitmq, name, 1) == [b"for the application"]
+
+
+@LONG
+def test_a_waiting_shovel_leaves_an_auto_delete_queue(warren, rabbitmq, proxy, name):
+    away = proxy(warren.amqp)
+    away.cut()
+    rabbitmq.put(f"queues/%2F/{name}", {"durable": True, "auto_delete": True})
+    rabbitmq.publish(name, numbered(0, 10))
+    control = f"{name}-control"
+    rabbitmq.declare(control, {"x-queue-type": "quorum"})
+    ends = rabbitmq.uri(), warren.uri(port=away.port)
+    with Shovel(warren, name, *ends, src_queue=name, dest_queue=name), Shovel(
+            warren, control, *ends, src_queue=control, dest_queue=name):
+        wait_for(lambda: rabbitmq.get(f"queues/%2F/{control}").get("consumers") == 1)
+    wait_for(lambda: rabbitmq.get(f"queues/%2F/{control}").get("consumers") == 0)
+    assert bodies(rabbitmq, name, 10) == numbered(0, 10)

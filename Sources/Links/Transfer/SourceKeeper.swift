@@ -31,6 +31,8 @@ final class SourceKeeper {
     private var holder: (connection: any EndConnection, isConsuming: Bool)?
     private var nextAttempt = Instant.zero
     private var nextReplacement = Instant.zero
+    /// Whether the queue may get the consumer without credit; nil until the broker has been asked.
+    private var mayHold: Bool?
 
     /// Why the queue is not protected.
     private(set) var problem: String?
@@ -58,7 +60,7 @@ final class SourceKeeper {
         connection.ask(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { [self] in
             guard asked === connection else { return }
             asked = nil
-            take($0)
+            take($0, from: connection)
         }
     }
 
@@ -66,10 +68,10 @@ final class SourceKeeper {
         guard kept != nil else { return }
         substitute.take()?.connection.leave(context)
         holder.take()?.connection.leave(context)
-        (kept, asked, problem, nextAttempt) = (nil, nil, nil, .zero)
+        (kept, asked, problem, nextAttempt, mayHold) = (nil, nil, nil, .zero, nil)
     }
 
-    private func take(_ answer: Result<Method, LinkConnection.Refused>) {
+    private func take(_ answer: Result<Method, LinkConnection.Refused>, from connection: LinkConnection) {
         guard let (source, queue) = kept else { return }
         switch answer {
         case .failure(let refused) where refused.code == ReplyCode.notFound.rawValue: source.fail(refused.text)
@@ -79,15 +81,34 @@ final class SourceKeeper {
         case .success(let reply):
             // Only a classic queue can have a generated name.
             guard case .queueDeclareOk(let found) = reply, let version = source.serverProperties.rabbitMQVersion,
-                !queue.hasPrefix("amq.gen-"), found.consumerCount <= (holder?.isConsuming == true ? 1 : 0)
+                !queue.hasPrefix("amq.gen-"), mayHold != false,
+                found.consumerCount <= (holder?.isConsuming == true ? 1 : 0)
             else {
                 if holder?.isConsuming == true { holder.take()?.connection.leave(context) }
                 return problem = nil
             }
+            guard mayHold != nil else { return probe(queue, on: connection) }
             if holder == nil && context.now >= nextAttempt { hold(queue, at: source.uri, version: version) }
             if version < 4, let holder, holder.isConsuming, context.now >= nextReplacement {
                 consume(queue, on: holder.connection)
             }
+        }
+    }
+
+    /// Finds out whether the queue is auto-delete, in which case the end of the consumer would delete its messages.
+    ///
+    /// An auto-delete quorum queue cannot exist, so declaring one changes nothing. The refusal names the first
+    /// difference, in the order `durable`, `auto_delete`, arguments. Any but `auto_delete` shows a classic queue.
+    private func probe(_ queue: String, on connection: LinkConnection) {
+        asked = connection
+        let impossible = QueueDeclare(
+            queue: queue, durable: true, autoDelete: true, arguments: ["x-queue-type": "quorum"])
+        connection.ask(.queueDeclare(impossible)) { [self] answer in
+            guard asked === connection else { return }
+            (asked, nextQuestion) = (nil, context.now)
+            guard case .failure(let refused) = answer else { return mayHold = false }
+            let words = refused.text.split(separator: " ")
+            mayHold = !words.contains("inequivalent") || words.contains("'auto_delete'")
         }
     }
 
