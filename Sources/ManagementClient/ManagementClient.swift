@@ -266,7 +266,7 @@ package actor ManagementClient {
     }
 
     /// Reads a part of a stream; see `StreamBackupRoutes`.
-    func chunks(of stream: [String], from offset: UInt64?) async throws(ManagementFailure) -> [UInt8] {
+    package func chunks(of stream: [String], from offset: UInt64?) async throws(ManagementFailure) -> [UInt8] {
         try await ask(.GET, stream + ["chunks"], query: offset.map { "from=\($0)&skip_lost=true" } ?? "", .change)
     }
 

@@ -90,6 +90,15 @@ def test_consumers_and_publishers_resume_where_they_were(migration, stream_port)
     assert (replay["messages"], replay["removed"]) == (11, 0)
 
 
+@pytest.mark.long
+def test_a_stream_that_is_declared_again_is_not_continued(migration):
+    fill(migration, "log", numbered(0, 20))
+    assert "1 of 1 stream copied" in migration.run(*NAMES)
+    migration.source.delete(f"queues/{migration.name}/log")
+    fill(migration, "log", numbered(100, 150))
+    assert "declared again" in migration.run("--finish", *NAMES, status=1)
+
+
 def test_publishers_may_move_while_the_copy_runs(migration, stream_port):
     warren, vhost = migration.target[0], migration.name
     fill(migration, "log", numbered(0, 20))

@@ -1,5 +1,6 @@
 import ManagementClient
 import ManagementFormat
+import Primitives
 import StreamLog
 
 /// Copies RabbitMQ's streams to Warren. Each stream on Warren knows how far its copy has got, so any run can continue.
@@ -90,6 +91,7 @@ actor StreamCopier {
             known[stream.id]?.hasBegun = true
         }
         let start = copied ?? 0
+        if start > 0 && options.copiesStreams && state["mixed"] != true { try await compare(stream, copied: start) }
         let obstacle = try await obstacle(to: stream, copied: start)
         // The names are read before the messages, so that no sequence covers a message that has not been read.
         let listed = try await source.names(in: stream.id)
@@ -106,6 +108,22 @@ actor StreamCopier {
             try await update(StreamNames(sequences: names.sequences), of: stream.id, at: start)
         }
         return StreamProgress(progress, hasUnlistedNames: listed == nil && source.hasStreamPlugin)
+    }
+
+    /// Fails if RabbitMQ's stream is not the one that was copied, because continuing would skip its first messages.
+    ///
+    /// RabbitMQ gives a stream no identity, so the last copied chunk stands for it. That has RabbitMQ's offsets only
+    /// while no client has published to the copy.
+    private func compare(_ stream: QueueSnapshot, copied: UInt64) async throws {
+        let bytes = try await target.client.chunks(of: stream.id.path, from: copied - 1)
+        let chunks = try StreamBackupPart(decoding: Bytes(bytes)).chunks
+        guard let last = chunks.first(where: { $0.format == .amqp10 && $0.endOffset == copied }) else { return }
+        switch try await reader.contradicts(last, in: stream) {
+        case true?:
+            throw StreamFailure("it differs from its copy, so it was declared again; delete it on Warren")
+        case nil: known[stream.id]?.sourceEnd = nil
+        case false?: break
+        }
     }
 
     /// Returns why a stream's messages stay on RabbitMQ. Once a copy has begun, that is an error instead.
