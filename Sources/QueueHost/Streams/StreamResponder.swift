@@ -135,6 +135,14 @@ final class StreamResponder {
         }
     }
 
+    /// The end of the records that the log may hold. A leaving member answers from its files although it may have
+    /// committed entries to apply, after a restart or while its disk is slow.
+    private var loggedEnd: UInt64 {
+        let hasBacklog = host.progress(of: stream.group).map { $0.applied < min($0.commit, $0.lastIndex) } ?? false
+        guard hasBacklog, stream.isLeaving, stream.queue != nil else { return stream.writer.nextOffset }
+        return StreamChunk.offsetLimit
+    }
+
     private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for question: StreamQuestion) {
         // A gateway repeats a late read. Reading twice would make slow files slower still.
         let isUnderWay = (0..<fileReads.count).contains {
@@ -160,7 +168,7 @@ final class StreamResponder {
             // Records that the log still has are not lost. A reader waits only for those that need no restart.
             var start = stream.writer.syncedEnd
             if case .read = question.request { start = stream.writer.logged.start ?? stream.writer.availableEnd }
-            let logged = start..<max(start, stream.writer.availableEnd)
+            let logged = start..<max(start, loggedEnd)
             guard !logged.contains(offset) else { return refuse(question) }
             let end = gap.overlaps(logged) ? logged.lowerBound : gap.upperBound
             reply(.missing(until: end), to: question)
