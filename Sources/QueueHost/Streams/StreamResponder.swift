@@ -136,9 +136,9 @@ final class StreamResponder {
     }
 
     /// The end of the records that the log may hold. A leaving member answers from its files although it may have
-    /// committed entries to apply, after a restart or while its disk is slow.
+    /// entries that it has not applied, and may never learn that they are committed. Delaying its removal is safe.
     private var loggedEnd: UInt64 {
-        let hasBacklog = host.progress(of: stream.group).map { $0.applied < min($0.commit, $0.lastIndex) } ?? false
+        let hasBacklog = host.progress(of: stream.group).map { $0.applied < $0.lastIndex } ?? false
         guard hasBacklog, stream.isLeaving, stream.queue != nil else { return stream.writer.nextOffset }
         return StreamChunk.offsetLimit
     }
