@@ -23,7 +23,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "snapshot-before-stream-sync", "install-without-records", "trim-too-much", "read-past-gap",
         "release-unverified", "readers-kept-waiting",
         "shovel-repeat-stored", "refused-message-overtaken", "old-shovel-consumer-kept", "shovel-ignores-refusal",
-        "shovel-drops-redelivery", "shovel-forgets-position", "federation-unbinds-early", "puback-before-store",
+        "shovel-anchor-acknowledged", "shovel-forgets-position", "federation-unbinds-early", "puback-before-store",
         "packet-ids-forgotten", "pubrel-before-store",
         "deliveries-renumbered", "wills-lost-with-node", "suback-before-mesh", "claim-ignored", "link-credit-ignored",
         "accepted-before-store", "drained-without-queue",

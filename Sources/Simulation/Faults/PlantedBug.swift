@@ -158,7 +158,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     /// A shovel takes a refusal for a confirm.
     case shovelIgnoresRefusal = "shovel-ignores-refusal"
     /// A shovel takes the redeliveries of another broker for messages that it has moved.
-    case shovelDropsRedelivery = "shovel-drops-redelivery"
+    /// Its name on the command line is that of release 0.2.0.
+    case shovelDropsRedelivery = "shovel-anchor-acknowledged"
     /// A shovel from a stream begins at the start in its definition again when it restarts.
     case shovelForgetsPosition = "shovel-forgets-position"
     /// An exchange link removes its old bindings before the new ones are in place.
