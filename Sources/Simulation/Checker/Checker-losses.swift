@@ -52,7 +52,6 @@ extension Checker {
         guard group != .topology else {
             topology = Topology()
             for entry in entries.prefix(count) { _ = topology.apply(entry) }
-            simulation.shovels?.checker.forget(group)
             changed = changed.filter { $0.value <= topologyApplied }
             return
         }

@@ -25,9 +25,6 @@ final class LinkChecker {
     private var queues: [GroupID: Queue] = [:]
     /// Committed entries were lost, or a queue was given up, so the logs no longer tell what was moved.
     private var hasLostHistory = false
-
-    /// Committed metadata were lost, which may have held a position or the bindings of a link.
-    private var hasLostMetadata = false
     private let routes: [LinkRoute]
     /// The first group of each queue that still exists, by the queue's alias.
     private var groups: [String: GroupID] = [:]
@@ -38,10 +35,7 @@ final class LinkChecker {
 
     init(_ simulation: Simulation, routes: [LinkRoute]) { (self.simulation, self.routes) = (simulation, routes) }
 
-    private func isComparable(_ route: LinkRoute) -> Bool {
-        !hasLostHistory && simulation.abandoned.isEmpty
-            && !(hasLostMetadata && (route.readsStream || route.kind == .federatedExchange))
-    }
+    private var isComparable: Bool { !hasLostHistory && simulation.abandoned.isEmpty }
 
     private func queue(_ name: String) -> Queue? {
         (simulation.checker.topology.queue(name, vhost: "/")?.group ?? groups[name]).flatMap { queues[$0] }
@@ -93,9 +87,9 @@ final class LinkChecker {
             queue.copies[number, default: 0] += 1
             if name == route.source { queue.live[id] = number }
         }
-        if name == route.source && isComparable(route) { checkAcknowledgements(of: &queue, route) }
+        if name == route.source && isComparable { checkAcknowledgements(of: &queue, route) }
         queues[entry.group] = queue
-        guard name != route.source, isComparable(route) else { return true }
+        guard name != route.source, isComparable else { return true }
         simulation.coverage.add(.linkMessage, UInt64(queue.stored.count - before))
         simulation.coverage.add(.linkRepeat, UInt64(repeats(in: entry)))
         if route.readsStream { simulation.coverage.add(.linkStreamRecord, UInt64(queue.stored.count - before)) }
@@ -151,7 +145,6 @@ final class LinkChecker {
 
     /// Forgets a group whose entries are lost or will be applied again.
     func forget(_ group: GroupID) {
-        if group == .topology { hasLostMetadata = true }
         if queues.removeValue(forKey: group) != nil { hasLostHistory = true }
     }
 
@@ -171,7 +164,7 @@ final class LinkChecker {
     var unfinishedWork: String? {
         for route in routes {
             guard let machine = queue(route.source)?.machine else { return "\(route.source) has no entries" }
-            if route.readsStream, isComparable(route) {
+            if route.readsStream, isComparable {
                 guard starts[route.name] != nil else { return "\(route.name) has never run" }
                 if let lost = shortfall(of: route.targets[0], route).filter({ $0.value > 0 }).keys.min() {
                     return "\(route.targets[0]) lacks message \(lost)"
@@ -193,7 +186,7 @@ final class LinkChecker {
 
     /// With all sources empty, each target must have stored every message at least as often as its source did.
     func account() {
-        for route in routes where isComparable(route) {
+        for route in routes where isComparable {
             for target in route.targets {
                 let missing = shortfall(of: target, route)
                 simulation.coverage.add(.linkDuplicate, UInt64(missing.values.reduce(0) { $0 + max(0, -$1) }))
