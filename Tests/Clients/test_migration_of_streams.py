@@ -91,11 +91,16 @@ def test_consumers_and_publishers_resume_where_they_were(migration, stream_port)
 
 
 @pytest.mark.long
-def test_a_stream_that_is_declared_again_is_not_continued(migration):
+@pytest.mark.parametrize("has_publisher", [False, True])
+def test_a_stream_that_is_declared_again_is_not_continued(migration, stream_port, has_publisher):
     fill(migration, "log", numbered(0, 20))
     assert "1 of 1 stream copied" in migration.run(*NAMES)
+    if has_publisher:
+        with stream_client(stream_port, migration.name) as client:
+            assert client.declare_publisher(0, "log") == 1
+            send(client, [(1, b"early")])
     migration.source.delete(f"queues/{migration.name}/log")
-    fill(migration, "log", numbered(100, 150))
+    fill(migration, "log", numbered(0, 50))
     assert "declared again" in migration.run("--finish", *NAMES, status=1)
 
 

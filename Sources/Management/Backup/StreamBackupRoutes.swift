@@ -32,8 +32,8 @@ struct StreamBackupRoutes {
         var next_offset: UInt64
         /// The source's offset at which the copy continues; nil if the stream is no copy.
         var copied_offset: UInt64?
-        /// Whether clients have published to the copy.
-        var mixed: Bool
+        /// The source's time of the newest copied message, in milliseconds since 1970.
+        var copied_time: UInt64
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -56,7 +56,7 @@ struct StreamBackupRoutes {
             let state = try await perform(on: stream) { $0.checkpoint(of: stream.group, withNames: false, $1) }
             return CopyState(
                 first_offset: state.offsets.lowerBound, next_offset: state.offsets.upperBound,
-                copied_offset: state.copiedOffset, mixed: state.isMixed)
+                copied_offset: state.copiedOffset, copied_time: state.copiedTime.milliseconds)
         }
         group.post("queues/:vhost/:name/copy") { request, context in
             let (stream, part) = (try await stream(context, orHistory: true), try await part(request, context))

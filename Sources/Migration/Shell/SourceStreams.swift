@@ -36,21 +36,9 @@ actor SourceStreams {
         }
     }
 
-    /// Whether the stream has something else at the offsets of a copied chunk; nil if it has nothing from there on.
-    func contradicts(_ copy: StreamChunk, in stream: QueueSnapshot) async throws -> Bool? {
-        guard let found = try await chunk(of: stream, at: .offset(copy.firstOffset)) else { return nil }
-        guard found.firstOffset <= copy.firstOffset else {
-            // Only retention may have removed the chunk, and that leaves no earlier one.
-            return try await chunk(of: stream, at: .first).map { $0.firstOffset < copy.firstOffset }
-        }
-        var chunks = CopiedChunks(from: copy.firstOffset)
-        guard chunks.add(found), let piece = chunks.take()?.chunks.first else { return nil }
-        let count = min(piece.data.count, copy.data.count)
-        return piece.data[0..<count] != copy.data[0..<count]
-    }
-
-    private func chunk(of stream: QueueSnapshot, at start: StreamOffsetSpecification) async throws -> StreamChunk? {
-        try await withSubscription(to: stream, at: start, credit: 1) { connection in
+    /// Returns the oldest chunk that the stream still has.
+    func firstChunk(of stream: QueueSnapshot) async throws -> StreamChunk? {
+        try await withSubscription(to: stream, at: .first, credit: 1) { connection in
             var first: StreamChunk?
             while case .chunk(let chunk) = try await connection.next() { first = first ?? chunk }
             return first

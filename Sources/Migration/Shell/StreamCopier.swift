@@ -91,7 +91,10 @@ actor StreamCopier {
             known[stream.id]?.hasBegun = true
         }
         let start = copied ?? 0
-        if start > 0 && options.copiesStreams && state["mixed"] != true { try await compare(stream, copied: start) }
+        if start > 0 && options.copiesStreams {
+            let time = WallTime(milliseconds: UInt64(clamping: state["copied_time"]?.integer ?? .max))
+            try await compare(stream, copied: start, until: time)
+        }
         let obstacle = try await obstacle(to: stream, copied: start)
         // The names are read before the messages, so that no sequence covers a message that has not been read.
         let listed = try await source.names(in: stream.id)
@@ -112,17 +115,14 @@ actor StreamCopier {
 
     /// Fails if RabbitMQ's stream is not the one that was copied, because continuing would skip its first messages.
     ///
-    /// RabbitMQ gives a stream no identity, so the last copied chunk stands for it. That has RabbitMQ's offsets only
-    /// while no client has published to the copy.
-    private func compare(_ stream: QueueSnapshot, copied: UInt64) async throws {
-        let bytes = try await target.client.chunks(of: stream.id.path, from: copied - 1)
-        let chunks = try StreamBackupPart(decoding: Bytes(bytes)).chunks
-        guard let last = chunks.first(where: { $0.format == .amqp10 && $0.endOffset == copied }) else { return }
-        switch try await reader.contradicts(last, in: stream) {
-        case true?:
-            throw StreamFailure("it differs from its copy, so it was declared again; delete it on Warren")
-        case nil: known[stream.id]?.sourceEnd = nil
-        case false?: break
+    /// RabbitMQ gives a stream no identity, but all chunks of a new one are newer than those that were copied.
+    private func compare(_ stream: QueueSnapshot, copied: UInt64, until time: WallTime) async throws {
+        guard let first = try await reader.firstChunk(of: stream) else {
+            known[stream.id]?.sourceEnd = nil
+            return
+        }
+        if first.firstOffset < copied && first.time > time {
+            throw StreamFailure("it is newer than its copy, so it was declared again; delete it on Warren")
         }
     }
 

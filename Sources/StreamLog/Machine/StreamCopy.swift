@@ -12,14 +12,14 @@ package struct StreamCopy: Sendable {
     /// The source's offset of the next record to copy.
     package internal(set) var nextOffset: UInt64 = 0
     /// Whether the stream has records that are not copies.
-    package internal(set) var isMixed = false
+    var isMixed = false
     /// Whether the source may still get records.
     var isOpen = false
     var hasReserved = false
     /// False once a publisher may have read its sequence. It numbers its new messages from there, and they would be
     /// dropped as duplicates if the copy raised the sequence afterwards.
     package internal(set) var takesSequences = true
-    /// The time of the newest copied chunk.
+    /// The newest time that the source has given to a copied chunk.
     var time = WallTime.zero
     /// The stored offsets as they were last copied. One that differs from the stream's has been changed by a client.
     var storedOffsets = NamedNumbers(limit: StreamState.storedOffsetLimit)

@@ -279,9 +279,10 @@ package struct StreamState: Sendable {
             chunk.format == .gap ? chunk.firstOffset <= expected : chunk.firstOffset == expected
         else { return }
         // The files are searched by time, so it must not decrease.
-        let chunkTime = isMixed ? time : max(chunk.time, copying?.time ?? .zero)
+        let sourceTime = max(chunk.time, copying?.time ?? .zero)
+        let chunkTime = isMixed ? time : sourceTime
         copying?.nextOffset = chunk.endOffset
-        copying?.time = chunkTime
+        copying?.time = sourceTime
         if chunk.format == .gap {
             if !isMixed { skip(to: chunk.endOffset, at: chunkTime, index) }
             return

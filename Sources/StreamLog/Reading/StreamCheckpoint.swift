@@ -1,19 +1,19 @@
-import Primitives
+package import Primitives
 
 /// The state of a stream after one log entry, so that its sequences cover exactly the records before its end.
 package struct StreamCheckpoint: Sendable {
     package let offsets: Range<UInt64>
     /// See `StreamCopy.nextOffset`; nil if the stream is no copy.
     package let copiedOffset: UInt64?
-    /// See `StreamCopy.isMixed`.
-    package let isMixed: Bool
+    /// See `StreamCopy.time`.
+    package let copiedTime: WallTime
     package let storedOffsets: [NamedNumber]
     package let sequences: [NamedNumber]
 
     /// - Parameter withNames: false leaves the stored offsets and the sequences out.
     package init(_ state: borrowing StreamState, withNames: Bool) {
         offsets = state.firstOffset..<state.nextOffset
-        (copiedOffset, isMixed) = (state.copying?.nextOffset, state.copying?.isMixed ?? false)
+        (copiedOffset, copiedTime) = (state.copying?.nextOffset, state.copying?.time ?? .zero)
         (storedOffsets, sequences) = withNames ? (state.storedOffsets.all, state.sequences.all) : ([], [])
     }
 
@@ -21,7 +21,7 @@ package struct StreamCheckpoint: Sendable {
         writer.writeVarint(offsets.lowerBound)
         writer.writeVarint(offsets.upperBound)
         writer.writeOptionalVarint(copiedOffset)
-        writer.write(isMixed ? 1 : 0 as UInt8)
+        writer.writeVarint(copiedTime.milliseconds)
         for list in [storedOffsets, sequences] {
             writer.writeVarint(UInt64(list.count))
             for item in list {
@@ -38,7 +38,8 @@ package struct StreamCheckpoint: Sendable {
         let (first, next) = (try reader.readOffset(), try reader.readOffset())
         guard first <= next else { throw .invalid("stream offsets") }
         offsets = first..<next
-        (copiedOffset, isMixed) = (try reader.readOptionalVarint(), try reader.readBool())
+        copiedOffset = try reader.readOptionalVarint()
+        copiedTime = WallTime(milliseconds: try reader.readVarint())
         (storedOffsets, sequences) = (try reader.readList(named), try reader.readList(named))
     }
 }
