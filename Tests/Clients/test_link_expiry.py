@@ -109,14 +109,17 @@ def test_a_waiting_shovel_yields_to_a_single_active_consumer(warren, rabbitmq, p
 
 
 @LONG
-def test_a_waiting_shovel_leaves_an_auto_delete_queue(warren, rabbitmq, proxy, name):
+@pytest.mark.parametrize("configure", [".*", "^$"])
+def test_a_waiting_shovel_leaves_an_auto_delete_queue(warren, rabbitmq, proxy, name, configure):
+    rabbitmq.put(f"users/{name}", {"password": "secret", "tags": ""})
+    rabbitmq.put(f"permissions/%2F/{name}", {"configure": configure, "write": "^$", "read": ".*"})
     away = proxy(warren.amqp)
     away.cut()
     rabbitmq.put(f"queues/%2F/{name}", {"durable": True, "auto_delete": True})
     rabbitmq.publish(name, numbered(0, 10))
     control = f"{name}-control"
     rabbitmq.declare(control, {"x-queue-type": "quorum"})
-    ends = rabbitmq.uri(), warren.uri(port=away.port)
+    ends = rabbitmq.uri(login=f"{name}:secret"), warren.uri(port=away.port)
     with Shovel(warren, name, *ends, src_queue=name, dest_queue=name), Shovel(
             warren, control, *ends, src_queue=control, dest_queue=name):
         wait_for(lambda: rabbitmq.get(f"queues/%2F/{control}").get("consumers") == 1)

@@ -105,12 +105,28 @@ final class SourceKeeper {
             queue: queue, durable: true, autoDelete: true, arguments: ["x-queue-type": "quorum"])
         connection.ask(.queueDeclare(impossible)) { [self] answer in
             guard asked === connection else { return }
-            (asked, nextQuestion) = (nil, context.now)
-            guard case .failure(let refused) = answer else { return mayHold = false }
+            guard case .failure(let refused) = answer else { return decide(mayHold: false) }
             let words = refused.text.split(separator: " ")
-            mayHold = !words.contains("inequivalent") || words.contains("'auto_delete'")
+            guard words.contains("inequivalent") else { return probeByConsuming(queue, on: connection) }
+            decide(mayHold: words.contains("'auto_delete'"))
         }
     }
+
+    /// Finds out the queue's type without the configure permission. Every type refuses this consumer, and a quorum
+    /// queue names its type at the end of the error, unless long names have cut that off.
+    private func probeByConsuming(_ queue: String, on connection: LinkConnection) {
+        let impossible = BasicConsume(queue: queue, consumerTag: "", arguments: [StreamSource.offsetKey: true])
+        connection.ask(.basicConsume(impossible)) { [self] answer in
+            guard case .failure(let refused) = answer else { return connection.fail("the broker accepts any offset") }
+            guard asked === connection else { return }
+            guard refused.text.hasSuffix("...") else { return decide(mayHold: refused.text.hasSuffix("quorum_queue")) }
+            asked = nil
+            note("the user needs the configure permission to find out its type")
+            nextQuestion = nextAttempt
+        }
+    }
+
+    private func decide(mayHold: Bool) { (self.mayHold, asked, nextQuestion) = (mayHold, nil, context.now) }
 
     /// RabbitMQ 4 gives credit only to AMQP 1.0 clients, which it always accepts.
     private func hold(_ queue: String, at uri: LinkURI, version: Int) {
