@@ -116,3 +116,28 @@ def test_a_link_forwards_the_messages_whose_last_delivery_it_had(request, warren
             link.restore()
         wait_for(lambda: warren.depth(moved) >= 11, describe=lambda: (warren.depth(moved), shovel.status()))
         collect(warren, moved, numbered(0, 10))
+
+
+@pytest.mark.parametrize(("origin", "protocol", "ending"), [
+    ("warren", "amqp10", "cut"), ("warren", "amqp10", "pause"),
+    pytest.param("rabbitmq", "amqp091", "pause", marks=LONG), pytest.param("rabbitmq", "amqp10", "pause", marks=LONG)])
+def test_the_end_of_a_link_is_no_failed_delivery(request, warren, proxy, name, origin, protocol, ending):
+    source, moved = request.getfixturevalue(origin), f"{name}-moved"
+    # Earlier versions of RabbitMQ count every requeue, and have AMQP 1.0 only as a plugin.
+    counts = source is not warren and source.get("overview")["rabbitmq_version"] < "4.3"
+    if counts and protocol == "amqp10":
+        pytest.skip("AMQP 1.0 needs RabbitMQ 4")
+    link = proxy(source.amqp)
+    drop = {"x-delivery-limit-action": "drop"} if source is warren else {}
+    source.declare(name, {"x-delivery-limit": int(counts)} | drop)
+    source.publish(name, numbered(0, 10))
+    end = {"src_queue": name} if protocol == "amqp091" else {
+        "src_protocol": protocol, "src_address": queue_address(name)}
+    uri = source.uri(port=link.port).removesuffix("/%2F")
+    with full_queue(warren, moved), Shovel(warren, name, uri, dest_queue=moved, **end) as shovel:
+        shovel.wait_until(detailed_state="refused", pending=10)
+        if ending == "cut":
+            link.cut()
+            shovel.wait_until(state="terminated")
+        shovel.pause()
+        wait_for(lambda: source.depth(name) == 10, describe=lambda: source.depth(name))

@@ -56,6 +56,9 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         if case .ulong(let known)? = request.extensions.properties[key: StreamStart.streamProperty] {
             options.knownStream = known
         }
+        if case .long(let link)? = request.extensions.properties[key: StreamStart.linkProperty] {
+            options.link = UInt64(bitPattern: link)
+        }
         let subscribe = { [self, options] (operations: Operations, answer: @escaping Operations.Answer<Subscription>) in
             operations.subscribe(to: queue, options, for: self) { [self] result in
                 // The link may have ended while the queue's answer was on its way.

@@ -5,6 +5,8 @@ package import Gateway
 extension StreamStart {
     /// A shovel sends `SubscriptionOptions.knownStream` under this name, and only then gets an answer.
     package static let streamProperty = "warren:stream"
+    /// The name under which a shovel sends `SubscriptionOptions.link`.
+    package static let linkProperty = "warren:link"
     private static let offsetProperty = "warren:offset"
 
     var linkProperties: [AMQP10Value.Pair] {

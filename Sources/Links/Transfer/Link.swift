@@ -212,9 +212,7 @@ package final class Link {
         // A consumer that will be replaced leaves the tag to its successor.
         if recovery.beginConsumer(connection.control) { queue.consumerTag = "" }
         stream?.resume(&queue.consumerArguments)
-        if connection.supportsLinks {
-            queue.consumerArguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token))
-        }
+        queue.consumerArguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token))
         connection.consume(from: queue) { [self] in
             (consumer, lastDelivery) = (.active, context.now)
             stream?.began(on: connection)

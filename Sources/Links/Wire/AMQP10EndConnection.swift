@@ -110,6 +110,10 @@ final class AMQP10EndConnection: EndConnection {
         request.source?.defaultOutcome = .released
         request.source?.outcomes = ["amqp:accepted:list", "amqp:released:list"]
         request.apply(consumerArguments: queue.consumerArguments)
+        // Whoever knows the link's number can replace its consumer, so other brokers do not get it.
+        if serverProperty("product") == "Warren", let link = queue.consumerArguments[LinkFrame.consumerArgument]?.integer {
+            request.extensions.properties.append(.init(.symbol(StreamStart.linkProperty), .long(link)))
+        }
         attach(request) { [self] in
             guard link?.answer?.senderSettleMode != .settled else {
                 return fail("the source settles messages before it sends them, so they could be lost")
@@ -122,8 +126,11 @@ final class AMQP10EndConnection: EndConnection {
 
     /// Other brokers also copy the messages of a topic, which has no offsets.
     func detectStream(_ queue: String, done: @escaping (Bool) -> Void) {
-        let product = client.server?.extensions.properties.first { $0.key.text == "product" }?.value.text
-        done(product == "RabbitMQ" && link?.answer?.source?.distributionMode == "copy")
+        done(serverProperty("product") == "RabbitMQ" && link?.answer?.source?.distributionMode == "copy")
+    }
+
+    private func serverProperty(_ name: String) -> String? {
+        client.server?.extensions.properties.first { $0.key.text == name }?.value.text
     }
 
     func cancelConsumer(done: @escaping () -> Void) {
@@ -236,7 +243,6 @@ final class AMQP10EndConnection: EndConnection {
         owner?.failed(self, reason)
     }
 
-    /// A link that is detached first returns its messages without counting a failed delivery.
     func close(then done: @escaping () -> Void) {
         guard phase == .open else {
             abort()
@@ -248,8 +254,12 @@ final class AMQP10EndConnection: EndConnection {
         flush()
     }
 
-    /// The broker answers the `detach` after it has taken the dispositions before it.
-    func closeSource(then done: @escaping () -> Void) { close(then: done) }
+    /// The broker answers the `detach` after it has taken the dispositions before it. RabbitMQ counts a failed delivery
+    /// for each message that is unsettled then.
+    func closeSource(then done: @escaping () -> Void) {
+        while phase == .open, let id = unsettled.popFirst() { client.session.settle(id, as: .released) }
+        close(then: done)
+    }
 
     func abort() {
         socket?.close()

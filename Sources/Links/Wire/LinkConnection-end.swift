@@ -44,7 +44,9 @@ extension LinkConnection: EndConnection {
     func consume(from queue: SourceQueue, done: @escaping () -> Void) {
         var consume = BasicConsume(
             queue: queue.name, consumerTag: queue.consumerTag, arguments: queue.consumerArguments)
-        if !supportsLinks { consume.arguments[LinkFrame.streamArgument] = nil }
+        for own in [LinkFrame.streamArgument, LinkFrame.consumerArgument] where !supportsLinks {
+            consume.arguments[own] = nil
+        }
         call(.basicConsume(consume)) { [self] reply in
             guard case .basicConsumeOk(let accepted) = reply else { return fail("unexpected \(reply.name)") }
             let previous = consumerTag
@@ -73,7 +75,12 @@ extension LinkConnection: EndConnection {
 
     func closeSource(then done: @escaping () -> Void) {
         sendWithheldAcknowledgement()
-        synchronize { [self] in close(then: done) }
+        synchronize { [self] in
+            // From RabbitMQ 4.3 on, a nack is no failed delivery, but the end of a connection is.
+            guard serverProperties.rabbitMQVersion ?? 0 >= 4, consumerTag.isEmpty else { return close(then: done) }
+            requeueAll()
+            synchronize { [self] in close(then: done) }
+        }
         setReading(true)
     }
 

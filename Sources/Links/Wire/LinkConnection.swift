@@ -150,6 +150,10 @@ package final class LinkConnection {
         flush()
     }
 
+    func requeueAll() {
+        send(.basicNack(BasicNack(deliveryTag: 0, multiple: true, requeue: true)), on: LinkConnection.dataChannel)
+    }
+
     private func flush() {
         guard !output.isEmpty else { return }
         output.withUnsafeBytes { socket?.write($0) }
