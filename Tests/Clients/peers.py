@@ -289,6 +289,7 @@ class Proxy:
         self.target, self.port = target, free_port()
         self.accepted = self.forwarded = 0
         self.planned_cuts = []
+        self.rewrite = lambda data: data
         self.lock = threading.Lock()
         self.sockets, self.muted = set(), set()
         self.is_refusing = self.is_black_hole = False
@@ -351,7 +352,7 @@ class Proxy:
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
                 if source not in self.muted:
-                    sink.sendall(data)
+                    sink.sendall(self.rewrite(data))
                     self.count(len(data))
         # A black hole does not pass on the end of a connection either.
         if source not in self.muted:

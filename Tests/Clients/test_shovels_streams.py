@@ -86,6 +86,21 @@ def test_the_start_is_fixed_before_the_first_record(here, source, name, start, p
         assert bodies(here, f"{name}-copy", 3) == numbered(0, 3)
 
 
+@pytest.mark.long
+def test_the_start_is_kept_at_a_broker_that_does_not_tell_streams_apart(here, rabbitmq, proxy, name):
+    disguise = proxy(rabbitmq.amqp)
+    disguise.rewrite = lambda data: data.replace(b"RabbitMQ", b"OtherMQ!")
+    rabbitmq.declare(name, STREAM)
+    with shovel_from(here, name, rabbitmq.uri(port=disguise.port)) as shovel:
+        shovel.wait_until(state="running")
+        shovel.pause()
+        rabbitmq.publish(name, numbered(0, 3))
+        shovel.resume()
+        shovel.wait_until(state="running")
+        rabbitmq.publish(name, numbered(3, 4))
+        assert bodies(here, f"{name}-copy", 4) == numbered(0, 4)
+
+
 def test_a_killed_node_moves_each_record_once(here, name):
     sent = numbered(0, 6000)
     here.declare(name, STREAM)

@@ -18,6 +18,8 @@ struct StreamPosition: Equatable {
     var stream: UInt64 = 0
     /// The record at `next` or the one before it. It shows whether another broker still has the same stream.
     var landmark: StreamRecord?
+    /// Set while no message has shown whether the source is a stream. Such a position only remembers the start.
+    var isTentative = false
 
     var stored: TopologyValue {
         .table([
@@ -25,6 +27,7 @@ struct StreamPosition: Equatable {
             "pass": .int(Int64(bitPattern: pass)), "stream": .int(Int64(bitPattern: stream)),
             "since": since.map { .timestamp($0) } ?? .void, "next": next.map { .int($0) } ?? .void,
             "landmark": landmark.map { .list([.int($0.offset), .int(Int64($0.checksum))]) } ?? .void,
+            "tentative": .bool(isTentative),
         ])
     }
 }
@@ -38,6 +41,7 @@ extension StreamPosition {
         self.init(
             source: source, filter: filter, epoch: UInt64(bitPattern: epoch), pass: UInt64(bitPattern: pass),
             stream: UInt64(bitPattern: stream))
+        isTentative = fields["tentative"] == .bool(true)
         if case .timestamp(let seconds)? = fields["since"] { since = seconds }
         // The JSON of a backup has no timestamps.
         if case .int(let seconds)? = fields["since"] { since = UInt64(clamping: seconds) }

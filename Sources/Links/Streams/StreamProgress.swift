@@ -22,7 +22,7 @@ final class StreamProgress {
     private let slack: Int
     /// The sum of the two.
     private let reach: UInt16
-    /// Nil until the source is known to be a stream.
+    /// Nil for a queue, and until the source has been asked what it is.
     private var position: StreamPosition?
     /// Whether the next subscription may take the definition's start literally.
     private var isFirstSubscription: Bool
@@ -65,11 +65,11 @@ final class StreamProgress {
         store = PositionStore(token: token, epoch: epoch, context)
         position = store.load(for: source)
         isFirstSubscription = position == nil
-        if position == nil && source.isDeclared { position = startingPosition() }
+        if !isStream && source.isDeclared { position = startingPosition() }
         store.onSaved = advance
     }
 
-    var isStream: Bool { position != nil }
+    var isStream: Bool { position?.isTentative == false }
     /// Whether the source is a Warren stream, whose records a Warren target recognizes.
     var isIdentified: Bool { position?.stream ?? 0 != 0 }
     var isUndecided: Bool { reading.isUndecided }
@@ -85,13 +85,13 @@ final class StreamProgress {
     /// The most records that a successor may send again, which a target must remember; nil if it cannot recognize them.
     var repeatLimit: UInt16? { isIdentified ? reach : nil }
 
-    private func startingPosition() -> StreamPosition {
+    private func startingPosition(isTentative: Bool = false) -> StreamPosition {
         // The extra second allows for the difference between the brokers' clocks.
         let now = started.time.milliseconds
         let since = source.lookBack.map { (now - min(now, $0 + 1_000)) / 1_000 }
         return StreamPosition(
             source: source.digest, filter: source.filter, epoch: epoch, pass: context.broker.randomNumber(),
-            since: since)
+            since: since, isTentative: isTentative)
     }
 
     // MARK: Subscribing
@@ -102,7 +102,7 @@ final class StreamProgress {
         reading.isPrompt = isFirstSubscription && context.now - started.instant < StreamProgress.promptness
         isFirstSubscription = false
         arguments[LinkFrame.streamArgument] = .int64(Int64(bitPattern: position?.stream ?? 0))
-        guard let position else { return }
+        guard let position, isStream else { return }
         if position.stream == 0, let landmark = position.landmark {
             arguments[StreamSource.offsetKey] = .int64(landmark.offset)
             reading.landmark = (landmark, context.now)
@@ -124,7 +124,7 @@ final class StreamProgress {
             return connection.fail("the source no longer identifies its stream, so the position is checked")
         case let start? where start.stream == 0: (reading.isQueue, reading.landmark, position) = (true, nil, nil)
         case let start?:
-            guard position != nil || adopt(on: connection) else { return }
+            guard isStream || adopt(on: connection) else { return }
             if isIdentified && position?.stream != start.stream {
                 warn("the shovel's stream was replaced, so it reads the new one from its first record")
                 beginPass(at: nil)
@@ -140,19 +140,25 @@ final class StreamProgress {
     /// Asks a source that has said nothing about itself whether it is a stream. Its first delivery would show that too,
     /// but a successor would skip the records that come until then.
     func detect(_ queue: String, on connection: any EndConnection, then advance: @escaping () -> Void) {
-        guard position == nil, !reading.isQueue, !refusesOffsets, reading.connection === connection else { return }
+        guard !isStream, !reading.isQueue, !refusesOffsets, reading.connection === connection else { return }
         reading.isUndecided = true
-        connection.detectStream(queue) { [self] isStream in
+        connection.detectStream(queue) { [self] answer in
             guard reading.isUndecided else { return }
             reading.isUndecided = false
-            if isStream && position == nil && adopt(on: connection) { save() }
+            switch answer {
+            case true?: if !isStream && !adopt(on: connection) { return advance() }
+            case false?: position = nil
+            case nil: position = position ?? startingPosition(isTentative: true)
+            }
+            save()
             advance()
         }
     }
 
     /// The source has turned out to be a stream. Returns false if the consumer has begun too late, and is given up.
     private func adopt(on connection: any EndConnection) -> Bool {
-        position = startingPosition()
+        position = position ?? startingPosition()
+        position?.isTentative = false
         if !reading.isPrompt { connection.fail("the source is a stream, so it is read again from the shovel's start") }
         return reading.isPrompt
     }
@@ -189,7 +195,7 @@ final class StreamProgress {
             (reading.isQueue, reading.landmark, position) = (true, nil, nil)
             return true
         }
-        guard position != nil || adopt(on: connection) else { return false }
+        guard isStream || adopt(on: connection) else { return false }
         if let (landmark, _) = reading.landmark.take() {
             guard first == landmark else {
                 startOver(on: connection)

@@ -125,8 +125,9 @@ final class AMQP10EndConnection: EndConnection {
     var streamStart: StreamStart? { link?.answer.flatMap { StreamStart(linkProperties: $0.extensions.properties) } }
 
     /// Other brokers also copy the messages of a topic, which has no offsets.
-    func detectStream(_ queue: String, done: @escaping (Bool) -> Void) {
-        done(serverProperty("product") == "RabbitMQ" && link?.answer?.source?.distributionMode == "copy")
+    func detectStream(_ queue: String, done: @escaping (Bool?) -> Void) {
+        let isStream = serverProperty("product") == "RabbitMQ" && link?.answer?.source?.distributionMode == "copy"
+        done(isStream ? true : nil)
     }
 
     private func serverProperty(_ name: String) -> String? {

@@ -41,8 +41,9 @@ protocol EndConnection: AnyObject {
     func setReading(_ isOn: Bool)
     /// Where the consumer has begun; nil if the broker does not tell.
     var streamStart: StreamStart? { get }
-    /// Finds out whether a consumer that has just begun reads a stream of RabbitMQ, which sends no `streamStart`.
-    func detectStream(_ queue: String, done: @escaping (Bool) -> Void)
+    /// Finds out whether a consumer that has just begun reads a stream, if the broker sends no `streamStart`. The
+    /// answer is nil if only a message can show that.
+    func detectStream(_ queue: String, done: @escaping (Bool?) -> Void)
 
     // MARK: As a target
 

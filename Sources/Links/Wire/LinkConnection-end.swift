@@ -61,10 +61,10 @@ extension LinkConnection: EndConnection {
 
     /// RabbitMQ counts no consumers for a stream, while any other queue now has at least one. The question shares the
     /// consumer's channel, so that a cancellation cannot overtake it.
-    func detectStream(_ queue: String, done: @escaping (Bool) -> Void) {
-        guard !supportsLinks, serverProperties.rabbitMQVersion != nil else { return done(false) }
+    func detectStream(_ queue: String, done: @escaping (Bool?) -> Void) {
+        guard !supportsLinks, serverProperties.rabbitMQVersion != nil else { return done(nil) }
         call(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { reply in
-            if case .queueDeclareOk(let found) = reply { done(found.consumerCount == 0) } else { done(false) }
+            if case .queueDeclareOk(let found) = reply { done(found.consumerCount == 0) } else { done(nil) }
         }
     }
 
