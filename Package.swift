@@ -140,7 +140,7 @@ let package = Package(
             "Links",
             [
                 "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue",
-                "Networking", "Topology", nioCore, nioPosix, logging,
+                "Networking", "StreamProtocol", "Topology", nioCore, nioPosix, logging,
             ]),
         module(
             "Authentication",

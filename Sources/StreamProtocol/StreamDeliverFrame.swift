@@ -20,6 +20,18 @@ package struct StreamChunkHeader: Hashable, Sendable {
     package var filterLength: UInt8 = 0
 
     package init() {}
+
+    package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        guard try reader.read(UInt8.self) == StreamChunkHeader.magic, try reader.read(UInt8.self) == 0 else {
+            throw .invalid("chunk type")
+        }
+        (entryCount, recordCount) = (try reader.readBigEndian(), try reader.readBigEndian())
+        (timestamp, epoch) = (try reader.readBigEndian(), try reader.readBigEndian())
+        (firstOffset, checksum) = (try reader.readBigEndian(), try reader.readBigEndian())
+        (dataLength, trailerLength) = (try reader.readBigEndian(), try reader.readBigEndian())
+        filterLength = try reader.read()
+        try reader.skip(3)
+    }
 }
 
 /// A Deliver frame, read in place.
@@ -35,17 +47,7 @@ package struct StreamDeliverFrame {
         var reader = ByteReader(frame.content)
         subscription = try reader.read()
         committedChunk = frame.version == 2 ? try reader.readBigEndian(UInt64.self) : nil
-        guard try reader.read(UInt8.self) == StreamChunkHeader.magic, try reader.read(UInt8.self) == 0 else {
-            throw .invalid("chunk type")
-        }
-        var header = StreamChunkHeader()
-        (header.entryCount, header.recordCount) = (try reader.readBigEndian(), try reader.readBigEndian())
-        (header.timestamp, header.epoch) = (try reader.readBigEndian(), try reader.readBigEndian())
-        (header.firstOffset, header.checksum) = (try reader.readBigEndian(), try reader.readBigEndian())
-        (header.dataLength, header.trailerLength) = (try reader.readBigEndian(), try reader.readBigEndian())
-        header.filterLength = try reader.read()
-        try reader.skip(3)
-        self.header = header
+        header = try StreamChunkHeader(decoding: &reader)
         data = try reader.readBytes(Int(header.dataLength))
     }
 }

@@ -1,6 +1,5 @@
 """A shovel from a stream continues where it was, and skips nothing."""
 import gzip
-import socket
 import struct
 
 import pytest
@@ -9,7 +8,8 @@ from amqp10 import queue_address
 from peers import WarrenCluster, wait_for
 from shovels import LOCAL, Shovel, bodies, collect, numbered
 from single import free_port
-from stream_wire import StreamWire, entry
+from stream_clients import store_offset, stream_client
+from stream_wire import entry
 
 STREAM = {"x-queue-type": "stream"}
 
@@ -143,16 +143,66 @@ def test_only_another_start_or_a_new_shovel_reads_the_stream_again(here, name):
         assert bodies(here, f"{name}-copy", 3) == numbered(8, 11)
 
 
+def plain(body):
+    return entry(b"\x00\x53\x75\xb0" + struct.pack(">I", len(body)) + body)
+
+
+def compressed(*messages):
+    data = b"".join(plain(one) for one in messages)
+    packed = gzip.compress(data)
+    return struct.pack(">BHII", 0x90, len(messages), len(data), len(packed)) + packed
+
+
+def append(port, name, *chunks):
+    """Publishes each list of entries as a chunk. A stored offset follows each, for which RabbitMQ uses up an offset."""
+    with stream_client(port, "/") as client:
+        wait_for(lambda: client.declare_publisher(0, name) == 1)
+        for number, entries in enumerate(chunks, 1):
+            client.publish(0, list(enumerate(entries)))
+            client.confirms(len(entries))
+            store_offset(client, "reader", name, number)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("start", "chunks", "moved"), [
+    ("first", [[plain(b"a" * 200_000)], [plain(b"b")], [compressed(b"x", b"y")], [plain(b"c")]], 2),
+    ("first", [[plain(b"a"), compressed(b"x"), plain(b"c")]], 1),
+    ("first", [[compressed(b"x", b"y")], [plain(b"c")]], 0),
+    ("next", [[compressed(b"x", b"y")], [plain(b"c")]], 0)])
+def test_a_compressed_sub_batch_of_rabbitmq_stops_the_shovel(here, rabbitmq, name, start, chunks, moved):
+    rabbitmq.declare(name, STREAM)
+    uri = f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}"
+    with shovel_from(here, name, uri, start) as shovel:
+        shovel.wait_until(state="running")
+        append(rabbitmq.stream, name, *chunks)
+        if rabbitmq.get("overview")["rabbitmq_version"] < "4":
+            # This version closes the connection instead of leaving the messages out.
+            shovel.wait_until(state="terminated", reason="INTERNAL_ERROR")
+            return
+        reason = shovel.wait_until(state="terminated", reason="set x-stream-offset to")["reason"]
+        assert len(bodies(here, f"{name}-copy", moved)) == moved
+        assert here.depth(f"{name}-copy") == 0
+        shovel_from(here, name, uri, int(reason.split()[-1]))
+        assert bodies(here, f"{name}-copy", 1) == [b"c"]
+
+
+def test_a_gap_needs_the_stream_listener_only_if_the_uri_names_it(here, rabbitmq, name):
+    rabbitmq.declare(name, STREAM)
+    sent = numbered(0, 4, 200_000)
+    append(rabbitmq.stream, name, *([plain(body)] for body in sent[:2]))
+    with shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={free_port()}", "first") as shovel:
+        shovel.wait_until(state="terminated", reason="cannot be asked")
+        shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}", "first")
+        collect(here, f"{name}-copy", sent[:2])
+        shovel_from(here, name, rabbitmq.uri(), "first")
+        append(rabbitmq.stream, name, *([plain(body)] for body in sent[2:]))
+        collect(here, f"{name}-copy", sent[2:])
+
+
 @pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
 def test_a_compressed_sub_batch_stops_the_shovel(here, stream_port, name, protocol):
-    data = entry(b"1") + entry(b"2")
-    packed = gzip.compress(data)
-    entries = [entry(b"0"), struct.pack(">BHII", 0x90, 2, len(data), len(packed)) + packed, entry(b"3")]
-    with socket.create_connection(("127.0.0.1", stream_port), timeout=30) as connection:
-        client = StreamWire(connection)
-        assert client.log_in() == client.create(name) == client.declare_publisher(0, name) == 1
-        client.publish(0, list(enumerate(entries)))
-        client.confirms(len(entries))
+    here.declare(name, STREAM)
+    append(stream_port, name, [plain(b"0"), compressed(b"1", b"2"), plain(b"3")])
     with shovel_from(here, name, start="first", protocol=protocol) as shovel:
         shovel.wait_until(state="terminated", reason="set x-stream-offset to 3")
         assert here.depth(f"{name}-copy") == 1

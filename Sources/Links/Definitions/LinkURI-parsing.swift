@@ -127,6 +127,7 @@ extension LinkURI {
         case "heartbeat": heartbeat = try Self.number(value, key: key)
         // A link uses few channels, so the limit has no effect.
         case "channel_max": _ = try Self.number(value, key: key) as UInt16
+        case "stream_port": streamPort = Int(try Self.number(value, key: key) as UInt16)
         case "frame_max":
             let size: UInt32 = try Self.number(value, key: key)
             guard size == 0 || size >= 4_096 else {

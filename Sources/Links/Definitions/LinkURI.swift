@@ -20,6 +20,8 @@ package struct LinkURI: Hashable, Sendable {
     package var heartbeat: UInt16 = 10
     package var frameMax = LinkConnection.frameLimit
     package var connectionTimeout = Interval.seconds(10)
+    /// The port of RabbitMQ's stream listener on the same host, if the URI names it.
+    package var streamPort: Int?
     /// Nil for an AMQP 0-9-1 end.
     package var amqp10: AMQP10Settings?
     /// The URI without user, password and query. Only this form may appear in logs, headers and the status.

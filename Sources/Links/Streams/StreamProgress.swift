@@ -17,6 +17,7 @@ final class StreamProgress {
     private let epoch: UInt64
     private let context: LinkContext
     private let store: PositionStore
+    private let gaps: StreamGaps
     private let started: (instant: Instant, time: WallTime)
     /// The most records that the shovel moves beyond its stored position, in addition to its prefetch count.
     private let slack: Int
@@ -41,7 +42,10 @@ final class StreamProgress {
         var landmark: (record: StreamRecord, since: Instant)?
         /// The offset that follows the last delivery.
         var expected: Int64?
-        var hasReportedGap = false
+        /// The first record of a pass. It becomes the position once nothing is known to be missing before it.
+        var first: StreamRecord?
+        /// It has reached `StreamGaps.obstacle`, and drops its deliveries.
+        var isAtObstacle = false
         var unacknowledged = Ring<(tag: UInt64, record: StreamRecord)>()
         /// How many more deliveries the target may have stored already.
         var repeats = 0
@@ -63,10 +67,15 @@ final class StreamProgress {
         slack = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
         reach = UInt16(clamping: Int(options.prefetch) + slack)
         store = PositionStore(token: token, epoch: epoch, context)
+        gaps = StreamGaps(id, source, context)
         position = store.load(for: source)
         isFirstSubscription = position == nil
         if !isStream && source.isDeclared { position = startingPosition() }
         store.onSaved = advance
+        gaps.onChecked = { [weak self] in
+            self?.anchor()
+            advance()
+        }
     }
 
     var isStream: Bool { position?.isTentative == false }
@@ -79,8 +88,8 @@ final class StreamProgress {
         guard let position else { return false }
         return store.saved?.pass != position.pass || (position.next != nil && store.saved?.next == nil)
     }
-    /// Whether nothing may be published until the position is stored.
-    var holdsBack: Bool { isStarting || store.unsavedCount >= slack }
+    /// Whether nothing may be published until the position is stored, or a gap is explained.
+    var holdsBack: Bool { isStarting || gaps.isChecking || store.unsavedCount >= slack }
 
     /// The most records that a successor may send again, which a target must remember; nil if it cannot recognize them.
     var repeatLimit: UInt16? { isIdentified ? reach : nil }
@@ -98,7 +107,7 @@ final class StreamProgress {
 
     /// Makes a consumer's arguments continue at the position.
     func resume(_ arguments: inout FieldTable) {
-        reading = Reading()
+        endReading()
         reading.isPrompt = isFirstSubscription && context.now - started.instant < StreamProgress.promptness
         isFirstSubscription = false
         arguments[LinkFrame.streamArgument] = .int64(Int64(bitPattern: position?.stream ?? 0))
@@ -167,7 +176,7 @@ final class StreamProgress {
         position = startingPosition()
         position?.since = nil
         position?.next = offset
-        silences = 0
+        (silences, gaps.obstacle) = (0, nil)
     }
 
     private func startOver(on connection: any EndConnection) {
@@ -180,7 +189,12 @@ final class StreamProgress {
         if !source.isDeclared && reading.connection == nil && reason.firstRange(of: StreamSource.offsetKey) != nil {
             (position, refusesOffsets) = (nil, true)
         }
+        endReading()
+    }
+
+    func endReading() {
         reading = Reading()
+        gaps.reset()
     }
 
     // MARK: Records
@@ -206,14 +220,17 @@ final class StreamProgress {
             if first.offset < position?.next ?? 0 {
                 connection.acknowledge(through: messages.removeFirst().deliveryTag)
             }
-        } else if position?.landmark == nil {
-            position?.next = first.offset
-            position?.landmark = first
+        } else if position?.landmark == nil && reading.first == nil && !reading.isAtObstacle {
+            reading.first = first
+        }
+        dropFromObstacle(&messages)
+        if reading.expected == nil, position?.landmark == nil, !messages.isEmpty, let start {
+            gaps.note(from: start, to: first.offset, on: connection)
         }
         let pass = isIdentified ? position?.pass : nil
         for index in messages.indices {
             guard let record = StreamRecord(messages[index]) else { continue }
-            if let expected = reading.expected, record.offset > expected { reportGap(expected..<record.offset) }
+            if let expected = reading.expected { gaps.note(from: .offset(expected), to: record.offset, on: connection) }
             reading.expected = record.offset + 1
             reading.unacknowledged.append((messages[index].deliveryTag, record))
             guard let pass else { continue }
@@ -222,8 +239,30 @@ final class StreamProgress {
             )
             reading.repeats -= 1
         }
-        save()
+        anchor()
         return true
+    }
+
+    /// Where the present pass begins.
+    private var start: StreamGaps.Start? {
+        position?.next.map { .offset($0) } ?? position?.since.map { .time($0) } ?? source.fixedStart
+    }
+
+    private func anchor() {
+        if !gaps.isChecking, let first = reading.first.take() {
+            position?.next = first.offset
+            position?.landmark = first
+        }
+        save()
+    }
+
+    private func dropFromObstacle(_ messages: inout [LinkMessage]) {
+        guard let end = gaps.obstacle?.upperBound,
+            let index = messages.firstIndex(where: { StreamRecord($0)?.offset ?? end >= end })
+        else { return }
+        messages.removeSubrange(index...)
+        reading.isAtObstacle = true
+        if reading.first?.offset ?? end >= end { reading.first = nil }
     }
 
     /// The target has confirmed the deliveries through this tag.
@@ -235,16 +274,6 @@ final class StreamProgress {
             store.unsavedCount += 1
         }
         save()
-    }
-
-    private func reportGap(_ offsets: Range<Int64>) {
-        guard !reading.hasReportedGap, !source.hasFilter else { return }
-        reading.hasReportedGap = true
-        let causes =
-            isIdentified
-            ? "they were removed or given up before the shovel could read them"
-            : "they were removed by retention, are compressed sub-batches, or hold the offsets of consumers"
-        warn("the stream did not deliver the offsets \(offsets.lowerBound) to \(offsets.upperBound - 1): \(causes)")
     }
 
     private func warn(_ text: String) { context.broker.logger.warning("\(text)", metadata: id.metadata) }
@@ -265,6 +294,10 @@ final class StreamProgress {
             connection?.fail("another node has moved the shovel's position in the meantime")
         }
         save()
+        gaps.tick()
+        if reading.isAtObstacle, reading.unacknowledged.isEmpty, let reason = gaps.obstacleReason {
+            connection?.fail(reason)
+        }
         guard let connection = reading.connection, let (_, since) = reading.landmark else { return }
         guard takesMessages, connection.partialBytes == 0 else {
             reading.landmark?.since = context.now

@@ -8,6 +8,7 @@ struct StreamSource: Hashable {
     /// The name of the consumer's argument, and of the header or the annotation with a record's offset.
     static let offsetKey = "x-stream-offset"
 
+    let name: String
     /// Covers the source's name and the configured start. A stored position belongs to one digest. It leaves out the
     /// URIs, which change with passwords and nodes.
     let digest: Int64
@@ -18,10 +19,11 @@ struct StreamSource: Hashable {
     let isDeclared: Bool
     /// How many milliseconds before the shovel's start it begins to read; nil if the definition names a fixed place.
     let lookBack: UInt64?
+    /// The fixed place that the definition names.
+    let fixedStart: StreamGaps.Start?
 
     /// Nil for a shovel from an exchange.
     init?(_ shovel: ShovelDefinition) {
-        let name: String
         switch shovel.source {
         case .queue(let queue): name = queue
         case .address(let address): name = shovel.source.queue ?? address
@@ -37,6 +39,11 @@ struct StreamSource: Hashable {
         case nil, .string("next")?, .string("last")?: lookBack = 0
         case .string(let age)?: lookBack = StreamAge.milliseconds(age)
         default: lookBack = nil
+        }
+        switch start {
+        case .string("first")?: fixedStart = .offset(0)
+        case .timestamp(let seconds)?: fixedStart = .time(seconds)
+        default: fixedStart = start?.integer.map { .offset($0) }
         }
     }
 

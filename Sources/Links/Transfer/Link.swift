@@ -330,6 +330,7 @@ package final class Link {
         for connection in [source.connection, target.connection] { connection?.abort() }
         window.resetSource()
         intake.close()
+        stream?.endReading()
         keeper.stop()
         let waiting = onStopped
         onStopped = []

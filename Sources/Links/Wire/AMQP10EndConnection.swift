@@ -67,6 +67,11 @@ final class AMQP10EndConnection: EndConnection {
 
     /// AMQP 1.0 has no counterpart of `LinkFrame`.
     var supportsLinks: Bool { false }
+    /// Warren gives RabbitMQ's product name, which that broker's clients require.
+    private var isWarren: Bool { serverProperty("product") == "RabbitMQ" && serverProperty("platform") == "Swift" }
+    var rabbitMQCluster: String? {
+        serverProperty("product") == "RabbitMQ" && !isWarren ? serverProperty("cluster_name") : nil
+    }
 
     private func attach(_ request: Performative.Attach, then done: @escaping () -> Void) {
         (link, onAttached, askedAt) = (client.session.attach(request), done, context.now)
@@ -111,7 +116,7 @@ final class AMQP10EndConnection: EndConnection {
         request.source?.outcomes = ["amqp:accepted:list", "amqp:released:list"]
         request.apply(consumerArguments: queue.consumerArguments)
         // Whoever knows the link's number can replace its consumer, so other brokers do not get it.
-        if serverProperty("product") == "Warren", let link = queue.consumerArguments[LinkFrame.consumerArgument]?.integer {
+        if isWarren, let link = queue.consumerArguments[LinkFrame.consumerArgument]?.integer {
             request.extensions.properties.append(.init(.symbol(StreamStart.linkProperty), .long(link)))
         }
         attach(request) { [self] in
@@ -126,7 +131,7 @@ final class AMQP10EndConnection: EndConnection {
 
     /// Other brokers also copy the messages of a topic, which has no offsets.
     func detectStream(_ queue: String, done: @escaping (Bool?) -> Void) {
-        let isStream = serverProperty("product") == "RabbitMQ" && link?.answer?.source?.distributionMode == "copy"
+        let isStream = rabbitMQCluster != nil && link?.answer?.source?.distributionMode == "copy"
         done(isStream ? true : nil)
     }
 
@@ -354,7 +359,7 @@ extension AMQP10Error {
 
 extension String {
     /// A broker's text as it may appear in a log line. Some brokers send whole stack traces.
-    fileprivate var asOneLine: String {
+    var asOneLine: String {
         String(decoding: clipped(toBytes: 400).utf8.map { $0 < 0x20 ? 0x20 : $0 }, as: UTF8.self)
     }
 }

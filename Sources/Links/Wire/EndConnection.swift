@@ -21,6 +21,8 @@ protocol EndConnection: AnyObject {
     var uri: LinkURI { get }
     /// Whether the broker is a Warren cluster that identifies messages and recognizes repeated ones.
     var supportsLinks: Bool { get }
+    /// The name of the broker's cluster; nil if it is not RabbitMQ.
+    var rabbitMQCluster: String? { get }
 
     // MARK: As a source
 

@@ -18,6 +18,13 @@ extension LinkConnection: EndConnection {
     /// Only Warren applies a new prefetch count to an existing consumer of any queue.
     var control: LinkIntake.Control { !supportsLinks ? .fixedPrefetch : uri.host == nil ? .localCredit : .prefetch }
 
+    var rabbitMQCluster: String? {
+        guard serverProperties.rabbitMQVersion != nil, case .string(let name)? = serverProperties["cluster_name"] else {
+            return nil
+        }
+        return name
+    }
+
     func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void) {
         role.prepareSource(self, done: done)
     }

@@ -1,0 +1,149 @@
+import Primitives
+import StreamProtocol
+
+/// Asks RabbitMQ's stream listener which chunk of messages comes first from some place of a stream on.
+///
+/// It reads only the beginning of each chunk, and answers one question at a time.
+final class ChunkFinder {
+    struct Chunk {
+        var offsets: Range<Int64>
+        var beginsCompressed: Bool
+    }
+
+    typealias Answer = (Result<Chunk, Failure>) -> Void
+
+    struct Failure: Error {
+        var reason: String
+    }
+
+    private static let timeout = Interval.seconds(10)
+    /// No frame other than a chunk comes near this size.
+    private static let frameLimit = 64 << 10
+    /// A Deliver frame of version 1, up to the first byte of its entries.
+    private static let chunkHeadSize = StreamFrame.headerSize + 1 + StreamChunkHeader.size + 1
+
+    private let uri: LinkURI
+    private let cluster: String
+    private let stream: String
+    private let context: LinkContext
+    private var socket: (any LinkSocket)?
+    private var input: [UInt8] = []
+    /// The bytes of the present chunk that are still to be skipped.
+    private var unwanted = 0
+    private var isOpen = false
+    private var question: (start: StreamOffsetSpecification, answer: Answer)?
+    private var lastActivity: Instant
+
+    /// - Parameters:
+    ///   - uri: the address of the stream listener.
+    ///   - cluster: the name that RabbitMQ must give before it gets the password.
+    init(to uri: LinkURI, cluster: String, stream: String, _ context: LinkContext) {
+        (self.uri, self.cluster, self.stream, self.context, lastActivity) = (uri, cluster, stream, context, context.now)
+        socket = context.dial(uri, for: self)
+    }
+
+    var isClosed: Bool { socket == nil }
+
+    func find(from start: StreamOffsetSpecification, _ answer: @escaping Answer) {
+        (question, lastActivity) = ((start, answer), context.now)
+        if isOpen { subscribe() }
+    }
+
+    /// Ends a connection that does not answer, or that is no longer needed.
+    func tick() { if context.now - lastActivity > ChunkFinder.timeout { socketFailed("it does not answer") } }
+
+    func close() {
+        socket.take()?.close()
+        question = nil
+    }
+
+    private func subscribe() {
+        guard let question else { return }
+        request(.subscribe(id: 0, stream: stream, question.start, credit: 1, properties: []))
+    }
+
+    private func request(_ request: StreamClientRequest) { send(.request(correlation: 0, request)) }
+
+    private func send(_ frame: StreamClientFrame) {
+        var writer = ByteWriter()
+        frame.encode(into: &writer)
+        writer.withUnsafeBytes { socket?.write($0) }
+    }
+
+    private func take(_ frame: StreamServerFrame) {
+        switch frame {
+        case .tune(let frameMax, _):
+            send(.tune(frameMax: frameMax, heartbeat: 0))
+            request(.open(virtualHost: uri.vhost ?? "/"))
+        case .response(let response) where response.code != .ok:
+            socketFailed("it refuses \(response.key) with code \(response.code.rawValue)")
+        case .response(let response) where response.key == .peerProperties:
+            guard case .properties(let told) = response.content, told.contains(StreamProperty("cluster_name", cluster))
+            else { return socketFailed("it belongs to another cluster") }
+            request(.saslHandshake)
+        case .response(let response) where response.key == .saslHandshake:
+            let login = uri.usesExternalLogin ? "" : "\0\(uri.user ?? "guest")\0\(uri.password ?? "guest")"
+            request(.saslAuthenticate(mechanism: uri.usesExternalLogin ? "EXTERNAL" : "PLAIN", data: Bytes(login)))
+        case .response(let response) where response.key == .open:
+            isOpen = true
+            subscribe()
+        case .close(_, _, let reason): socketFailed(reason.asOneLine)
+        default: break
+        }
+    }
+
+    /// Takes the frames that are complete, and returns how many bytes they had.
+    private func takeFrames(_ bytes: UnsafeRawBufferPointer) throws(DecodingFailure) -> Int {
+        var offset = 0
+        while !isClosed, let size = StreamFrame.size(in: bytes, at: offset) {
+            let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
+            if size >= ChunkFinder.chunkHeadSize, rest.count >= ChunkFinder.chunkHeadSize, let chunk = Chunk(rest) {
+                request(.unsubscribe(id: 0))
+                question.take()?.answer(.success(chunk))
+            } else {
+                guard size <= ChunkFinder.frameLimit || rest.count < ChunkFinder.chunkHeadSize else {
+                    throw .invalid("frame size")
+                }
+                guard let frame = try StreamFrame(in: rest, at: 0) else { break }
+                take(try StreamServerFrame(frame))
+            }
+            offset += size
+        }
+        return offset
+    }
+}
+
+extension ChunkFinder: LinkSocketDelegate {
+    func socketConnected() { request(.peerProperties([StreamProperty("product", "Warren")])) }
+
+    func socketReceived(_ bytes: UnsafeRawBufferPointer) {
+        lastActivity = context.now
+        let received = input + bytes.dropFirst(unwanted)
+        unwanted -= min(unwanted, bytes.count)
+        guard let used = try? received.withUnsafeBytes(takeFrames) else {
+            return socketFailed("it does not speak the stream protocol")
+        }
+        (input, unwanted) = (Array(received.dropFirst(used)), unwanted + max(0, used - received.count))
+    }
+
+    func socketFailed(_ reason: String) {
+        let answer = question?.answer
+        close()
+        answer?(.failure(Failure(reason: reason)))
+    }
+}
+
+extension ChunkFinder.Chunk {
+    /// Reads the beginning of a frame; nil unless that is a Deliver frame of version 1.
+    fileprivate init?(_ bytes: UnsafeRawBufferPointer) {
+        var reader = ByteReader(bytes)
+        guard (try? reader.skip(4)) != nil, (try? reader.readBigEndian(UInt16.self)) == StreamKey.deliver.rawValue,
+            (try? reader.readBigEndian(UInt16.self)) == 1, (try? reader.skip(1)) != nil,
+            let header = try? StreamChunkHeader(decoding: &reader), header.firstOffset < 1 << 62,
+            let entryType = try? reader.read(UInt8.self)
+        else { return nil }
+        let first = Int64(header.firstOffset)
+        // The highest bit marks a sub-batch, and the next three name its compression.
+        self.init(offsets: first..<first + Int64(header.recordCount), beginsCompressed: entryType > 0x8F)
+    }
+}

@@ -1,0 +1,131 @@
+import Gateway
+import Logging
+import Primitives
+import StreamProtocol
+
+/// Finds out whether the offsets that a stream has left out hold messages.
+///
+/// RabbitMQ delivers no compressed sub-batch over AMQP. Retention and its own records leave the same gaps, and only
+/// the stream protocol tells them apart.
+final class StreamGaps {
+    /// Where a consumer should have continued.
+    enum Start: Hashable {
+        case offset(Int64)
+        /// In seconds since 1970.
+        case time(UInt64)
+    }
+
+    private struct Gap {
+        var start: Start
+        /// The offset that was delivered instead.
+        var end: Int64
+    }
+
+    /// Keeps a firewall in front of the default port from delaying every gap.
+    private static let retryDelay = Interval.seconds(600)
+
+    private let id: LinkID
+    private let source: StreamSource
+    private let context: LinkContext
+    private weak var connection: (any EndConnection)?
+    private var finder: ChunkFinder?
+    /// At most one for each unacknowledged delivery. The finder has been asked about the first.
+    private var unchecked = Ring<Gap>()
+    private var nextAttempt = Instant.zero
+    private var hasReported = false
+    /// Offsets with messages that the shovel cannot get. It must not pass them.
+    var obstacle: Range<Int64>?
+    /// Called when the last gap has turned out to be harmless.
+    var onChecked: () -> Void = {}
+
+    init(_ id: LinkID, _ source: StreamSource, _ context: LinkContext) {
+        (self.id, self.source, self.context) = (id, source, context)
+    }
+
+    var isChecking: Bool { !unchecked.isEmpty }
+
+    /// Why the shovel stops at the obstacle.
+    var obstacleReason: String? {
+        obstacle.map {
+            "RabbitMQ does not deliver the compressed messages between the offsets \($0.lowerBound) and "
+                + "\($0.upperBound - 1); to skip them, set x-stream-offset to \($0.upperBound)"
+        }
+    }
+
+    /// Forgets the gaps of a consumer that has ended.
+    func reset() {
+        finder.take()?.close()
+        (unchecked, hasReported) = (Ring(), false)
+    }
+
+    func tick() { finder?.tick() }
+
+    /// Notes that a consumer has got the offset `end` next. This never fails the connection at once.
+    func note(from start: Start, to end: Int64, on connection: any EndConnection) {
+        if case .offset(let offset) = start, offset >= end { return }
+        guard !source.hasFilter else { return }
+        let gap = Gap(start: start, end: end)
+        guard connection.rabbitMQCluster != nil, context.now >= nextAttempt else {
+            let causes =
+                connection.streamStart != nil
+                ? "they were removed or given up before the shovel could read them"
+                : "they were removed by retention, or are not meant for AMQP consumers"
+            return report(gap, causes)
+        }
+        self.connection = connection
+        unchecked.append(gap)
+        if unchecked.count == 1 { checkNext() }
+    }
+
+    private func checkNext() {
+        guard let gap = unchecked.first, let connection, let cluster = connection.rabbitMQCluster else {
+            return onChecked()
+        }
+        var listener = connection.uri
+        listener.port = listener.streamPort ?? (listener.tls == nil ? 5552 : 5551)
+        if finder?.isClosed != false {
+            finder = ChunkFinder(to: listener, cluster: cluster, stream: source.name, context)
+        }
+        let start: StreamOffsetSpecification =
+            switch gap.start {
+            case .offset(let offset): .offset(UInt64(clamping: offset))
+            case .time(let seconds): .timestamp(Int64(min(seconds, 1 << 50)) * 1_000)
+            }
+        finder?.find(from: start) { [weak self] in self?.take($0, for: gap, at: listener) }
+    }
+
+    private func take(_ answer: Result<ChunkFinder.Chunk, ChunkFinder.Failure>, for gap: Gap, at listener: LinkURI) {
+        switch (answer, gap.start) {
+        case (.failure(let failure), _):
+            let problem = "RabbitMQ's stream listener at port \(listener.port) cannot be asked: \(failure.reason)"
+            guard listener.streamPort == nil else { return fail("the stream has left out offsets, and \(problem)") }
+            for index in 0..<unchecked.count {
+                report(
+                    unchecked[index], "they may be compressed messages; set stream_port in the URI, because \(problem)")
+            }
+            (unchecked, nextAttempt) = (Ring(), context.now + StreamGaps.retryDelay)
+        case (.success(let chunk), _) where chunk.offsets.lowerBound >= gap.end: unchecked.popFirst()
+        case (.success(let chunk), .offset(let offset)):
+            return stop(at: max(offset, chunk.offsets.lowerBound)..<gap.end)
+        case (.success(let chunk), .time):
+            // The time is a little before the consumer's start, so it may select messages that were not meant.
+            if chunk.beginsCompressed { return stop(at: chunk.offsets.lowerBound..<gap.end) }
+            unchecked.popFirst()
+        }
+        checkNext()
+    }
+
+    private func stop(at offsets: Range<Int64>) {
+        obstacle = offsets
+        fail("the stream is read again, up to its compressed messages")
+    }
+
+    private func fail(_ reason: String) { connection?.fail(reason) }
+
+    private func report(_ gap: Gap, _ causes: String) {
+        guard case .offset(let first) = gap.start, first > 0, !hasReported else { return }
+        hasReported = true
+        context.broker.logger.warning(
+            "the stream did not deliver the offsets \(first) to \(gap.end - 1): \(causes)", metadata: id.metadata)
+    }
+}
