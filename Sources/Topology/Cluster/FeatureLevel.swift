@@ -94,6 +94,10 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case streamCopies = "stream_copies"
     /// Shovels can be defined in the configuration, with declarations for their source and destination.
     case staticShovels = "static_shovels"
+    /// The second version of the MQTT store's rules and frames.
+    case mqttStore2 = "mqtt_store_2"
+    /// Subscriptions to JMS topics can have selectors.
+    case topicSelectors = "topic_selectors"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -110,7 +114,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
             .virtualHostHistory, .streams, .links, .mqtt, .amqp10:
             FeatureLevel(known: 11)
-        case .orderedRetries, .untypedQueueDefaults, .fencedDeletions, .lostStreamRanges, .streamCopies, .staticShovels:
+        case .orderedRetries, .untypedQueueDefaults, .fencedDeletions, .lostStreamRanges, .streamCopies, .staticShovels,
+            .mqttStore2, .topicSelectors:
             FeatureLevel(known: 12)
         }
     }
@@ -146,6 +151,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .lostStreamRanges: "Messages of a stream that no replica has can be given up"
         case .streamCopies: "Migrations copy streams with their offsets, and backups restore queue histories"
         case .staticShovels: "Shovels can be defined in the configuration file"
+        case .mqttStore2: "The MQTT store keeps room for connections, and sends large messages to each node once"
+        case .topicSelectors: "Subscriptions to JMS topics can have selectors"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
