@@ -1,6 +1,7 @@
 """A shovel from a stream continues where it was, and skips nothing."""
 import gzip
 import struct
+import time
 
 import pytest
 
@@ -171,6 +172,8 @@ def append(port, name, *chunks):
     ("next", [[compressed(b"x", b"y")], [plain(b"c")]], 0)])
 def test_a_compressed_sub_batch_of_rabbitmq_stops_the_shovel(here, rabbitmq, name, start, chunks, moved):
     rabbitmq.declare(name, STREAM)
+    if start == "next":
+        append(rabbitmq.stream, name, [plain(b"early")], [plain(b"early")])
     uri = f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}"
     with shovel_from(here, name, uri, start) as shovel:
         shovel.wait_until(state="running")
@@ -180,10 +183,21 @@ def test_a_compressed_sub_batch_of_rabbitmq_stops_the_shovel(here, rabbitmq, nam
             shovel.wait_until(state="terminated", reason="INTERNAL_ERROR")
             return
         reason = shovel.wait_until(state="terminated", reason="set x-stream-offset to")["reason"]
-        assert len(bodies(here, f"{name}-copy", moved)) == moved
-        assert here.depth(f"{name}-copy") == 0
+        # The second subscription may add the messages from just before the start.
+        before = bodies(here, f"{name}-copy", here.depth(f"{name}-copy"))
+        assert len([body for body in before if body != b"early"]) == moved
         shovel_from(here, name, uri, int(reason.split()[-1]))
         assert bodies(here, f"{name}-copy", 1) == [b"c"]
+
+
+@pytest.mark.long
+def test_the_last_message_of_an_idle_stream_is_no_gap(here, rabbitmq, name):
+    rabbitmq.declare(name, STREAM)
+    append(rabbitmq.stream, name, [plain(b"old")])
+    published = time.time()
+    wait_for(lambda: time.time() > published + 2)
+    with shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={rabbitmq.stream}", "last"):
+        assert bodies(here, f"{name}-copy", 1) == [b"old"]
 
 
 def test_a_gap_needs_the_stream_listener_only_if_the_uri_names_it(here, rabbitmq, name):

@@ -10,7 +10,8 @@ final class ChunkFinder {
         var beginsCompressed: Bool
     }
 
-    typealias Answer = (Result<Chunk, Failure>) -> Void
+    /// The chunk is nil if the stream has none from there on.
+    typealias Answer = (Result<Chunk?, Failure>) -> Void
 
     struct Failure: Error {
         var reason: String
@@ -31,6 +32,8 @@ final class ChunkFinder {
     /// The bytes of the present chunk that are still to be skipped.
     private var unwanted = 0
     private var isOpen = false
+    /// Changes whenever a subscription begins or ends, which tells the answers to earlier ones apart.
+    private var subscriptions: UInt32 = 0
     private var question: (start: StreamOffsetSpecification, answer: Answer)?
     private var lastActivity: Instant
 
@@ -60,6 +63,16 @@ final class ChunkFinder {
     private func subscribe() {
         guard let question else { return }
         request(.subscribe(id: 0, stream: stream, question.start, credit: 1, properties: []))
+        // RabbitMQ sends a chunk that it has before it answers the next request.
+        subscriptions &+= 1
+        send(.request(correlation: subscriptions, .metadata(streams: [stream])))
+    }
+
+    private func answer(_ chunk: Chunk?) {
+        guard let question = question.take() else { return }
+        request(.unsubscribe(id: 0))
+        subscriptions &+= 1
+        question.answer(.success(chunk))
     }
 
     private func request(_ request: StreamClientRequest) { send(.request(correlation: 0, request)) }
@@ -87,6 +100,7 @@ final class ChunkFinder {
         case .response(let response) where response.key == .open:
             isOpen = true
             subscribe()
+        case .metadata(let correlation, _) where correlation == subscriptions: answer(nil)
         case .close(_, _, let reason): socketFailed(reason.asOneLine)
         default: break
         }
@@ -98,8 +112,7 @@ final class ChunkFinder {
         while !isClosed, let size = StreamFrame.size(in: bytes, at: offset) {
             let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
             if size >= ChunkFinder.chunkHeadSize, rest.count >= ChunkFinder.chunkHeadSize, let chunk = Chunk(rest) {
-                request(.unsubscribe(id: 0))
-                question.take()?.answer(.success(chunk))
+                answer(chunk)
             } else {
                 guard size <= ChunkFinder.frameLimit || rest.count < ChunkFinder.chunkHeadSize else {
                     throw .invalid("frame size")

@@ -19,10 +19,13 @@ final class StreamGaps {
         var start: Start
         /// The offset that was delivered instead.
         var end: Int64
+        /// False if the start was a time. That is a little early, so only compressed chunks were left out.
+        var isExact: Bool
     }
 
     /// Keeps a firewall in front of the default port from delaying every gap.
     private static let retryDelay = Interval.seconds(600)
+    private static let advice = "they may be compressed messages; set stream_port in the URI to find out"
 
     private let id: LinkID
     private let source: StreamSource
@@ -64,13 +67,14 @@ final class StreamGaps {
     func note(from start: Start, to end: Int64, on connection: any EndConnection) {
         if case .offset(let offset) = start, offset >= end { return }
         guard !source.hasFilter else { return }
-        let gap = Gap(start: start, end: end)
+        let isExact = if case .offset = start { true } else { false }
+        let gap = Gap(start: start, end: end, isExact: isExact)
         guard connection.rabbitMQCluster != nil, context.now >= nextAttempt else {
             let causes =
                 connection.streamStart != nil
                 ? "they were removed or given up before the shovel could read them"
                 : "they were removed by retention, or are not meant for AMQP consumers"
-            return report(gap, causes)
+            return report(gap, connection.rabbitMQCluster == nil ? causes : StreamGaps.advice)
         }
         self.connection = connection
         unchecked.append(gap)
@@ -94,23 +98,22 @@ final class StreamGaps {
         finder?.find(from: start) { [weak self] in self?.take($0, for: gap, at: listener) }
     }
 
-    private func take(_ answer: Result<ChunkFinder.Chunk, ChunkFinder.Failure>, for gap: Gap, at listener: LinkURI) {
-        switch (answer, gap.start) {
-        case (.failure(let failure), _):
+    private func take(_ answer: Result<ChunkFinder.Chunk?, ChunkFinder.Failure>, for gap: Gap, at listener: LinkURI) {
+        switch answer {
+        case .failure(let failure):
             let problem = "RabbitMQ's stream listener at port \(listener.port) cannot be asked: \(failure.reason)"
             guard listener.streamPort == nil else { return fail("the stream has left out offsets, and \(problem)") }
-            for index in 0..<unchecked.count {
-                report(
-                    unchecked[index], "they may be compressed messages; set stream_port in the URI, because \(problem)")
-            }
+            for index in 0..<unchecked.count { report(unchecked[index], "\(StreamGaps.advice) (\(problem))") }
             (unchecked, nextAttempt) = (Ring(), context.now + StreamGaps.retryDelay)
-        case (.success(let chunk), _) where chunk.offsets.lowerBound >= gap.end: unchecked.popFirst()
-        case (.success(let chunk), .offset(let offset)):
-            return stop(at: max(offset, chunk.offsets.lowerBound)..<gap.end)
-        case (.success(let chunk), .time):
-            // The time is a little before the consumer's start, so it may select messages that were not meant.
+        case .success(nil) where gap.isExact: return fail("RabbitMQ's stream listener lacks the offset \(gap.end)")
+        case .success(let chunk?) where chunk.offsets.lowerBound < gap.end:
+            if gap.isExact, case .offset(let offset) = gap.start {
+                return stop(at: min(max(offset, chunk.offsets.lowerBound), gap.end)..<gap.end)
+            }
             if chunk.beginsCompressed { return stop(at: chunk.offsets.lowerBound..<gap.end) }
-            unchecked.popFirst()
+            guard chunk.offsets.upperBound < gap.end, !chunk.offsets.isEmpty else { fallthrough }
+            unchecked[0].start = .offset(chunk.offsets.upperBound)
+        case .success: unchecked.popFirst()
         }
         checkNext()
     }
@@ -123,7 +126,7 @@ final class StreamGaps {
     private func fail(_ reason: String) { connection?.fail(reason) }
 
     private func report(_ gap: Gap, _ causes: String) {
-        guard case .offset(let first) = gap.start, first > 0, !hasReported else { return }
+        guard gap.isExact, case .offset(let first) = gap.start, first > 0, !hasReported else { return }
         hasReported = true
         context.broker.logger.warning(
             "the stream did not deliver the offsets \(first) to \(gap.end - 1): \(causes)", metadata: id.metadata)
