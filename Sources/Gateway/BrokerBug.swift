@@ -28,4 +28,8 @@ package enum BrokerBug: Sendable {
     case acceptsEarly
     /// A drain is completed without asking the queue for its ready messages.
     case drainsEarly
+    /// An AMQP 1.0 transaction commits although one of its messages was refused.
+    case commitsDespiteRefusal
+    /// A transaction commits although a delivery that it acknowledges has timed out.
+    case commitsRevokedDeliveries
 }

@@ -10,7 +10,8 @@ import Testing
 @Suite struct TransactionTests {
     /// A client with a transaction on channel 1 and the durable queues `q` and `r`.
     private func start(_ cluster: FakeCluster) -> TestClient {
-        let client = TestClient.open(cluster)
+        let capabilities: FieldTable = ["consumer_cancel_notify": .bool(true)]
+        let client = TestClient.open(cluster, properties: ["capabilities": .table(capabilities)])
         for queue in ["q", "r"] { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
         client.send(.txSelect(TxSelect()))
         #expect(client.hear().last == "tx.select-ok")
@@ -114,6 +115,87 @@ import Testing
         let group = try #require(cluster.group("q"))
         cluster[1].broker.take(.leaderMessage(.groupGone, group: group, from: NodeID(1), loop: nil))
         #expect(client.hear() == ["tx.commit-ok"])
+    }
+
+    /// Lets the client consume one job from `q`, and put its result for `r` into the transaction.
+    private func startJob(_ cluster: FakeCluster, arguments: FieldTable = [:]) -> TestClient {
+        let client = start(cluster)
+        TestClient.open(cluster).publish("job", key: "q")
+        client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", arguments: arguments)))
+        #expect(client.hear() == ["consume-ok c", "deliver c 1 [job]"])
+        client.publish("result", key: "r")
+        return client
+    }
+
+    private func readyCounts(_ cluster: FakeCluster) -> [Int?] {
+        ["q", "r"].map { cluster.queue($0)?.machine.messagesReady }
+    }
+
+    @Test(arguments: [false, true]) func aCommitFailsIfItsJobHadTimedOut(isAcknowledgedInTime: Bool) {
+        let cluster = FakeCluster()
+        let client = startJob(cluster, arguments: ["x-consumer-timeout": .int32(1_000)])
+        if isAcknowledgedInTime { client.send(.basicAck(BasicAck(deliveryTag: 1))) }
+        cluster.tick(3_000)
+        if !isAcknowledgedInTime { client.send(.basicAck(BasicAck(deliveryTag: 1))) }
+        client.send(.txCommit(TxCommit()))
+        let refusal = "channel.close 406 PRECONDITION_FAILED - \(Transaction.revokedDelivery.text)"
+        #expect(client.hear() == (isAcknowledgedInTime ? ["tx.commit-ok"] : ["cancel c", refusal]))
+        #expect(readyCounts(cluster) == (isAcknowledgedInTime ? [0, 1] : [1, 0]))
+    }
+
+    @Test func aCommitMayRequeueAJobThatHasTimedOut() {
+        let cluster = FakeCluster()
+        let client = startJob(cluster, arguments: ["x-consumer-timeout": .int32(1_000)])
+        cluster.tick(3_000)
+        client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: true)))
+        client.send(.txCommit(TxCommit()))
+        #expect(client.hear() == ["cancel c", "tx.commit-ok"])
+        #expect(readyCounts(cluster) == [1, 1])
+    }
+
+    @Test func aCommitRemovesTheJobOfACancelledConsumer() {
+        let cluster = FakeCluster()
+        let client = startJob(cluster)
+        client.send(.basicCancel(BasicCancel(consumerTag: "c")))
+        client.send(.basicAck(BasicAck(deliveryTag: 1)))
+        client.send(.txCommit(TxCommit()))
+        #expect(client.hear().last == "tx.commit-ok")
+        #expect(readyCounts(cluster) == [0, 1] && cluster.queue("q")?.machine.messagesUnacknowledged == 0)
+    }
+
+    @Test(arguments: ["q", "r"]) func aJobIsNotMovedToADeletedQueue(deleted: String) {
+        let cluster = FakeCluster()
+        let client = startJob(cluster)
+        client.send(.basicAck(BasicAck(deliveryTag: 1)))
+        TestClient.open(cluster).send(.queueDelete(QueueDelete(queue: deleted)))
+        client.send(.txCommit(TxCommit()))
+        let refusal = "channel.close 404 NOT_FOUND - the transaction moves a message to a queue that has been deleted"
+        #expect(client.hear().last == (deleted == "q" ? "tx.commit-ok" : refusal))
+        #expect(readyCounts(cluster) == (deleted == "q" ? [nil, 1] : [1, nil]))
+    }
+
+    @Test(arguments: ["q", "r"]) func aLostQueueSessionEndsTheTransaction(queue: String) {
+        let cluster = FakeCluster()
+        let client = startJob(cluster)
+        client.send(.basicAck(BasicAck(deliveryTag: 1)))
+        cluster.expire(NodeID(1), at: queue)
+        #expect(client.hear().last?.hasPrefix("channel.close 541") == true)
+        #expect(readyCounts(cluster) == [1, 0])
+    }
+
+    @Test func aTagSetAgreesWithASetOfTags() {
+        var random = SeededRandom(seed: 1)
+        var (tags, model) = (TagSet(), Set<UInt64>())
+        for _ in 0..<200 {
+            let first = 1 + random.next(below: 1_000)
+            let range = first...first + random.next(below: 8)
+            #expect(tags.overlaps(range) == range.contains(where: model.contains))
+            #expect(Array(tags.intersection(range).joined()) == range.filter(model.contains))
+            #expect(Array(tags.gaps(in: range).joined()) == range.filter { !model.contains($0) })
+            tags.insert(range)
+            model.formUnion(range)
+        }
+        #expect(tags.ranges.count == model.count { !model.contains($0 + 1) })
     }
 
     @Test func modesDoNotMix() {

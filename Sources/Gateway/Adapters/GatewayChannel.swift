@@ -13,6 +13,14 @@ package enum Settlement: Sendable {
     /// Requeues the message. The queue's `x-nack-mode` decides whether that counts as a failed delivery.
     case nack
     case discard
+
+    /// Whether the message leaves its queue.
+    package var removesMessage: Bool {
+        switch self {
+        case .settle, .discard: true
+        case .requeue, .postpone, .nack: false
+        }
+    }
 }
 
 /// An ordered stream of work within a connection. It has one session with each queue that it uses, so what it

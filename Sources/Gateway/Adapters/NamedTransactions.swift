@@ -1,23 +1,36 @@
 package import Messages
 package import Primitives
 package import QuorumQueue
+import Topology
 
 /// The open transactions of a confirming channel whose protocol names them and lets several be open at a time.
 ///
 /// Their steps are only recorded. A commit replays them through a ``Transaction``, so it has the same guarantees, and
-/// it is the commit that reports a missing permission or an unknown delivery.
+/// it is the commit that reports a missing permission or an unknown delivery. A transaction that spans several channels
+/// of a connection has a part with the same name in each.
 package final class NamedTransactions {
     package enum Step {
         case publish(exchange: String, key: String, properties: Bytes, body: Bytes, format: MessageFormat = .amqp091)
         /// See ``SubscriptionTable/settle(delivery:_:)``.
         case settle(tag: UInt64, Settlement)
-        /// Settles those of the deliveries that are still unsettled at the commit.
+        /// Settles those of the deliveries that are still unsettled at the commit, which fails if one was requeued.
         case settleRange(ClosedRange<UInt64>, Settlement, annotations: [Annotation])
     }
 
+    private struct RecordedStep {
+        let step: Step
+        let receipt: Bytes?
+        let size: Int
+        /// The step named a replicated queue or an unsettled delivery when it was recorded.
+        let hadTarget: Bool
+    }
+
     private final class Recording {
-        var steps = Ring<(step: Step, receipt: Bytes?, size: Int)>()
+        var steps = Ring<RecordedStep>()
         var size = 0
+        var messageCount = 0
+        /// The deliveries that the steps remove from their queues.
+        var claimed = TagSet()
         var receipts: [Bytes] = []
     }
 
@@ -36,6 +49,14 @@ package final class NamedTransactions {
 
     package func isOpen(_ name: Bytes) -> Bool { open[name] != nil }
 
+    /// The number of messages that an open transaction has recorded.
+    package func messageCount(of name: Bytes) -> Int { open[name]?.messageCount ?? 0 }
+
+    /// Returns the tags in a range that open transactions are going to remove.
+    func claimedTags(in tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] {
+        open.values.flatMap { $0.claimed.intersection(tags) }.sorted { $0.lowerBound < $1.lowerBound }
+    }
+
     /// Opens a transaction whose name is not in use.
     package func begin(_ name: Bytes) throws(Refusal) {
         guard open.count < NamedTransactions.openLimit else {
@@ -48,8 +69,10 @@ package final class NamedTransactions {
 
     /// Records a step of an open transaction.
     ///
-    /// - Parameter receipt: a value that the commit hands back.
-    package func add(_ step: Step, receipt: Bytes?, to name: Bytes) throws(Refusal) {
+    /// - Parameters:
+    ///   - receipt: a value that the commit hands back.
+    ///   - hadQueue: the message's queue was a replicated one when the client began to send to it.
+    package func add(_ step: Step, receipt: Bytes?, to name: Bytes, hadQueue: Bool = false) throws(Refusal) {
         guard let recording = open[name] else { return }
         var size = NamedTransactions.overhead
         if case .settleRange(_, _, let annotations) = step { size += annotations.size }
@@ -59,7 +82,18 @@ package final class NamedTransactions {
             if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm, size: size) }
         }
         try reserve(size + (receipt?.count ?? 0), in: recording)
-        recording.steps.append((step, receipt, size))
+        var hadTarget = hadQueue
+        switch step {
+        case .publish(let exchange, let key, _, _, _):
+            recording.messageCount += 1
+            if exchange.isEmpty && channel.access.hasReplicatedQueue(named: key) { hadTarget = true }
+        case .settle(let tag, let settlement):
+            hadTarget = channel.subscriptions.hasUnsettled(in: tag...tag)
+            if hadTarget && settlement.removesMessage { recording.claimed.insert(tag...tag) }
+        case .settleRange(let tags, let settlement, _):
+            if settlement.removesMessage { recording.claimed.insert(tags) }
+        }
+        recording.steps.append(RecordedStep(step: step, receipt: receipt, size: size, hadTarget: hadTarget))
     }
 
     package func abort(_ name: Bytes) {
@@ -70,14 +104,28 @@ package final class NamedTransactions {
     /// use the channel until `done` is called with the receipts of the steps. After a refusal it must end the channel,
     /// or call `rollBack`.
     package func commit(_ name: Bytes, _ done: @escaping (Result<[Bytes], Refusal>) -> Void) {
-        guard let recording = open[name] else { return done(.success([])) }
-        let transaction = channel.beginTransactions()
-        replay(recording) { [self] refusal in
-            if let refusal { return done(.failure(refusal)) }
-            transaction.commit { [self] refusal in
-                if let refusal { return done(.failure(refusal)) }
-                finish(name)
-                done(.success(recording.receipts))
+        NamedTransactions.commit(name, in: [self], done)
+    }
+
+    /// Commits a transaction that has parts in several channels. The rules of `commit` apply to each channel, and if
+    /// one of them ends before `done` is called, the adapter must end the others.
+    package static func commit(
+        _ name: Bytes, in channels: [NamedTransactions], _ done: @escaping (Result<[Bytes], Refusal>) -> Void
+    ) {
+        let parts = channels.compactMap { owner in owner.open[name].map { (owner: owner, recording: $0) } }
+        guard !parts.isEmpty else { return done(.success([])) }
+        let transactions = parts.map { $0.owner.channel.beginTransactions() }
+        var (awaited, firstRefusal) = (parts.count, Refusal?.none)
+        for (owner, recording) in parts where !owner.channel.hasEnded {
+            owner.replay(recording) { refusal in
+                (awaited, firstRefusal) = (awaited - 1, firstRefusal ?? refusal)
+                guard awaited == 0 else { return }
+                if let firstRefusal { return done(.failure(firstRefusal)) }
+                Transaction.commit(transactions) { refusal in
+                    if let refusal { return done(.failure(refusal)) }
+                    for part in parts { part.owner.finish(name) }
+                    done(.success(parts.flatMap(\.recording.receipts)))
+                }
             }
         }
     }
@@ -96,19 +144,28 @@ package final class NamedTransactions {
 
     /// Most publishes complete immediately. They are replayed by the loop, because recursion would exhaust the stack.
     private func replay(_ recording: Recording, _ done: @escaping (Refusal?) -> Void) {
-        while let (step, receipt, size) = recording.steps.popFirst() {
-            release(size, of: recording)
-            if let receipt { recording.receipts.append(receipt) }
-            switch step {
+        while let next = recording.steps.popFirst() {
+            release(next.size, of: recording)
+            if let receipt = next.receipt { recording.receipts.append(receipt) }
+            switch next.step {
             case .settle(let tag, let settlement):
+                // An earlier cumulative step may have covered the delivery.
+                guard !channel.subscriptions.unacked.isHeld(tag) else { continue }
+                if isTooLate(tag...tag, settlement) { return done(Transaction.revokedDelivery) }
+                // So may an acknowledgement outside this transaction, and failing now would lose the message's result.
+                guard !next.hadTarget || channel.subscriptions.hasUnsettled(in: tag...tag) else { continue }
                 do { try channel.subscriptions.settle(delivery: tag, settlement) } catch { return done(error) }
             case .settleRange(let tags, let settlement, let annotations):
+                if isTooLate(tags, settlement) { return done(Transaction.revokedDelivery) }
                 channel.subscriptions.settle(tags: tags, settlement, annotations: annotations)
             case .publish(let exchange, let key, let properties, let body, let format):
                 var (isLoopWaiting, isRouted) = (true, false)
                 channel.publisher.publish(body, to: exchange, key: key, properties: properties, format: format) {
                     [self] refusal in
                     if let refusal { return done(refusal) }
+                    if next.hadTarget && channel.publisher.held.messages.last?.targetCount == 0 {
+                        channel.transaction?.hasLostQueue = true
+                    }
                     if isLoopWaiting { isRouted = true } else { replay(recording, done) }
                 }
                 isLoopWaiting = false
@@ -119,6 +176,11 @@ package final class NamedTransactions {
             }
         }
         done(nil)
+    }
+
+    private func isTooLate(_ tags: ClosedRange<UInt64>, _ settlement: Settlement) -> Bool {
+        settlement.removesMessage && channel.subscriptions.wasRevoked(tags)
+            && !channel.broker.planted(.commitsRevokedDeliveries)
     }
 
     private func reserve(_ size: Int, in recording: Recording) throws(Refusal) {
@@ -136,5 +198,12 @@ package final class NamedTransactions {
 
     func end() {
         for name in Array(open.keys) { abort(name) }
+    }
+}
+
+extension Access {
+    /// Whether a queue of this name exists and outlives its consumers and its connection, unlike a reply queue.
+    package func hasReplicatedQueue(named name: String) -> Bool {
+        topology.queue(name, vhost: vhost)?.isTransient == false
     }
 }

@@ -1,44 +1,114 @@
 import Primitives
 import QuorumQueue
+import Topology
 
 /// The transaction mode of a channel. Publishes are routed immediately, but they and the settlements take effect only
 /// at the commit, which completes when all queues have stored both.
 package final class Transaction {
     /// The refusal of a commit of which some messages may have been stored.
     package static let partialCommit = Refusal.invalid("partial tx completion")
+    /// The refusal of a commit whose messages are stored, but whose acknowledgements may have come too late.
+    package static let uncertainCommit = Refusal.invalid(
+        "partial tx completion: a queue replaced a consumer during the commit, and may deliver its messages again")
+    /// The refusal of a commit that would store the result of a message which is delivered again.
+    package static let revokedDelivery = Refusal.invalid(
+        "the transaction acknowledges a message that has been requeued, for example after the consumer timeout")
 
     private let channel: GatewayChannel
     private(set) var settlements: [(run: AcknowledgedRun, settlement: Settlement)] = []
     /// The annotations that are added before the settlements.
     var annotations: [(run: AcknowledgedRun, annotations: [Annotation])] = []
-    /// Completes the commit that is waiting for its publishes.
-    private var completion: ((Refusal?) -> Void)?
+    /// The positions in `UnackedRing.heldTags` of the deliveries that the commit removes from their queues.
+    private var removals: [Range<Int>] = []
+    private var heldCount = 0
+    /// A message was addressed to a replicated queue that had been deleted when it was routed.
+    var hasLostQueue = false
+    /// Continues the commit that is waiting for its publishes.
+    private var completion: ((_ isStored: Bool) -> Void)?
     /// A queue has refused a message of that commit.
     private var isPartial = false
-    /// The sessions in which that commit settles deliveries, each once.
-    private var settling: [QueueSession] = []
 
     fileprivate init(_ channel: GatewayChannel) { self.channel = channel }
 
-    func add(_ run: AcknowledgedRun, _ settlement: Settlement) { settlements.append((run, settlement)) }
+    /// Adds the deliveries that the channel has just marked as held.
+    func add(_ runs: [AcknowledgedRun], _ settlement: Settlement) {
+        for run in runs { settlements.append((run, settlement)) }
+        let held = heldCount..<channel.subscriptions.unacked.heldTags.count
+        if settlement.removesMessage && !held.isEmpty { removals.append(held) }
+        heldCount = held.upperBound
+    }
 
     package func rollBack() {
-        settlements.removeAll()
-        annotations = []
+        forgetSettlements()
+        hasLostQueue = false
         channel.subscriptions.restoreHeld()
         channel.publisher.rollBack()
     }
 
+    private func forgetSettlements() {
+        settlements.removeAll()
+        (annotations, removals, heldCount) = ([], [], 0)
+    }
+
     /// - Parameter done: called once, unless the channel ends first. After a refusal the adapter must end the channel,
     ///   which requeues the unsettled deliveries.
-    package func commit(_ done: @escaping (Refusal?) -> Void) {
-        let sessions = (settlements.map(\.run) + annotations.map(\.run)).compactMap {
-            channel.subscriptions[slot: $0.slot]?.session
+    package func commit(_ done: @escaping (Refusal?) -> Void) { Transaction.commit([self], done) }
+
+    /// Commits the transactions of several channels as one. No delivery is settled before all messages are stored.
+    ///
+    /// - Parameter done: called once, unless a channel ends first. The adapter must then end the others too.
+    static func commit(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
+        if let refusal = obstacle(to: parts) { return done(refusal) }
+        let sessions = parts.flatMap(\.settlingSessions)
+        let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
+        let replacedBefore = replacedConsumers()
+        var (awaited, isComplete) = (parts.count, true)
+        for part in parts where !part.channel.hasEnded {
+            part.store(settlingIn: parts.count == 1 ? sessions : nil) { isStored in
+                (awaited, isComplete) = (awaited - 1, isComplete && isStored)
+                guard awaited == 0 else { return }
+                guard isComplete else { return done(partialCommit) }
+                for part in parts { part.settle() }
+                var seen: Set<ObjectIdentifier> = []
+                QueueSession.whenCommitted(sessions.filter { seen.insert(ObjectIdentifier($0)).inserted }) {
+                    done(sessions.isEmpty || replacedConsumers() == replacedBefore ? nil : uncertainCommit)
+                }
+            }
         }
-        var seen: Set<ObjectIdentifier> = []
-        settling = sessions.filter { seen.insert(ObjectIdentifier($0)).inserted }
-        channel.publisher.commit(settlements: sessions) { [self] in
-            settle()
+    }
+
+    /// Returns the reason why a commit could take effect only in part, as far as that is known before it begins.
+    private static func obstacle(to parts: [Transaction]) -> Refusal? {
+        if parts.contains(where: \.removesRevokedDelivery) { return revokedDelivery }
+        guard parts.contains(where: { !$0.removals.isEmpty }), parts.contains(where: \.addressesDeletedQueue) else {
+            return nil
+        }
+        return .notFound("the transaction moves a message to a queue that has been deleted")
+    }
+
+    private var removesRevokedDelivery: Bool {
+        let table = channel.subscriptions
+        guard !table.revoked.isEmpty, !channel.broker.planted(.commitsRevokedDeliveries) else { return false }
+        return removals.contains { table.unacked.heldTags[$0].contains { table.wasRevoked($0...$0) } }
+    }
+
+    private var addressesDeletedQueue: Bool {
+        let topology = channel.broker.node.topology
+        return hasLostQueue || channel.publisher.held.namedQueues.contains { topology.queue(group: $0) == nil }
+    }
+
+    /// The session of each command that `settle` gives.
+    private var settlingSessions: [QueueSession] {
+        (settlements.map(\.run) + annotations.map(\.run)).compactMap { channel.subscriptions[slot: $0.slot]?.session }
+    }
+
+    /// Sends the held messages to their queues, and calls `done` when all of those have answered.
+    ///
+    /// - Parameter sessions: nil if the settlements must not share a log entry with the messages.
+    private func store(settlingIn sessions: [QueueSession]?, _ done: @escaping (_ isStored: Bool) -> Void) {
+        hasLostQueue = false
+        channel.publisher.commit(settlements: sessions ?? []) { [self] in
+            if sessions != nil { settle() }
         } done: { [self] in
             completion = done
             continueCommit()
@@ -49,21 +119,18 @@ package final class Transaction {
         channel.subscriptions.dropHeld()
         channel.noteSettlements()
         for held in annotations { channel.subscriptions.annotate(held.run, held.annotations) }
-        annotations = []
         for held in settlements { channel.subscriptions.apply(held.settlement, to: held.run) }
-        settlements.removeAll()
+        forgetSettlements()
     }
 
-    /// Sends the commit's settlements once all queues have confirmed its publishes.
+    /// Goes on with the commit once all queues have answered its publishes.
     func continueCommit() {
         guard let done = completion else { return }
         channel.publisher.takeConfirms { if !$0.isAck { isPartial = true } }
         guard channel.publisher.unconfirmed == 0 else { return }
-        let (wasPartial, sessions) = (isPartial, settling)
-        (completion, isPartial, settling) = (nil, false, [])
-        guard !wasPartial else { return done(Transaction.partialCommit) }
-        settle()
-        QueueSession.whenCommitted(sessions) { done(nil) }
+        let isStored = !isPartial
+        (completion, isPartial) = (nil, false)
+        done(isStored)
     }
 }
 

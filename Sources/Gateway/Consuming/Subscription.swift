@@ -224,6 +224,7 @@ package final class Subscription: QueueConsumer {
 
     /// The queue was deleted, or has replaced the consumer.
     func endedByQueue() {
+        if session?.handle.client.isGone == false { table.noteReplaced(self) }
         session = nil
         written = nil
         table.endedByQueue(self)

@@ -13,11 +13,32 @@ extension SubscriptionTable {
         // Nobody can settle the deliveries that have timed out any more.
         unacked.take(tags: 1...UInt64.max, of: UnackedRing.expired) { _, _ in }
         guard self[slot: subscription.slot] === subscription else { return }
+        // The messages of a stream or a deleted queue do not come again.
+        let requeued = subscription.session == nil ? [] : unacked.tags(of: subscription.slot)
         var runs: [ClosedRange<UInt64>] = []
         for tags in (1...unacked.next).subtracting(kept) {
             unacked.take(tags: tags, of: subscription.slot) { runs.append($1) }
         }
+        revoked.insert(requeued.filter { !unacked.isLive($0) })
         for numbers in runs { subscription.apply(.requeue(.unused), to: numbers) }
+    }
+
+    /// Whether a delivery in the range has gone back to its queue, so that a transaction can no longer remove it.
+    package func wasRevoked(_ tags: ClosedRange<UInt64>) -> Bool { revoked.overlaps(tags, in: unacked) }
+
+    /// The queue has given the subscription's place to another consumer, and has taken its messages back.
+    func noteReplaced(_ subscription: Subscription) {
+        guard self[slot: subscription.slot] === subscription else { return }
+        revoked.replacedConsumers += 1
+        revoked.insert(unacked.tags(of: subscription.slot))
+    }
+
+    /// The client is about to requeue deliveries. An open transaction that acknowledges one of them cannot commit then.
+    func revokeClaimed(in tags: ClosedRange<UInt64>, of subscription: Subscription?) {
+        for claimed in channel.namedTransactions.claimedTags(in: tags) {
+            revoked.insert(
+                claimed.filter { tag in unacked.source(of: tag).map { $0 == subscription?.slot ?? $0 } ?? false })
+        }
     }
 
     /// Requeues the unsettled deliveries of a channel that ends. Each message of a get counts as a failed delivery.

@@ -16,9 +16,10 @@ package final class SubscriptionTable {
     private static let cancelTimeout = Interval.seconds(1)
 
     /// The channel owns the table, and everything that holds the table also holds the channel.
-    private unowned(unsafe) let channel: GatewayChannel
+    unowned(unsafe) let channel: GatewayChannel
     private let broker: BrokerLoop
     var unacked = UnackedRing()
+    var revoked = RevokedDeliveries()
     /// The subscriptions that are active or have unsettled deliveries, by slot.
     private(set) var slots: [Subscription?] = []
     private var freeSlots: [UInt32] = []
@@ -205,6 +206,7 @@ package final class SubscriptionTable {
         tags: ClosedRange<UInt64>, of subscription: Subscription? = nil, _ settlement: Settlement,
         annotations: [Annotation] = []
     ) {
+        if !settlement.removesMessage { revokeClaimed(in: tags, of: subscription) }
         unacked.take(tags: tags, of: subscription?.slot, isHeld: channel.transaction != nil) { slot, numbers in
             runs.append(AcknowledgedRun(slot: slot, numbers: numbers))
         }
@@ -222,6 +224,7 @@ package final class SubscriptionTable {
     package func settle(delivery tag: UInt64, _ settlement: Settlement) throws(Refusal) -> Subscription? {
         let subscription = subscription(ofDelivery: tag)
         guard let subscription, subscription.options.acknowledgement == .cumulative else {
+            if !settlement.removesMessage { revokeClaimed(in: tag...tag, of: nil) }
             try settle(tag: tag, multiple: false, settlement)
             return subscription
         }
@@ -236,7 +239,7 @@ package final class SubscriptionTable {
         var taken: [AcknowledgedRun] = []
         swap(&taken, &runs)
         if let transaction = channel.transaction {
-            for run in taken { transaction.add(run, settlement) }
+            transaction.add(taken, settlement)
         } else {
             for run in taken { apply(settlement, to: run) }
         }
@@ -383,6 +386,7 @@ package final class SubscriptionTable {
                 overdue.append(AcknowledgedRun(slot: slot, numbers: number...number))
             }
         }
+        if !overdue.isEmpty { revoked.insert(unacked.tags(of: UnackedRing.expired)) }
         let late = Set(overdue.map(\.slot)).sorted().compactMap { self[slot: $0] }
         for run in overdue { apply(.requeue(.unused), to: run) }
         for subscription in late where !channel.hasEnded { timedOut(subscription) }

@@ -36,7 +36,7 @@ package struct UnackedRing: Sendable {
     /// The length of `items` at which its gaps are counted next.
     private var nextCompaction = UnackedRing.leastCompaction
     /// The tags that the open transaction has taken.
-    private var heldTags: [UInt64] = []
+    private(set) var heldTags: [UInt64] = []
     /// Every tag up to this one is taken, so that a multiple acknowledgement need not look at them again.
     private var takenThrough: UInt64 = 0
     /// Outstanding deliveries.
@@ -105,6 +105,22 @@ package struct UnackedRing: Sendable {
         guard tags.lowerBound < end else { return false }
         return (olderPlace(of: tags.lowerBound)..<olderPlace(of: end)).contains { !older[$0].item.isTaken }
             || (max(tags.lowerBound, base)..<max(end, base)).contains { !items[Int($0 - base)].isTaken }
+    }
+
+    /// Whether the open transaction has taken the delivery.
+    func isHeld(_ tag: UInt64) -> Bool {
+        storedSource(of: tag).map { $0 != UnackedRing.gap && $0 & UnackedRing.held != 0 } ?? false
+    }
+
+    /// Whether the delivery is outstanding or held, and has not timed out.
+    func isLive(_ tag: UInt64) -> Bool {
+        storedSource(of: tag).map { $0 != UnackedRing.gap && $0 & ~UnackedRing.held != UnackedRing.expired } ?? false
+    }
+
+    /// Returns the tags of a source's outstanding and held deliveries, in ascending order.
+    func tags(of source: UInt32) -> [UInt64] {
+        (0..<older.count).filter { older[$0].item.source & ~UnackedRing.held == source }.map { older[$0].tag }
+            + (0..<items.count).filter { items[$0].source & ~UnackedRing.held == source }.map { base + UInt64($0) }
     }
 
     /// Takes out everything.
@@ -183,6 +199,12 @@ extension UnackedRing {
         if tag >= base { return tag < next && !items[Int(tag - base)].isTaken }
         let place = olderPlace(of: tag)
         return place < older.count && older[place].tag == tag && !older[place].item.isTaken
+    }
+
+    private func storedSource(of tag: UInt64) -> UInt32? {
+        if tag >= base { return tag < next ? items[Int(tag - base)].source : nil }
+        let place = olderPlace(of: tag)
+        return place < older.count && older[place].tag == tag ? older[place].item.source : nil
     }
 
     /// The place of the first item in `older` whose tag is not below `tag`.

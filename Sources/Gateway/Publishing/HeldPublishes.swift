@@ -37,6 +37,8 @@ struct HeldPublishes {
     private(set) var byteCount = 0
     /// The bytes that are counted in `ClientMemory`.
     var countedBytes = 0
+    /// The replicated queues that messages of a transaction address by name.
+    var namedQueues: Set<GroupID> = []
 
     /// - Returns: the memory that the message takes, in bytes.
     mutating func append(

@@ -17,6 +17,11 @@ extension Publisher {
         try checkTransaction(messages: held.messages.count, bytes: held.byteCount, adding: head.count + body.count)
         let bytes = held.append(publish, head, body, to: targets)
         held.countedBytes += bytes
+        if case .queue(let session)? = targets.first, !session.handle.isTransient,
+            head.withParts({ exchange, _, _ in exchange.isEmpty })
+        {
+            held.namedQueues.insert(session.handle.group)
+        }
         broker.clientMemory.addTransactionBytes(bytes)
         // Noting a queue is several times cheaper than copying a message for it.
         broker.flushing.turn.charge(targets.count / 8)

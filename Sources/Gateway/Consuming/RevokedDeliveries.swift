@@ -1,0 +1,32 @@
+/// The deliveries of a channel that went back to their queues while the client could still acknowledge them in a
+/// transaction: after a timeout, with their link, or because the queue replaced their consumer. Such a transaction must
+/// not commit, because another consumer gets the same message.
+struct RevokedDeliveries {
+    /// At this many ranges, the older half is forgotten.
+    private static let rangeLimit = 4_096
+
+    private var tags = TagSet()
+    /// Revoked tags up to this one may have been forgotten.
+    private var forgottenThrough: UInt64 = 0
+    /// How many of the channel's consumers their queues have replaced.
+    var replacedConsumers = 0
+
+    var isEmpty: Bool { tags.isEmpty }
+
+    mutating func insert(_ revoked: some Sequence<UInt64>) {
+        for tag in revoked {
+            tags.insert(tag...tag)
+            guard tags.ranges.count >= RevokedDeliveries.rangeLimit else { continue }
+            let count = RevokedDeliveries.rangeLimit / 2
+            forgottenThrough = max(forgottenThrough, tags.ranges[count - 1].upperBound)
+            tags.removeFirstRanges(count)
+        }
+    }
+
+    /// Whether a delivery in the range was revoked. A forgotten tag counts as revoked unless the client still has it.
+    func overlaps(_ range: ClosedRange<UInt64>, in unacked: UnackedRing) -> Bool {
+        if tags.overlaps(range) { return true }
+        guard range.lowerBound <= forgottenThrough else { return false }
+        return !(range.lowerBound...min(range.upperBound, forgottenThrough)).allSatisfy { unacked.isLive($0) }
+    }
+}

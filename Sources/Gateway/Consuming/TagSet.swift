@@ -1,0 +1,43 @@
+/// A set of delivery tags, kept as ordered ranges. A lookup takes logarithmic time.
+package struct TagSet {
+    /// Ascending. No two ranges overlap or touch.
+    package private(set) var ranges: [ClosedRange<UInt64>] = []
+
+    package init() {}
+
+    package var isEmpty: Bool { ranges.isEmpty }
+
+    package func overlaps(_ tags: ClosedRange<UInt64>) -> Bool { !places(of: tags).isEmpty }
+
+    /// Returns the parts of `tags` that are in the set, in ascending order.
+    package func intersection(_ tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] {
+        ranges[places(of: tags)].map { $0.clamped(to: tags) }
+    }
+
+    /// Returns the parts of `tags` that are not in the set, in ascending order.
+    package func gaps(in tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] { tags.subtracting(intersection(tags)) }
+
+    package mutating func insert(_ tags: ClosedRange<UInt64>) {
+        let merged = places(of: max(tags.lowerBound, 1) - 1...min(tags.upperBound, .max - 1) + 1)
+        guard !merged.isEmpty else { return ranges.insert(tags, at: merged.lowerBound) }
+        let first = min(tags.lowerBound, ranges[merged.lowerBound].lowerBound)
+        ranges[merged.lowerBound] = first...max(tags.upperBound, ranges[merged.upperBound - 1].upperBound)
+        ranges.removeSubrange(merged.dropFirst())
+    }
+
+    mutating func removeFirstRanges(_ count: Int) { ranges.removeFirst(count) }
+
+    /// Returns the positions of the ranges that overlap `tags`. If there are none, it is where `tags` belongs.
+    private func places(of tags: ClosedRange<UInt64>) -> Range<Int> {
+        firstPlace { $0.upperBound >= tags.lowerBound }..<firstPlace { $0.lowerBound > tags.upperBound }
+    }
+
+    private func firstPlace(where isReached: (ClosedRange<UInt64>) -> Bool) -> Int {
+        var (low, high) = (0, ranges.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if isReached(ranges[middle]) { high = middle } else { low = middle + 1 }
+        }
+        return low
+    }
+}
