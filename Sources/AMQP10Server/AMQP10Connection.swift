@@ -23,6 +23,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     let writer: FrameWriter
     let input: SerialInput
     var partialMessages = PartialMessages()
+    let transactions = ConnectionTransactions()
     private var handshake: Handshake
     private var state = State.handshake
     /// Whether the client has sent `close`, as opposed to dropping its socket.
@@ -105,7 +106,7 @@ package final class AMQP10Connection: ProtocolAdapter {
             return size
         }
         switch frame {
-        case .transfer(_, _, let channel): try session(on: channel)?.receive(frame, raw)
+        case .transfer(_, _, let channel): try pass(frame, raw, to: channel)
         case .performative(.begin, let channel) where sessions[channel]?.hasDeferredEnd == true:
             // The frame is executed again when the channel is free.
             input.pause()
@@ -114,7 +115,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         case .performative(.close(let error), _): closeByClient(error)
         case .performative(.open, _), .sasl: throw AMQP10Error(.illegalState, "the connection is already open")
         case .performative(.end, let channel) where endingChannels.contains(channel): endingChannels.remove(channel)
-        case .performative(_, let channel): try session(on: channel)?.receive(frame, raw)
+        case .performative(_, let channel): try pass(frame, raw, to: channel)
         case .heartbeat: break
         }
         return size
@@ -145,6 +146,12 @@ package final class AMQP10Connection: ProtocolAdapter {
     }
 
     // MARK: Sessions
+
+    @inline(__always)
+    private func pass(_ frame: AMQP10Frame, _ raw: UnsafeRawBufferPointer, to channel: UInt16) throws(AMQP10Error) {
+        guard let session = try session(on: channel) else { return transactions.noteDiscarded(frame) }
+        session.receive(frame, raw)
+    }
 
     /// Returns nil for a session that the server has ended.
     @inline(__always)
@@ -186,13 +193,17 @@ package final class AMQP10Connection: ProtocolAdapter {
         session?.end(isOrderly: error == nil, keepsConnection: true)
         if let error { gateway.log("session \(channel) ended: \(error.text)", level: .warning) }
         writer.send(.end(error), on: channel)
+        if let session { transactions.sessionEnded(session) }
         sessionBecameIdle()
         guard input.isPaused else { return }
         input.unpause()
         resume()
     }
 
-    func sessionBecameIdle() { if case .leaving = state { leave() } }
+    func sessionBecameIdle() {
+        transactions.resume()
+        if case .leaving = state { leave() }
+    }
 
     // MARK: Calls of the gateway
 
@@ -301,6 +312,7 @@ package final class AMQP10Connection: ProtocolAdapter {
 
     private func endSessions(isOrderly: Bool) {
         input.close()
+        transactions.end()
         let ended = sessionsInOrder
         (sessions, recent, confirming) = ([:], nil, [])
         for session in ended { session.end(isOrderly: isOrderly, keepsConnection: false) }

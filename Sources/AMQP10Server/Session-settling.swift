@@ -51,10 +51,13 @@ extension Session {
         do throws(AMQP10Error) {
             if let state { outcome = try ReceiverOutcome(state, now: broker.node.wallTime) }
         } catch {
+            if let transaction { connection.transactions.fail(transaction, because: error.text) }
             guard let link = link(ofDelivery: tags.lowerBound) else { throw error }
             return link.fail(error)
         }
-        if let transaction { return try transactions.enlist(tags, outcome, disposition, in: transaction) }
+        if let transaction {
+            return try transactions.enlist(tags, outcome, isSettled: disposition.isSettled, in: transaction)
+        }
         guard let outcome else {
             // Every source announces `released` as its default outcome.
             if disposition.isSettled { transactions.settleByDefault(tags) }

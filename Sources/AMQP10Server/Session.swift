@@ -65,6 +65,7 @@ final class Session: AdapterChannel {
 
     // MARK: Frames from the client
 
+    var isPaused: Bool { pausedSince != nil }
     var isBusy: Bool { pausedSince != nil || isReplaying }
 
     /// - Parameter raw: the bytes of `frame`.
@@ -72,6 +73,7 @@ final class Session: AdapterChannel {
     func receive(_ frame: AMQP10Frame, _ raw: UnsafeRawBufferPointer) {
         guard pausedSince != nil else { return execute(frame, size: raw.count) }
         if case .performative(.end, _) = frame { hasDeferredEnd = true }
+        if let id = frame.transactionID { transactions.join(id) }
         deferred.append((Bytes(copying: raw), broker.metadataAge))
         deferredBytes += raw.count
         updateReading()
@@ -83,9 +85,12 @@ final class Session: AdapterChannel {
             case .transfer(let transfer, let payload, _):
                 nextIncomingID &+= 1
                 if recent?.handle != transfer.handle {
-                    guard let link = try link(transfer.handle) else { return }
+                    let link = try link(transfer.handle)
                     recent = link as? IncomingLink
-                    guard recent != nil else { return link.fail(AMQP10Error(.notAllowed, "a receiver cannot send")) }
+                    if recent == nil {
+                        connection.transactions.noteDiscarded(frame)
+                        link?.fail(AMQP10Error(.notAllowed, "a receiver cannot send"))
+                    }
                 }
                 recent?.receive(transfer, payload)
             case .performative(.attach(let request), _): try attach(request, size: size)
@@ -97,6 +102,7 @@ final class Session: AdapterChannel {
             default: break
             }
         } catch {
+            connection.transactions.noteDiscarded(frame)
             connection.endSession(on: number, error)
         }
     }

@@ -45,7 +45,8 @@ final class SessionPublisher {
             let step = NamedTransactions.Step.publish(
                 exchange: target.exchange, key: target.key, properties: writer.scratch.take().compacted(),
                 body: Bytes(copying: message), format: .amqp10)
-            return try session.channel.namedTransactions.add(step, receipt: nil, to: transaction)
+            return try session.channel.namedTransactions.add(
+                step, receipt: nil, to: transaction, hadQueue: link.hadReplicatedQueue)
         }
         let number = publisher.nextNumber
         // A direct reply to this connection uses the scratch buffer too, so the properties are moved out of it.

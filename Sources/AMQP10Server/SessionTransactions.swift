@@ -3,132 +3,124 @@ import Gateway
 import Primitives
 import QuorumQueue
 
-/// The local transactions of a session (part 4 of the specification). The gateway records and commits their steps; this
-/// type tracks which deliveries they hold.
+/// A session's parts of its connection's transactions. The session's channel records their steps; this type tracks
+/// which deliveries they hold, and whether all of their messages were recorded.
 final class SessionTransactions {
-    private struct Open {
-        /// The handle of the coordinator link that declared it.
-        let coordinator: UInt32
-        var deliveries: [(tags: ClosedRange<UInt64>, disposition: Performative.Disposition)] = []
+    private final class Part {
+        /// The messages that have named the transaction. One that is not recorded too was refused or is incomplete.
+        var messageCount = 0
+        /// The deliveries that have an outcome in the transaction.
+        var deliveries = TagSet()
+        /// Those of them that the client has settled.
+        var settled = TagSet()
     }
 
     /// The session owns this object.
     private unowned let session: Session
     private let channel: GatewayChannel
-    private var open: [Bytes: Open] = [:]
-    private var declaredCount: UInt64 = 0
+    private var parts: [Bytes: Part] = [:]
     /// The subscriptions of detached links that may have deliveries in open transactions.
     private var detached: [Subscription] = []
 
     init(_ session: Session) { (self.session, channel) = (session, session.channel) }
 
-    func end() { (open, detached) = ([:], []) }
+    private var all: ConnectionTransactions { session.connection.transactions }
 
-    func declare(by coordinator: UInt32) throws(AMQP10Error) -> Bytes {
-        declaredCount += 1
-        // The channel is part of the ID, so that an ID from another session is recognized as unknown.
-        let id = Bytes("\(session.number)-\(declaredCount)")
-        do { try channel.namedTransactions.begin(id) } catch { throw AMQP10Error(.resourceLimitExceeded, error.text) }
-        open[id] = Open(coordinator: coordinator)
-        return id
-    }
+    func end() { (parts, detached) = ([:], []) }
 
     func check(_ id: Bytes) throws(AMQP10Error) {
-        guard open[id] != nil else { throw AMQP10Error(.unknownTransaction, "this session has no such transaction") }
+        guard all.acceptsSteps(id) else { throw ConnectionTransactions.unknownID }
     }
 
-    private func hasFinished(_ id: Bytes) -> Bool {
-        let parts = String(decoding: id).split(separator: "-").map { UInt64($0) }
-        guard parts.count == 2, parts[0] == UInt64(session.number), let serial = parts[1] else { return false }
-        return serial <= declaredCount && open[id] == nil
+    /// Makes the session a participant of an open transaction, whose discharge then waits for the session's frames.
+    func join(_ id: Bytes) {
+        guard parts[id] == nil, all.add(session, to: id) else { return }
+        parts[id] = Part()
+        guard !channel.namedTransactions.isOpen(id) else { return }
+        do { try channel.namedTransactions.begin(id) } catch { all.fail(id, because: error.text) }
     }
 
-    /// Records a receiver's outcome, which takes effect at the commit.
+    // MARK: Messages
+
+    /// A message of the transaction has begun. The transaction can commit only once that message is recorded.
+    func expectMessage(in id: Bytes) {
+        join(id)
+        parts[id]?.messageCount += 1
+    }
+
+    /// The client has aborted an expected message.
+    func withdrawMessage(from id: Bytes) { parts[id]?.messageCount -= 1 }
+
+    func lacksMessage(of id: Bytes) -> Bool {
+        parts[id]?.messageCount ?? 0 > channel.namedTransactions.messageCount(of: id)
+            && !session.broker.planted(.commitsDespiteRefusal)
+    }
+
+    // MARK: Deliveries
+
+    /// Records a receiver's outcome, which takes effect at the commit. A delivery keeps its first outcome.
     func enlist(
-        _ tags: ClosedRange<UInt64>, _ outcome: ReceiverOutcome?, _ disposition: Performative.Disposition, in id: Bytes
+        _ tags: ClosedRange<UInt64>, _ outcome: ReceiverOutcome?, isSettled: Bool, in id: Bytes
     ) throws(AMQP10Error) {
         // Clients repeat the state when they settle a delivery after its transaction.
-        guard channel.subscriptions.hasUnsettled(in: tags) else { return }
-        guard let outcome, !disposition.isSettled || !hasFinished(id) else {
-            return disposition.isSettled ? settleByDefault(tags) : ()
-        }
+        guard let outcome, !isSettled || !all.hasFinished(id) else { return isSettled ? settleByDefault(tags) : () }
+        let table = channel.subscriptions
+        // The outcome of a revoked delivery is recorded too, so that the commit fails.
+        guard table.hasUnsettled(in: tags) || all.acceptsSteps(id) && table.wasRevoked(tags) else { return }
         try check(id)
-        let step = NamedTransactions.Step.settleRange(tags, outcome.settlement, annotations: outcome.annotations)
-        try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: nil, to: id) }
-        var kept = disposition
-        kept.state = nil
-        open[id]?.deliveries.append((tags, kept))
+        join(id)
+        guard let part = parts[id] else { return }
+        for range in part.deliveries.gaps(in: tags) {
+            let step = NamedTransactions.Step.settleRange(range, outcome.settlement, annotations: outcome.annotations)
+            try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: nil, to: id) }
+        }
+        part.deliveries.insert(tags)
+        if isSettled { part.settled.insert(tags) }
     }
 
     /// Releases deliveries that were settled without an outcome, unless a transaction has one for them.
     func settleByDefault(_ tags: ClosedRange<UInt64>) {
-        for id in open.keys {
-            for index in open[id]?.deliveries.indices ?? 0..<0
-            where open[id]?.deliveries[index].tags.overlaps(tags) == true {
-                open[id]?.deliveries[index].disposition.isSettled = true
+        var enlisted: [ClosedRange<UInt64>] = []
+        for part in parts.values {
+            for range in part.deliveries.intersection(tags) {
+                part.settled.insert(range)
+                enlisted.append(range)
             }
         }
         for range in tags.subtracting(enlisted) { channel.subscriptions.settle(tags: range, .requeue(.unused)) }
     }
 
-    private var enlisted: [ClosedRange<UInt64>] { open.values.flatMap { $0.deliveries.map(\.tags) } }
-
     /// Ends the subscription of a detached link. Its deliveries in open transactions stay there.
     func release(_ subscription: Subscription) {
-        let kept = enlisted
+        let kept = parts.values.flatMap(\.deliveries.ranges)
         channel.subscriptions.release(subscription, keeping: kept)
         if !kept.isEmpty && subscription.hasUnsettled { detached.append(subscription) }
     }
 
     // MARK: Discharging
 
-    /// Commits a transaction. The session's further frames wait until `done` has been called.
-    func commit(_ id: Bytes, _ done: @escaping (AMQP10Error?) -> Void) {
-        let session = session
-        session.pause()
-        session.publishing.whenConfirmed { [self] in
-            channel.namedTransactions.commit(id) { [self] result in
-                guard !session.hasEnded else { return }
-                switch result {
-                case .success:
-                    for (_, disposition) in open[id]?.deliveries ?? [] where !disposition.isSettled {
-                        session.confirm(disposition)
-                    }
-                    forget(id)
-                    done(nil)
-                case .failure(let refusal):
-                    channel.namedTransactions.rollBack(id)
-                    rollBack(id)
-                    done(SessionTransactions.error(for: refusal))
-                }
-                session.unpause()
-            }
+    /// Settles the deliveries of a committed transaction that the client has left unsettled.
+    func didCommit(_ id: Bytes) {
+        guard let part = parts.removeValue(forKey: id) else { return }
+        for tags in part.deliveries.ranges.flatMap(part.settled.gaps) {
+            let (first, last) = (tags.lowerBound - 1, tags.upperBound - 1)
+            session.confirm(
+                Performative.Disposition(
+                    role: .sender, first: UInt32(truncatingIfNeeded: first), last: UInt32(truncatingIfNeeded: last),
+                    isSettled: true, state: nil))
         }
-    }
-
-    private static func error(for refusal: Refusal) -> AMQP10Error {
-        guard refusal == Transaction.partialCommit else { return AMQP10Error(.transactionRollback, refusal.text) }
-        return AMQP10Error(
-            .preconditionFailed, "\(refusal.text): a queue refused a message, and other messages may have been stored")
+        releaseDetached()
     }
 
     /// Unsettled deliveries stay the client's. It cannot settle the others again, so they are requeued.
     func rollBack(_ id: Bytes) {
-        channel.namedTransactions.abort(id)
-        for (tags, disposition) in open[id]?.deliveries ?? [] where disposition.isSettled {
-            channel.subscriptions.settle(tags: tags, .requeue(.failed))
-        }
-        forget(id)
+        guard let part = parts.removeValue(forKey: id) else { return }
+        channel.namedTransactions.rollBack(id)
+        for tags in part.settled.ranges { channel.subscriptions.settle(tags: tags, .requeue(.failed)) }
+        releaseDetached()
     }
 
-    func rollBackAll(of coordinator: UInt32) {
-        for id in open.filter({ $0.value.coordinator == coordinator }).keys.sorted(by: { $0.precedes($1) }) {
-            rollBack(id)
-        }
-    }
-
-    private func forget(_ id: Bytes) {
-        open[id] = nil
+    private func releaseDetached() {
         let waiting = detached
         detached = []
         for subscription in waiting { release(subscription) }

@@ -6,6 +6,7 @@ import contextlib
 import socket
 import ssl
 import struct
+import types
 
 import pytest
 from amqp10 import OFFSET, TIMEOUT, data
@@ -141,6 +142,17 @@ class Wire:
         assert session.begun.channel == session.channel
         session.next_incoming_id = session.begun.next_outgoing_id
         return session
+
+    @contextlib.contextmanager
+    def one_write(self):
+        """Sends the frames of the block together, so that the server reads them in one turn."""
+        stream, parts = self.stream, []
+        self.stream = types.SimpleNamespace(sendall=parts.append)
+        try:
+            yield
+        finally:
+            self.stream = stream
+        stream.sendall(b"".join(parts))
 
     def exchange_headers(self, header):
         self.stream.sendall(header)

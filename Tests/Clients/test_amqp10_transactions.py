@@ -1,8 +1,8 @@
 """AMQP 1.0 local transactions."""
 import pytest
 from amqp10 import data
-from amqp10_wire import ACCEPTED, REJECTED, bodies, composite, encode, frame
-from proton import Described, ulong
+from amqp10_wire import ACCEPTED, REJECTED, RELEASED, bodies, composite, encode, frame
+from proton import Described, symbol, ulong
 from proton.handlers import TransactionHandler
 
 pytest_plugins = ["amqp10", "amqp10_wire"]
@@ -25,6 +25,12 @@ class Coordinator:
     def commit(self, txn_id):
         assert self.request("discharge", txn_id=txn_id, fail=False).kind == "accepted"
 
+    def refusal(self, txn_id):
+        """Returns the condition with which a commit is rejected."""
+        outcome = self.request("discharge", txn_id=txn_id, fail=False)
+        assert outcome.kind == "rejected"
+        return outcome.error.condition
+
     def roll_back(self, txn_id):
         assert self.request("discharge", txn_id=txn_id, fail=True).kind == "accepted"
 
@@ -33,9 +39,20 @@ def within(txn_id, outcome=None):
     return composite("transactional_state", txn_id=txn_id, outcome=outcome)
 
 
-@pytest.fixture
-def coordinator(wire_session):
-    return Coordinator(wire_session)
+ROLLBACK = "amqp:transaction:rollback"
+
+
+@pytest.fixture(params=["same session", "own session"])
+def coordinator(wire_session, request):
+    """Qpid JMS attaches its coordinator in the session that does the work, and AMQP.NET Lite in another one."""
+    return Coordinator(wire_session if request.param == "same session" else wire_session.wire.begin())
+
+
+def take_job(session, queue, **fields):
+    """Publishes a job, and returns its receiver and its delivery ID."""
+    session.sender(queue.address).publish(b"job")
+    receiver = session.receiver(queue.address, credit=1, **fields)
+    return receiver, receiver.receive().delivery_id
 
 
 def test_messages_appear_only_when_their_transaction_commits(wire_session, coordinator, new_queue):
@@ -99,16 +116,16 @@ def test_a_late_settlement_of_a_rolled_back_transaction_removes_nothing(wire_ses
 
 
 def test_a_channel_can_be_reused_right_behind_a_commit(wire_session, coordinator, new_queue):
-    queue, txn_id = new_queue(), coordinator.declare()
+    queue, txn_id, session = new_queue(), coordinator.declare(), coordinator.session
     wire_session.sender(queue.address).outcome(b"committed", state=within(txn_id))
     transfer = composite(
-        "transfer", handle=coordinator.link.handle, delivery_id=wire_session.next_delivery_id, delivery_tag=b"last")
+        "transfer", handle=coordinator.link.handle, delivery_id=session.next_delivery_id, delivery_tag=b"last")
     discharge = Described(ulong(0x77), composite("discharge", txn_id=txn_id))
     begin = composite("begin", next_outgoing_id=0, incoming_window=10, outgoing_window=10)
-    wire_session.wire.stream.sendall(
-        frame(encode(transfer) + encode(discharge)) + frame(encode(composite("end"))) + frame(encode(begin)))
-    wire_session.expect("end", error=None)
-    wire_session.expect("begin")
+    frames = encode(transfer) + encode(discharge), encode(composite("end")), encode(begin)
+    session.wire.stream.sendall(b"".join(frame(body, session.channel) for body in frames))
+    session.expect("end", error=None)
+    session.expect("begin")
     queue.await_counts(ready=1)
 
 
@@ -216,6 +233,150 @@ def test_losing_the_coordinator_rolls_a_transaction_back(wire_session, coordinat
         wire_session.wire.stream.close()
     queue.await_counts(ready=1)
     assert bodies(wire_connect().log_in().begin().receiver(queue.address).drain()) == [b"request"]
+
+
+@pytest.mark.parametrize("flaw", ["malformed", "bad address", "oversized", "incomplete", "detached", "failed link"])
+def test_a_refused_result_rolls_its_transaction_back(wire_session, coordinator, new_queue, flaw):
+    source, target = new_queue(), new_queue()
+    _, job = take_job(wire_session, source)
+    relay, txn_id = wire_session.sender(None), coordinator.declare()
+    state, result = within(txn_id), data(b"result", address=target.address)
+    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    relay.outcome(result, state=state)
+    if flaw == "malformed":
+        assert wire_session.disposition(relay.start(b"\xff\xff", state=state)).state.kind == "rejected"
+    elif flaw == "bad address":
+        assert relay.outcome(data(b"nowhere"), state=state).kind == "rejected"
+    elif flaw == "oversized":
+        relay.start(bytes(100_000), state=state, more=True)
+        for _ in range(relay.attached.max_message_size // 100_000):
+            relay.transfer(bytes(100_000), state=state, more=True)
+        assert relay.failure() == "amqp:link:message-size-exceeded"
+    elif flaw == "failed link":
+        relay.start(b"\xff\xff", settled=True)
+        relay.failure(answers=False)
+        relay.send(result, state=state)
+    else:
+        relay.start(result.encode()[:10], state=state, more=True)
+        if flaw == "detached":
+            relay.detach()
+    assert coordinator.refusal(txn_id) == ROLLBACK
+    source.await_counts(ready=1)
+    assert wire_session.receiver(target.address).drain() == []
+
+
+def test_an_aborted_message_does_not_fail_its_transaction(wire_session, coordinator, new_queue):
+    queue, txn_id = new_queue(), coordinator.declare()
+    sender = wire_session.sender(queue.address)
+    sender.start(b"\0", state=within(txn_id), more=True)
+    sender.transfer(b"", state=within(txn_id), aborted=True)
+    whole = data(b"whole").encode()
+    sender.start(whole[:5], state=within(txn_id), more=True)
+    sender.transfer(whole[5:], state=within(txn_id))
+    coordinator.commit(txn_id)
+    assert bodies(wire_session.receiver(queue.address).drain()) == [b"whole"]
+
+
+@pytest.mark.parametrize("loss", ["timeout after accepting", "timeout before accepting", "detach", "release"])
+def test_a_job_that_was_requeued_rolls_its_transaction_back(wire_session, coordinator, new_queue, loss):
+    source, target = new_queue(), new_queue()
+    timeout = {symbol("rabbitmq:consumer-timeout"): ulong(500)} if loss.startswith("timeout") else None
+    sender, txn_id = wire_session.sender(target.address), coordinator.declare()
+    receiver, job = take_job(wire_session, source, properties=timeout)
+    if loss in ("timeout after accepting", "release"):
+        wire_session.settle(job, state=within(txn_id, ACCEPTED), settled=False)
+    if timeout:
+        assert receiver.failure() == "amqp:link:detach-forced"
+    elif loss == "detach":
+        receiver.detach()
+    else:
+        wire_session.settle(job, state=RELEASED)
+    if loss in ("timeout before accepting", "detach"):
+        wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    sender.outcome(b"result", state=within(txn_id))
+    assert coordinator.refusal(txn_id) == ROLLBACK
+    source.await_counts(ready=1)
+    assert wire_session.receiver(target.address).drain() == []
+
+
+def test_a_job_stays_in_its_transaction_when_its_link_is_detached(wire_session, coordinator, new_queue):
+    source, txn_id = new_queue(), coordinator.declare()
+    receiver, job = take_job(wire_session, source)
+    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    receiver.detach()
+    coordinator.commit(txn_id)
+    source.await_counts(ready=0)
+
+
+def test_a_job_is_not_moved_to_a_deleted_queue(wire_session, coordinator, new_queue):
+    source, target = new_queue(), new_queue()
+    _, job = take_job(wire_session, source)
+    sender, txn_id = wire_session.sender(target.address), coordinator.declare()
+    target.delete()
+    sender.send(b"result", state=within(txn_id))
+    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    assert coordinator.refusal(txn_id) == ROLLBACK
+    source.await_counts(ready=1)
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_transaction_spans_sessions(wire_session, coordinator, new_queue, is_full):
+    source, target = new_queue(), new_queue(queue_type="classic", max_length=1, overflow="reject-publish")
+    _, job = take_job(wire_session, source)
+    sender, txn_id = wire_session.wire.begin().sender(target.address), coordinator.declare()
+    if is_full:
+        sender.publish(b"fills the queue")
+    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    sender.send(b"result", state=within(txn_id))
+    if is_full:
+        assert coordinator.refusal(txn_id) == "amqp:precondition-failed"
+    else:
+        coordinator.commit(txn_id)
+    source.await_counts(ready=int(is_full))
+    assert bodies(wire_session.receiver(target.address).drain()) == [b"fills the queue" if is_full else b"result"]
+
+
+def test_a_commit_waits_for_frames_that_another_session_has_kept_back(wire_session, new_queue):
+    queue, busy = new_queue(), Coordinator(wire_session)
+    sender, other = wire_session.sender(queue.address), Coordinator(wire_session.wire.begin())
+    first, second = busy.declare(), other.declare()
+    commits = []
+    with wire_session.wire.one_write():
+        for coordinator, txn_id in (busy, first), (other, second):
+            sender.send(txn_id, state=within(txn_id))
+            discharge = encode(Described(ulong(0x77), composite("discharge", txn_id=txn_id)))
+            commits.append((coordinator.session, coordinator.link.start(discharge)))
+    assert [session.disposition(commit).state.kind for session, commit in commits] == ["accepted"] * 2
+    assert bodies(wire_session.receiver(queue.address).drain()) == [first, second]
+
+
+@pytest.mark.parametrize("ended", ["sender", "coordinator"])
+def test_the_end_of_a_session_rolls_its_transactions_back(wire_session, new_queue, ended):
+    source, target = new_queue(), new_queue()
+    _, job = take_job(wire_session, source)
+    sender, coordinator = wire_session.wire.begin().sender(target.address), Coordinator(wire_session.wire.begin())
+    txn_id = coordinator.declare()
+    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    sender.outcome(b"result", state=within(txn_id))
+    session = (sender if ended == "sender" else coordinator).session
+    session.send("end")
+    session.expect("end", error=None)
+    if ended == "sender":
+        assert coordinator.refusal(txn_id) == ROLLBACK
+    source.await_counts(ready=1)
+    assert wire_session.receiver(target.address).drain() == []
+
+
+def test_a_commit_settles_only_what_the_client_has_left_unsettled(wire_session, coordinator, new_queue):
+    queue, txn_id = new_queue(), coordinator.declare()
+    wire_session.sender(queue.address).publish(b"0", b"1", b"2")
+    wire_session.receiver(queue.address).drain()
+    wire_session.settle(0, 2, state=within(txn_id, ACCEPTED), settled=False)
+    wire_session.settle(1, state=None)
+    coordinator.commit(txn_id)
+    answers = [wire_session.expect("disposition", role=False) for _ in range(2)]
+    assert [(each.first, each.last or each.first, each.settled) for each in answers] == [(0, 0, True), (2, 2, True)]
+    queue.await_counts(ready=0)
 
 
 class Events(TransactionHandler):

@@ -70,6 +70,9 @@ class IncomingLink: Link {
     // MARK: Transfers
 
     final func receive(_ transfer: Transfer, _ payload: UnsafeRawBufferPointer) {
+        if case .transactional(let id, _)? = transfer.state, id != partial?.transaction, self is PublishingLink {
+            session.transactions.expectMessage(in: id)
+        }
         do throws(AMQP10Error) {
             var (delivery, transaction) = if let partial { partial } else { try begin(transfer) }
             if transfer.isSettled { delivery.isSettled = true }
@@ -86,6 +89,7 @@ class IncomingLink: Link {
             guard transfer.isAborted || !transfer.hasMore else { return }
             let message = takePartial()
             if transfer.isAborted {
+                if let transaction, self is PublishingLink { session.transactions.withdrawMessage(from: transaction) }
                 finish(nil, delivery, transaction: nil)
             } else {
                 message.withUnsafeBytes { finish($0, delivery, transaction: transaction) }

@@ -12,6 +12,8 @@ final class PublishingLink: IncomingLink {
     private var route: (exchange: String, key: String?)?
     /// The address of the relay's previous message, so that a run of messages is parsed once.
     private var recent: (to: Bytes, route: (exchange: String, key: String?))?
+    /// Whether the link was attached to a replicated queue. A transaction must not move messages to it once it is gone.
+    private(set) var hadReplicatedQueue = false
 
     override var window: Int { session.connection.gateway.isPublishingSuspended ? 0 : PublishingLink.creditWindow }
 
@@ -32,6 +34,9 @@ final class PublishingLink: IncomingLink {
         let check = { [self] in
             require({ $0.checkPublishing(to: address.route.exchange, key: address.route.key, $1) }) { [self] in
                 route = address.route
+                if let name = address.route.key, address.route.exchange.isEmpty {
+                    hadReplicatedQueue = session.channel.access.hasReplicatedQueue(named: name)
+                }
                 accept(request.target)
             }
         }
