@@ -142,6 +142,7 @@ package final class STOMPConnection: ProtocolAdapter {
         let (sends, expects) = (
             wants == 0 ? 0 : max(1, wants / 1_000) * 1_000, canSend == 0 ? 0 : max(1, canSend / 1_000) * 1_000
         )
+        let sendsReceiptsBeforeCommit = try frame.flag("receipts-before-commit") ?? false
         let (user, password) = (frame.string("login"), frame["passcode"].map { Array($0) })
         logIn(frame, user: user, password: password, vhost: frame.string("host") ?? options.defaultVirtualHost) {
             [self] in
@@ -149,6 +150,7 @@ package final class STOMPConnection: ProtocolAdapter {
             // Ticks are half a second apart, and the heart-beat must be out before the interval ends.
             gateway.deadlines.heartbeatAfter = sends == 0 ? nil : .milliseconds(sends / 2 - 250)
             gateway.deadlines.silenceLimit = expects == 0 ? nil : .milliseconds(2 * max(expects, canSend))
+            $0.sendsReceiptsBeforeCommit = sendsReceiptsBeforeCommit
             let session = $0.id
             write(.connected) {
                 if !options.hidesServer {

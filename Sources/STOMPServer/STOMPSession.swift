@@ -14,6 +14,8 @@ final class STOMPSession: AdapterChannel {
     let id: String
     let channel: GatewayChannel
     let connection: STOMPConnection
+    /// Whether a frame in a transaction gets its receipt when it is recorded, instead of when it is stored.
+    var sendsReceiptsBeforeCommit = false
     private let publisher: Publisher
     private lazy var consumers = STOMPSubscriptions(self)
     private var receipts = PendingReceipts()
@@ -169,10 +171,12 @@ final class STOMPSession: AdapterChannel {
         return name
     }
 
-    /// Adds a frame's effect to a transaction. Its receipt is sent after the commit's.
+    /// Adds a frame's effect to a transaction. Its receipt is sent after the commit's, unless the client has asked not
+    /// to wait for that.
     func record(_ step: NamedTransactions.Step, _ frame: STOMPFrame, _ transaction: Bytes) throws(STOMPFailure) {
-        let receipt = frame["receipt"].map { Bytes(copying: $0) }
+        let receipt = sendsReceiptsBeforeCommit ? nil : frame["receipt"].map { Bytes(copying: $0) }
         try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: receipt, to: transaction) }
+        if sendsReceiptsBeforeCommit { frame["receipt"].map(connection.writeReceipt) }
     }
 
     private func controlTransaction(_ frame: STOMPFrame) throws(STOMPFailure) {

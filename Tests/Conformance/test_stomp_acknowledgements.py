@@ -160,6 +160,56 @@ def test_an_ack_in_a_transaction(stomp, filled, remaining, ending, left):
     assert remaining(name, len(left)) == left
 
 
+def test_a_transaction_skips_an_ack_that_an_earlier_one_covers(stomp, filled, remaining):
+    name = filled()
+    client = stomp().subscribe(f"/amq/queue/{name}", ack="client")
+    first, second, _ = client.messages(3)
+    client.request("BEGIN", transaction="t")
+    for message in (second, first):
+        client.send("ACK", id=message["ack"], transaction="t")
+    client.request("COMMIT", transaction="t")
+    client.disconnect()
+    assert remaining(name, 1) == [b"3"]
+
+
+def test_a_transaction_commits_after_another_has_covered_its_ack(stomp, filled, queue, remaining):
+    source, target = filled(), queue()
+    client = stomp().subscribe(f"/amq/queue/{source}", ack="client")
+    for message in client.messages(3)[:2]:
+        transaction = message.body.decode()
+        client.request("BEGIN", transaction=transaction)
+        client.send("SEND", body=message.body, destination=f"/amq/queue/{target}", transaction=transaction)
+        client.send("ACK", id=message["ack"], transaction=transaction)
+    for transaction in ("2", "1"):
+        client.request("COMMIT", transaction=transaction)
+    client.disconnect()
+    assert (remaining(source, 1), remaining(target, 2)) == ([b"3"], [b"1", b"2"])
+
+
+@differs("A commit fails if it cannot move a message", rabbitmq="RECEIPT", warren="ERROR")
+def test_a_transaction_whose_target_queue_is_deleted(stomp, filled, queue, channel, remaining, expected):
+    source, target = filled(), queue()
+    client = stomp().subscribe(f"/amq/queue/{source}", ack="client")
+    last = client.messages(3)[2]
+    client.request("BEGIN", transaction="t")
+    client.send("SEND", destination=f"/amq/queue/{target}", transaction="t")
+    client.send("ACK", id=last["ack"], transaction="t")
+    client.request("BEGIN", transaction="after-the-send")
+    channel.queue_delete(target)
+    client.send("COMMIT", transaction="t", receipt="commit")
+    assert client.frame().command == expected
+    if expected == "ERROR":
+        assert remaining(source, 3) == [b"1", b"2", b"3"]
+
+
+@differs("A client can ask for receipts before the commit", rabbitmq=[], warren=["send"])
+def test_the_receipt_of_a_message_in_a_transaction_on_request(stomp, queue, expected):
+    client = stomp(receipts_before_commit="true")
+    client.request("BEGIN", transaction="t")
+    client.send("SEND", destination=f"/amq/queue/{queue()}", transaction="t", receipt="send")
+    assert [frame["receipt-id"] for frame in client.rest()] == expected
+
+
 def test_a_transaction_s_name_can_be_used_again(stomp, queue, remaining):
     name, client = queue(), stomp()
     for body in (b"1", b"2"):
