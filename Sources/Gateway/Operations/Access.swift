@@ -106,10 +106,20 @@ package struct Access {
         try require(decision(permission, kind, name), permission, resource)
     }
 
-    /// Checks that the user may publish to a topic exchange with this key, or bind to it. Other exchanges take any.
+    /// Whether topic permissions apply. MQTT and STOMP clients use their exchange for topics whatever its type is.
+    func hasTopics(_ exchange: ExchangeRecord) -> Bool {
+        exchange.routingType == .topic
+            || (!exchange.name.isEmpty
+                && (exchange.name == broker.configuration.mqtt.exchange
+                    || exchange.name == broker.configuration.stomp.topicExchange))
+    }
+
+    /// Checks that the user may publish to an exchange with this key (`.write`), or bind to it (`.read`).
     func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
-        guard let exchange, exchange.routingType == .topic else { return }
-        try check(kind, topic: key, of: exchange.name)
+        guard let exchange, hasTopics(exchange) else { return }
+        // A binding to an exchange of any other type can receive every topic.
+        let isSelective = kind == .write || exchange.routingType == .topic || exchange.routingType == .direct
+        try check(kind, topic: isSelective ? key : "#", of: exchange.name)
     }
 
     /// Checks a topic permission by the exchange's name, whether or not there is such a topic exchange.

@@ -48,7 +48,7 @@ extension BrokerLoop {
             guard !record.isInternal else {
                 throw .reserved("cannot publish to internal exchange '\(name)' in vhost '\(vhost)'")
             }
-            if record.routingType == .topic && isBridged == nil {
+            if isBridged == nil && access.hasTopics(record) {
                 try access.check(.write, key: String(decoding: key, as: UTF8.self), of: record)
                 for key in otherKeys { try access.check(.write, key: String(decoding: key), of: record) }
             }
