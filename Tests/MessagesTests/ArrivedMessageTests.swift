@@ -74,8 +74,10 @@ import Testing
         #expect(try delay(map(["x-opt-delivery-delay": .uint(40)])) == .int64(40))
         #expect(try delay(map(["x-opt-delivery-time": .timestamp(1_250)])) == .int64(250))
         #expect(try delay(map(["x-opt-delivery-time": .long(900)])) == nil)
-        // A message that is published again has the broker's mark, and is not delayed a second time.
-        #expect(try delay(map(["x-opt-delivery-delay": .uint(40), "x-delay": .long(-40)])) == .int64(-40))
+        // A message that is published again has the broker's mark, and is delayed only by a new request.
+        #expect(try delay(map(["x-opt-delivery-delay": .long(-40), "x-delay": .long(-40)])) == .int64(-40))
+        #expect(try delay(map(["x-opt-delivery-delay": .uint(40), "x-delay": .long(-40)])) == .int64(40))
+        #expect(try delay(map(["x-delay": .long(-40), "x-opt-delivery-time": .timestamp(1_040)])) == .int64(40))
         #expect(throws: DecodingFailure.self) { try delay(map(["x-opt-delivery-delay": .string("soon")])) }
     }
 

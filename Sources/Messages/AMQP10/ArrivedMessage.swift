@@ -30,8 +30,11 @@ package struct ArrivedMessage {
     /// - Parameter now: the time from which `x-opt-delivery-time` counts.
     package init(_ message: UnsafeRawBufferPointer, now: @autoclosure () -> WallTime) throws(DecodingFailure) {
         var previous: MessageSection?
-        try MessageSection.forEach(in: message) { section, value, _ throws(DecodingFailure) in
-            guard section.mayFollow(previous) else { throw .invalid("order of sections") }
+        try MessageSection.forEach(in: message) { section, value, bytes throws(DecodingFailure) in
+            // Azure's Python clients put the delivery annotations at the end.
+            guard section.mayFollow(previous) || (section == .deliveryAnnotations && bytes.isAtEnd(of: message)) else {
+                throw .invalid("order of sections")
+            }
             previous = section
             switch section {
             case .header: try value.forEachItem { readHeaderField($0, $1) }
@@ -98,6 +101,13 @@ package struct ArrivedMessage {
             (header, replaces) = (FieldTable.Field("x-delay", .int64(number - start)), false)
         default: return
         }
+        if header.name == "x-delay", let earlier = headers?[header.name]?.integer {
+            let delay = header.value.integer ?? header.value.text.flatMap { Int64($0) } ?? 0
+            // A negative value is the broker's mark of a delay that is over, and gives way to a new delay. An
+            // application property is delivered unchanged, so it is new only if it differs from the mark.
+            if earlier < 0 && delay > 0 { replaces = isAnnotation || delay + earlier != 0 }
+            if earlier > 0 && delay < 0 { replaces = false }
+        }
         if headers == nil { headers = FieldTable() }
         if replaces || headers?[header.name] == nil { headers?[header.name] = header.value }
     }
@@ -136,5 +146,11 @@ extension MessageSection {
             return self == previous && self != .value
         }
         return rawValue > previous.rawValue
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    fileprivate func isAtEnd(of whole: UnsafeRawBufferPointer) -> Bool {
+        baseAddress.map { $0 + count } == whole.baseAddress.map { $0 + whole.count }
     }
 }

@@ -5,7 +5,7 @@ package import Primitives
 // A stored message of either format, as a consumer of AMQP 1.0 receives it.
 extension MessageView {
     /// Appends the message's sections. The header and the annotations are the broker's; the bare message and the footer
-    /// of an AMQP 1.0 message are copied unchanged.
+    /// of an AMQP 1.0 message are copied unchanged, apart from a `UsedDirective`.
     ///
     /// - Parameter failures: how many earlier deliveries of the message have failed.
     package func appendAMQP10(isFirstDelivery: Bool, failures: UInt32, to writer: inout ByteWriter) {
@@ -21,19 +21,25 @@ extension MessageView {
                 }
             }
         }
+        let own = hasHeaders ? MessageConversion.annotations(ofBrokerHeaders: properties) : []
         var hasAnnotations = false
         do throws(DecodingFailure) {
             try MessageSection.forEach(in: body) { section, value, bytes in
                 guard section != .header && section != .deliveryAnnotations else { return }
-                if !hasAnnotations { appendAnnotations(section == .messageAnnotations ? value : nil, to: &writer) }
+                if !hasAnnotations { appendAnnotations(own, section == .messageAnnotations ? value : nil, to: &writer) }
                 hasAnnotations = true
+                if section == .applicationProperties, !own.isEmpty, let used = UsedDirective.publishingID(in: own),
+                    used.appendApplicationProperties(value, to: &writer)
+                {
+                    return
+                }
                 if section != .messageAnnotations { writer.write(bytes) }
             }
         } catch {
             // Publishers' messages are checked, so this is a damaged one. Its consumer can still reject it.
             hasAnnotations = true
         }
-        if !hasAnnotations { appendAnnotations(nil, to: &writer) }
+        if !hasAnnotations { appendAnnotations(own, nil, to: &writer) }
     }
 
     /// Appends the message's sections for a client of the stream protocol.
@@ -59,9 +65,9 @@ extension MessageView {
 
     /// Appends the message's address, the broker's headers, and those of the publisher's annotations that they do not
     /// replace.
-    private func appendAnnotations(_ published: EncodedValue?, to writer: inout ByteWriter) {
+    private func appendAnnotations(_ own: [AMQP10Value.Pair], _ published: EncodedValue?, to writer: inout ByteWriter) {
         let (exchangeName, keyName): (StaticString, StaticString) = ("x-exchange", "x-routing-key")
-        let own = hasHeaders ? MessageConversion.annotations(ofBrokerHeaders: properties) : []
+        let delay = own.isEmpty ? nil : UsedDirective.delay(in: own)
         writer.writeAMQP10Descriptor(.messageAnnotations)
         let map = writer.beginAMQP10Map()
         writer.writeAMQP10(symbol: exchangeName.bytes)
@@ -79,7 +85,11 @@ extension MessageView {
                 if own.contains(where: { $0.key.text?.utf8.elementsEqual(name) == true }) { return }
             }
             writer.write(key.bytes)
-            writer.write(value.bytes)
+            if let negated = delay?.negated(key, value) {
+                writer.writeAMQP10(negated)
+            } else {
+                writer.write(value.bytes)
+            }
             count += 1
         }
         writer.endAMQP10(map, itemCount: 2 * count)
