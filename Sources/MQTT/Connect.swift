@@ -19,7 +19,12 @@ package struct Connect: Hashable, Sendable {
     /// The session expiry interval of a session that never expires.
     package static let neverExpires = UInt32.max
 
+    /// The bit of the protocol level by which a bridge of Mosquitto identifies itself before MQTT 5.0.
+    static let bridgeBit: UInt8 = 0x80
+
     package var version: MQTTVersion
+    /// Whether the client is another broker.
+    package var isBridge = false
     package var clientID: String
     package var cleanStart = true
     /// In seconds; 0 for none.
@@ -40,24 +45,25 @@ package struct Connect: Hashable, Sendable {
     /// Reads the version of a CONNECT packet, which decides how the rest is read and how an error is reported.
     package static func version(of packet: Packet) throws(MQTTError) -> MQTTVersion {
         var reader = PacketReader(packet.body)
-        return try version(&reader)
+        return try Connect(protocolIn: &reader).version
     }
 
-    private static func version(_ reader: inout PacketReader) throws(MQTTError) -> MQTTVersion {
+    private init(protocolIn reader: inout PacketReader) throws(MQTTError) {
         let name = String(decoding: try reader.binary(), as: UTF8.self)
         guard name == "MQTT" || name == "MQIsdp" else { throw .malformed("the protocol name is not MQTT") }
-        // Mosquitto's bridges set the highest bit, and try again without it when they are refused.
         let level = try reader.byte()
-        guard let version = MQTTVersion(rawValue: level), version.protocolName == name else {
-            throw MQTTError(.unsupportedVersion, "the protocol level \(level) is not supported")
-        }
-        return version
+        let isBridge = level & Connect.bridgeBit != 0
+        guard let version = MQTTVersion(rawValue: level & ~Connect.bridgeBit), version.protocolName == name,
+            !isBridge || version != .v5
+        else { throw MQTTError(.unsupportedVersion, "the protocol level \(level) is not supported") }
+        self.init(version, clientID: "")
+        self.isBridge = isBridge
     }
 
     package init(_ packet: Packet) throws(MQTTError) {
         // MQTT 3.1 does not require unused flags to be 0.
         var reader = try Connect.version(of: packet) == .v31 ? PacketReader(packet.body) : packet.reader()
-        self.init(try Connect.version(&reader), clientID: "")
+        try self.init(protocolIn: &reader)
         let flags = try reader.byte()
         let hasWill = flags & 0x04 != 0
         guard flags & 0x01 == 0 || version == .v31, let willQoS = QoS(rawValue: (flags >> 3) & 3),

@@ -32,6 +32,11 @@ package struct Packet {
         return PacketReader(body)
     }
 
+    /// As `reader()`, but allows the DUP flag that MQTT 3.1 sets on a repeated PUBREL, SUBSCRIBE or UNSUBSCRIBE packet.
+    func reader(_ version: MQTTVersion) throws(MQTTError) -> PacketReader {
+        version == .v31 && type.flags != 0 && flags == type.flags | 8 ? PacketReader(body) : try reader()
+    }
+
     /// Checks a PINGREQ or PINGRESP packet.
     package func expectEmpty() throws(MQTTError) { try reader().expectEnd() }
 }
@@ -70,7 +75,7 @@ package struct Acknowledgement: Hashable, Sendable {
     package let reason: ReasonCode
 
     package init(_ packet: Packet, _ version: MQTTVersion) throws(MQTTError) {
-        var reader = try packet.reader()
+        var reader = try packet.reader(version)
         type = packet.type
         packetID = try reader.packetID()
         reason = version == .v5 && !reader.isAtEnd ? ReasonCode(try reader.byte()) : .success

@@ -155,7 +155,7 @@ extension ByteWriter {
         if let will = connect.will?.message { flags |= 0x04 | will.qos.rawValue << 3 | (will.retain ? 0x20 : 0) }
         writePacket(.connect) { body in
             body.writeMQTTString(Bytes(connect.version.protocolName))
-            body.write([connect.version.rawValue, flags])
+            body.write([connect.version.rawValue | (connect.isBridge ? Connect.bridgeBit : 0), flags])
             body.writeBigEndian(connect.keepAlive)
             if connect.version == .v5 { body.writeWithLength { $0.writeProperties(of: connect) } }
             body.writeMQTTString(Bytes(connect.clientID))

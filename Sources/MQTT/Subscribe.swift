@@ -24,7 +24,7 @@ package struct Subscribe: Hashable, Sendable {
     package private(set) var subscriptions: [MQTTSubscription] = []
 
     package init(_ packet: Packet, _ version: MQTTVersion) throws(MQTTError) {
-        var reader = try packet.reader()
+        var reader = try packet.reader(version)
         let hasOptions = packet.type == .subscribe
         packetID = try reader.uint16()
         let properties = try reader.properties(
@@ -48,6 +48,15 @@ package struct Subscribe: Hashable, Sendable {
             }
             subscriptions.append(subscription)
         } while !reader.isAtEnd
+    }
+
+    /// Adds the options that a bridge cannot ask for before MQTT 5.0. They keep its messages from returning to it, and
+    /// let it retain what is retained here.
+    package mutating func addBridgeOptions() {
+        for index in subscriptions.indices {
+            subscriptions[index].options.noLocal = !subscriptions[index].isShared
+            subscriptions[index].options.retainAsPublished = true
+        }
     }
 }
 

@@ -9,6 +9,8 @@ package enum Topic {
     static let singleLevel = UInt8(ascii: "+")
     static let multiLevel = UInt8(ascii: "#")
     private static let sharePrefix = Array("$share/".utf8)
+    /// The topics on which bridges report whether they are connected.
+    private static let bridgeStates = Array("$SYS/broker/connection/+/state".utf8)
 
     /// Returns why a string cannot be a topic name, or nil if it can.
     package static func problem(inName name: UnsafeRawBufferPointer) -> String? {
@@ -48,9 +50,12 @@ package enum Topic {
         return end.map { filter[$0 + 1..<filter.count] } ?? filter
     }
 
-    /// Whether clients may not publish to a topic: `$SYS` belongs to the server, and no filter can name `$share`.
+    /// Whether clients may not publish to a topic. No filter can name `$share`, and `$SYS` belongs to the server,
+    /// except for the states of bridges.
     package static func isReserved(_ name: UnsafeRawBufferPointer) -> Bool {
-        name.first == UInt8(ascii: "$") && (name.starts(with: "$SYS/".utf8) || name.starts(with: sharePrefix))
+        guard name.first == UInt8(ascii: "$") else { return false }
+        return name.starts(with: sharePrefix)
+            || (name.starts(with: "$SYS/".utf8) && !bridgeStates.withUnsafeBytes { matches($0, name) })
     }
 
     /// Whether a filter that is not shared matches a topic name.

@@ -15,6 +15,7 @@ final class MQTTSession {
         let receiveMaximum: UInt16
         let topicAliasMaximum: UInt16
         let maximumPacketSize: UInt32
+        let isBridge: Bool
     }
 
     /// The number of its connection.
@@ -54,7 +55,7 @@ final class MQTTSession {
         receiver = Receiver(
             receiveMaximum: request.receiveMaximum == .max ? options.prefetch : request.receiveMaximum,
             topicAliasMaximum: min(request.topicAliasMaximum, options.topicAliasMaximum),
-            maximumPacketSize: request.maximumPacketSize ?? .max)
+            maximumPacketSize: request.maximumPacketSize ?? .max, isBridge: request.isBridge)
         will = request.will?.message.withTopic {
             MQTTMessage(topic: $0, qos: .atMostOnce, payload: UnsafeRawBufferPointer(start: nil, count: 0))
         }
@@ -94,7 +95,8 @@ final class MQTTSession {
         case .pubrel: return publisher.release(try Acknowledgement(packet, version).packetID)
         case .puback, .pubrec, .pubcomp: try outbox.take(try Acknowledgement(packet, version))
         case .subscribe:
-            let subscribe = try Subscribe(packet, version)
+            var subscribe = try Subscribe(packet, version)
+            if receiver.isBridge { subscribe.addBridgeOptions() }
             guard !awaitsDecisions(on: subscribe) else { return false }
             SubscriptionChange(subscribe, self).subscribe()
         case .unsubscribe: SubscriptionChange(try Subscribe(packet, version), self).unsubscribe()
