@@ -41,7 +41,12 @@ extension ServerConfiguration {
             configuration.broker.mqtt.mailboxSoftLimit = limit == 0 ? .max : Int(limit)
             return nil
         },
-        "mqtt.max_subscriptions": number(\.broker.mqtt.maxSubscriptions, 0...100_000),
+        "mqtt.max_subscriptions": { configuration, value in
+            guard let limit = Int(value), (0...100_000).contains(limit) else { return "a number from 0 to 100000" }
+            configuration.broker.mqtt.maxSubscriptions = limit
+            configuration.broker.mqtt.maxFilterMemory = max(limit, 64) * (2 << 10)
+            return nil
+        },
         "mqtt.max_queued_messages": number(\.broker.mqtt.maxQueuedMessages, 1...noLimit.value, unlimited: noLimit),
         "mqtt.max_total_queued_messages": number(
             \.broker.mqtt.maxTotalQueuedMessages, 1...noLimit.value, unlimited: noLimit),

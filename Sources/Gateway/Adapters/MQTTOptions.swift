@@ -31,7 +31,9 @@ package struct MQTTOptions: Sendable {
     package var prefetch: UInt16 = 100
     /// The waiting messages from which QoS 0 messages are dropped for a client whose socket is full.
     package var mailboxSoftLimit = 200
-    package var maxSubscriptions = 1_000
+    /// The subscriptions of one session, and the estimated memory of their filters in bytes.
+    package var maxSubscriptions = 100_000
+    package var maxFilterMemory = 16 << 20
     /// The messages that may wait for one session, and for all sessions of a virtual host.
     package var maxQueuedMessages = 1_000_000
     package var maxTotalQueuedMessages = 5_000_000

@@ -16,9 +16,7 @@ final class SubscriptionChange {
         let replaced: MQTTSubscription?
     }
 
-    /// The memory that a session's filters may take for each subscription that it may have.
-    private static let memoryPerSubscription = 2 << 10
-    /// The memory that they may take while the node is short of it.
+    /// The memory that a session's filters may take while the node is short of it.
     private static let frugalMemory = 16 << 10
 
     private let packet: Subscribe
@@ -76,11 +74,13 @@ final class SubscriptionChange {
     }
 
     private func lackOfRoom(for filter: Bytes) -> String? {
-        let limit = host.broker.configuration.mqtt.maxSubscriptions
-        guard session.subscriptions.count < limit else { return "the client has \(limit) subscriptions" }
+        let options = host.broker.configuration.mqtt
+        guard session.subscriptions.count < options.maxSubscriptions else {
+            return "the client has \(options.maxSubscriptions) subscriptions"
+        }
         let memory = session.filterMemory + MQTTSession.memory(of: filter)
-        if memory > max(limit, 64) * SubscriptionChange.memoryPerSubscription {
-            return "the client's filters are too long or have too many levels"
+        guard memory <= options.maxFilterMemory else {
+            return "the client's filters would take more than \(options.maxFilterMemory) bytes of memory"
         }
         return memory > SubscriptionChange.frugalMemory && host.broker.isShortOfMemory
             ? "the node is short of memory" : nil
