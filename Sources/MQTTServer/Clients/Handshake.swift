@@ -15,6 +15,8 @@ final class Handshake {
     private let isIDAssigned: Bool
     /// The session expiry interval that the client asked for.
     private let askedExpiry: UInt32
+    /// Whether the store is known to have a session of the same user for the client identifier.
+    private var ownsStoredSession = false
 
     init(_ request: Connect, _ connection: MQTTConnection) {
         (self.request, self.connection, gateway) = (request, connection, connection.gateway)
@@ -134,32 +136,25 @@ final class Handshake {
     }
 
     private func checkOwner(for session: MQTTSession) {
-        guard !isIDAssigned && !mayReadEverything(session) else { return claim(session) }
+        guard !isIDAssigned && !session.mayReadEverything else { return claim(session) }
         var selection = SessionSelection()
         (selection.prefix, selection.isExact) = (session.clientID, true)
         session.host.store.ask(.sessions(selection)) { [self] answer in
             guard !connection.isClosed else { return }
             guard case .sessions(let found, _) = answer, let stored = found.first else { return claim(session) }
-            session.hasForeignBacklog = !request.cleanStart && stored.queued > 0 && !isOwner(of: stored)
+            ownsStoredSession = !stored.user.isEmpty && stored.user == Bytes(gateway.user)
+            // An earlier connection may have ended before it had discarded the messages of a revoked subscription.
+            session.checksBacklog = !request.cleanStart && stored.queued > 0
+            session.hasForeignBacklog = session.checksBacklog && !ownsStoredSession
             require(
                 { [self] () throws(Refusal) in try checkTaking(stored, for: session) },
                 then: { [self] in claim(session) })
         }
     }
 
-    private func isOwner(of stored: SessionSummary) -> Bool {
-        !stored.user.isEmpty && stored.user == Bytes(gateway.user)
-    }
-
-    private func mayReadEverything(_ session: MQTTSession) -> Bool {
-        let everything = MQTTSubscription(Bytes("#"), SubscriptionOptions(qos: .atLeastOnce))
-        return !gateway.access.hasTopicPermissions(for: options.exchange)
-            && (try? session.checkPermissions(for: everything)) != nil
-    }
-
     /// Checks, before anything changes, that a user may discard or resume the session of another user.
     private func checkTaking(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
-        guard !isOwner(of: stored), stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
+        guard !ownsStoredSession, stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
         try gateway.access.check(request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
         if !request.cleanStart { try session.checkPermissions(for: stored.subscriptions) }
     }
@@ -195,11 +190,16 @@ final class Handshake {
     private func openStoredSession(_ session: MQTTSession) {
         session.openInStore(request) { [self] isPresent in
             guard isPresent && !session.subscriptions.isEmpty else { return accept(session, isPresent: isPresent) }
-            // No message is delivered before the subscriptions of the stored session are known to be allowed.
-            require({ () throws(Refusal) in try session.checkAllPermissions() }) { [self] in
+            checkSubscriptions(of: session) { [self] in
                 session.host.router.mesh.whenKnown { [self] in accept(session, isPresent: true) }
             }
         }
+    }
+
+    /// No message is delivered before the subscriptions of the stored session are known to be allowed.
+    private func checkSubscriptions(of session: MQTTSession, then next: @escaping () -> Void) {
+        guard !ownsStoredSession else { return RevokedSubscriptions(session).remove(then: next) }
+        require({ () throws(Refusal) in try session.checkAllPermissions() }, then: next)
     }
 
     private func accept(_ session: MQTTSession, isPresent: Bool) {

@@ -47,6 +47,8 @@ final class MQTTSession {
     private var decisionRounds: UInt8 = 0
     /// Whether the session may hold messages that were queued for another user, and that this user may not read.
     var hasForeignBacklog = false
+    /// Whether messages may wait that the user may not read, under subscriptions that no longer exist.
+    var checksBacklog = false
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
         (id, clientID, stamp) = (connection.gateway.id, Bytes(request.clientID), host.router.nextStamp())
@@ -152,10 +154,20 @@ final class MQTTSession {
     }
 
     func isSubscribed(to message: MQTTMessage) -> Bool {
+        let matches = message.withTopic { host.targets(of: $0, isKept: true) }.local
+        if matches.contains(where: includesSession) { return true }
+        // Shared subscriptions are not in the gateway's table.
         host.router.turns.charge(subscriptions.count)
         return subscriptions.keys.contains {
-            Topic.pattern(of: $0).withUnsafeBytes { filter in message.withTopic { Topic.matches(filter, $0) } }
+            Topic.isShared($0)
+                && Topic.pattern(of: $0).withUnsafeBytes { filter in message.withTopic { Topic.matches(filter, $0) } }
         }
+    }
+
+    /// - Parameter subscribers: ascending by connection.
+    private func includesSession(_ subscribers: [LocalSubscription]) -> Bool {
+        let position = subscribers.partitioningIndex { $0.session.id >= id }
+        return position < subscribers.count && subscribers[position].session === self
     }
 
     /// Each level of a filter is a node of a tree.
@@ -196,8 +208,18 @@ final class MQTTSession {
         if let first { throw first }
     }
 
+    /// Whether the user may have any subscription, so that none needs to be checked.
+    var mayReadEverything: Bool {
+        let everything = [QoS.atMostOnce, .atLeastOnce].map {
+            MQTTSubscription(Bytes("#"), SubscriptionOptions(qos: $0))
+        }
+        return !connection.gateway.access.hasTopicPermissions(for: host.broker.configuration.mqtt.exchange)
+            && (try? checkPermissions(for: everything)) != nil
+    }
+
     func checkAllPermissions() throws(Refusal) {
         try checkWill()
+        guard !subscriptions.isEmpty, !mayReadEverything else { return }
         try checkPermissions(for: subscriptions.values.sorted { $0.filter.precedes($1.filter) })
     }
 
@@ -253,12 +275,11 @@ final class MQTTSession {
         }
     }
 
-    /// Takes the subscriptions of a session that existed before.
+    /// Takes the subscriptions of a session that existed before. The handshake then checks their permissions.
     func resume(_ stored: [MQTTSubscription]) {
         guard !isOpenInStore else { return }
         isPersistent = true
         for subscription in stored { set(subscription, for: subscription.filter) }
-        checkPermissions()
     }
 
     func refusedByStore(_ outcome: StoreOutcome) {

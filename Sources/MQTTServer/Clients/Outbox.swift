@@ -184,7 +184,7 @@ final class Outbox {
             while let delivery = held.popFirst() { waiting.append(delivery) }
         }
         while let first = waiting.first, canSend(first) {
-            guard let isAllowed = session.hasForeignBacklog ? mayRead(first) : true else { return }
+            guard let isAllowed = session.checksBacklog ? mayRead(first) : true else { return }
             waiting.popFirst()
             bytes -= first.size
             lastProgress = host.broker.now
@@ -195,14 +195,12 @@ final class Outbox {
         if bytes == 0 && held.capacity + waiting.capacity > 16 { (waiting, held) = (Ring(), Ring()) }
     }
 
-    /// Checks a message that may have been queued for another user, under a subscription that no longer exists.
+    /// Checks a message that may have been queued under a subscription that was revoked, or was another user's.
     ///
     /// - Returns: nil if the login backend has not decided. `drain` is then called again, or the connection closes.
     private func mayRead(_ delivery: Delivery) -> Bool? {
         guard !awaitsBackend else { return nil }
-        guard delivery.number != 0, let message = delivery.message, !session.isSubscribed(to: message) else {
-            return true
-        }
+        guard let message = delivery.message, !session.isSubscribed(to: message) else { return true }
         do {
             try session.checkPermissions(for: MQTTSubscription(message.topic, SubscriptionOptions(qos: .atLeastOnce)))
             return true
@@ -221,9 +219,15 @@ final class Outbox {
     private func discard(_ delivery: Delivery) {
         if dropped == 0 {
             session.connection.gateway.log(
-                "discarding messages that the session's new user may not read", level: .warning)
+                "discarding messages that the session's user may not read", level: .warning)
         }
         dropped += 1
+        if delivery.header.qos == .exactlyOnce && delivery.header.isDuplicate {
+            // The client may hold the packet identifier, and would take a later message with it for a repetition.
+            var release = delivery
+            release.message = nil
+            return send(release)
+        }
         sentThrough = max(sentThrough, delivery.number)
         finish(delivery.number)
     }

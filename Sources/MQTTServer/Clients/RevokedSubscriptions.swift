@@ -1,0 +1,69 @@
+import Gateway
+import Logging
+import MQTT
+import MQTTStore
+import Primitives
+
+/// Removes from a resumed session the subscriptions that its user may no longer have.
+///
+/// Refusing the client instead would lock it out for good, because it could never unsubscribe. The `Outbox` discards
+/// the messages that wait for these subscriptions.
+struct RevokedSubscriptions {
+    private let session: MQTTSession
+    private let connection: MQTTConnection
+
+    init(_ session: MQTTSession) { (self.session, connection) = (session, session.connection) }
+
+    /// - Parameter next: called once all remaining subscriptions are allowed, unless the connection closes instead.
+    func remove(then next: @escaping () -> Void) {
+        find { suspects in
+            guard !suspects.isEmpty else { return next() }
+            // A removal is final, so it must not rest on permissions that this node has only in an old version.
+            session.host.broker.confirmMetadata { isCurrent in
+                guard isCurrent else { return connection.fail(MQTTError(.serverUnavailable, Refusal.noMetadata.text)) }
+                find { filters in
+                    if filters.isEmpty { next() } else { remove(filters, then: next) }
+                }
+            }
+        }
+    }
+
+    /// Finds the forbidden filters. A login backend that fails, or has not been asked, has revoked nothing.
+    private func find(_ done: @escaping ([Bytes]) -> Void) {
+        guard !connection.isClosed else { return }
+        let access = connection.gateway.access
+        access.whenDecided({ try? session.checkAllPermissions() }) {
+            guard !connection.isClosed else { return }
+            var filters: [Bytes] = []
+            for subscription in session.subscriptions.values.sorted(by: { $0.filter.precedes($1.filter) }) {
+                do throws(Refusal) {
+                    try session.checkPermissions(for: subscription)
+                } catch {
+                    guard case .forbidden = error, !access.isUndecided else {
+                        return connection.fail(MQTTError(.serverUnavailable, error.text))
+                    }
+                    filters.append(subscription.filter)
+                }
+            }
+            done(filters)
+        }
+    }
+
+    private func remove(_ filters: [Bytes], then next: @escaping () -> Void) {
+        let names = "'\(String(decoding: filters[0]))'" + (filters.count > 1 ? " and \(filters.count - 1) more" : "")
+        let (gateway, client) = (connection.gateway, String(decoding: session.clientID))
+        gateway.log(
+            "subscription removed: user '\(gateway.user)' may no longer read \(names) (client '\(client)')",
+            level: .warning)
+        session.checksBacklog = true
+        for filter in filters { session.set(nil, for: filter) }
+        session.host.store.submit(.unsubscribe(connection: session.id, filters)) { outcome in
+            guard !connection.isClosed else { return }
+            guard outcome == .done else { return session.closedByStore(.takenOver) }
+            guard filters.contains(where: Topic.isShared) else { return next() }
+            // The store has already assigned messages of the group to this connection. They return to the other
+            // members only when it ends.
+            connection.fail(MQTTError(.serverUnavailable, "a shared subscription was removed; the client can retry"))
+        }
+    }
+}
