@@ -119,10 +119,11 @@ package struct DeliveryRun: ~Copyable {
     /// Returns the next delivery in the format of AMQP 0-9-1, skipping messages that the client must not get now.
     package mutating func next() -> OutgoingMessage? {
         while let (number, stored) = nextAdmitted() {
-            let envelope = stored.format == .amqp091 ? stored : convert(stored)
+            guard let envelope = stored.format == .amqp091 ? stored : convert(stored, number: number) else { continue }
             var properties = envelope.properties
             if history.acquiredCount > 0 || properties.count > propertiesRoom {
                 guard let amended = envelope.properties(history, room: propertiesRoom) else {
+                    if stored.format != .amqp091 { subscription.withheld.remember(size: properties.count, of: stored) }
                     subscription.withhold(number, .tooLarge(properties.count))
                     continue
                 }
@@ -141,8 +142,9 @@ package struct DeliveryRun: ~Copyable {
     /// - Parameter encode: returns the size of the message for the client. One above `sizeLimit` is withheld.
     package mutating func nextStored(sizeLimit: Int, _ encode: (MessageView) -> Int) -> UInt64? {
         while let (number, envelope) = nextAdmitted() {
-            let size = encode(envelope)
+            let size = subscription.withheld.knownSize(of: envelope) ?? encode(envelope)
             if size <= sizeLimit { return subscription.record(number, envelope, isRedelivered: isRedelivered) }
+            subscription.withheld.remember(size: size, of: envelope)
             subscription.withhold(number, .exceedsSizeLimit(size))
         }
         return nil
@@ -165,8 +167,15 @@ package struct DeliveryRun: ~Copyable {
         return nil
     }
 
+    /// Withholds the message instead, and returns nil, if its properties are known not to fit.
     @inline(never)
-    private mutating func convert(_ envelope: MessageView) -> MessageView {
+    private mutating func convert(_ envelope: MessageView, number: UInt64) -> MessageView? {
+        let known = subscription.withheld.knownSize(of: envelope)
+        if let size = known ?? MessageConversion.headerSize(of: envelope, exceeding: propertiesRoom) {
+            if known == nil { subscription.withheld.remember(size: size, of: envelope) }
+            subscription.withhold(number, .tooLarge(size))
+            return nil
+        }
         converted = envelope.amqp091Envelope()
         return converted.withUnsafeBytes { (try? MessageView($0)) ?? envelope }
     }

@@ -1,3 +1,4 @@
+import Messages
 import Primitives
 import QuorumQueue
 
@@ -14,7 +15,21 @@ struct WithheldDeliveries {
     /// How long the next ones are withheld.
     fileprivate var delay = WithheldDeliveries.delays.lowerBound
 
+    /// The sizes of the messages that were too large once they had been converted, by their fingerprints. A message
+    /// returns with a new delivery number, and must not be converted every time.
+    private var oversized: [UInt64: Int] = [:]
+
     var isEmpty: Bool { numbers.isEmpty }
+
+    /// Returns the converted size of a message that is known to be too large for the client.
+    @inline(__always)
+    func knownSize(of envelope: MessageView) -> Int? { oversized.isEmpty ? nil : oversized[envelope.fingerprint] }
+
+    mutating func remember(size: Int, of envelope: MessageView) {
+        // Most of these have left the queue by now.
+        if oversized.count >= max(256, 2 * numbers.count) { oversized = [:] }
+        oversized[envelope.fingerprint] = size
+    }
 }
 
 extension Subscription {
@@ -46,5 +61,13 @@ extension Subscription {
         // The window shrinks first, or the client could be sent more than its prefetch count.
         if state == .active { session?.setPrefetch(consumer, window) {} }
         for number in numbers { requeue(number...number, .unused) }
+    }
+}
+
+extension MessageView {
+    fileprivate var fingerprint: UInt64 {
+        let size = exchange.count + routingKey.count + body.count
+        let head = CRC32C.checksum(properties) &+ UInt32(truncatingIfNeeded: size)
+        return UInt64(head) << 32 | UInt64(CRC32C.checksum(body))
     }
 }

@@ -32,6 +32,27 @@ package enum MessageConversion {
         return AMQP091Content(amqp10: envelope).properties
     }
 
+    /// Finds out cheaply that the application properties of an envelope in the format of AMQP 1.0 cannot fit into
+    /// `limit` bytes of headers. Converting thousands of them would occupy an event loop.
+    ///
+    /// - Returns: a lower bound of the headers' size, or nil if they may fit.
+    package static func headerSize(of envelope: MessageView, exceeding limit: Int) -> Int? {
+        guard envelope.body.count > limit, let message = try? AMQP10Message(envelope.body),
+            message.applicationProperties.count > limit / 257
+        else { return nil }
+        var (names, size) = (Set<String>(), 0)
+        for pair in message.applicationProperties {
+            // Some names with this prefix are the broker's, and are left out if there is no room.
+            guard let name = pair.key.text, name.utf8.count <= 255, !name.utf8.starts(with: "x-".utf8),
+                names.insert(name).inserted
+            else { continue }
+            // A header has its name, the name's length and a type.
+            size += name.utf8.count + 2
+            if size > limit { return size }
+        }
+        return nil
+    }
+
     /// The message annotations for the `x-` headers among the broker's properties.
     package static func annotations(ofBrokerHeaders properties: UnsafeRawBufferPointer) -> [AMQP10Value.Pair] {
         let headers = try? PropertyScan(properties).headerTable(in: properties)
