@@ -78,7 +78,16 @@ enum FilterValue: Sendable {
         if let a = approximation, let b = other.approximation { return sign(a, b) }
         return withBytes { a in
             other.withBytes { b -> Int? in
-                for (x, y) in zip(a, b) where x != y { return sign(x, y) }
+                // Fifty comparisons of long values would take too long byte by byte.
+                let common = min(a.count, b.count)
+                var offset = a.baseAddress == b.baseAddress ? common : 0
+                while offset + 16 <= common,
+                    a.loadUnaligned(fromByteOffset: offset, as: UInt128.self)
+                        == b.loadUnaligned(fromByteOffset: offset, as: UInt128.self)
+                {
+                    offset += 16
+                }
+                for index in offset..<common where a[index] != b[index] { return sign(a[index], b[index]) }
                 return sign(a.count, b.count)
             }
         }

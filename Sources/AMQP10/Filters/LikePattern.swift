@@ -6,17 +6,19 @@ struct LikePattern: Sendable {
         case anyCharacters
     }
 
-    /// The steps that all patterns of an expression may take together, beyond a linear number.
-    static let stepLimit = 1_000_000
+    /// The steps that all patterns of an expression may take together, however short their subjects are.
+    private static let baseSteps = 1_000_000
+    /// The most steps that they may take together for long subjects, which is some tens of milliseconds.
+    static let stepLimit = 16_000_000
 
     private var elements: [Element] = []
-    private let steps: Int
+    private let patternCount: Int
 
     /// - Parameters:
     ///   - offset: where the pattern stands in the expression.
     ///   - patternCount: how many patterns the expression has.
     init(_ text: String, escape: Unicode.Scalar?, at offset: Int, of patternCount: Int) throws(InvalidFilter) {
-        steps = LikePattern.stepLimit / max(1, patternCount)
+        self.patternCount = max(1, patternCount)
         var isEscaped = false
         for scalar in text.unicodeScalars {
             if !isEscaped && scalar == escape {
@@ -38,11 +40,12 @@ struct LikePattern: Sendable {
     ///
     /// After a mismatch only the latest `%` takes another character, because it can absorb whatever an earlier one
     /// could. That needs at most length times pattern steps, which could still block an event loop for minutes, so the
-    /// steps are limited to a linear number.
+    /// steps are limited to a linear number, and to the pattern's share of `stepLimit`.
     func matches(_ subject: UnsafeRawBufferPointer) -> Bool? {
         var (element, offset) = (0, 0)
         var retry: (element: Int, offset: Int)?
-        for _ in 0..<(steps + 4 * subject.count) {
+        let steps = min(LikePattern.baseSteps / patternCount + 4 * subject.count, LikePattern.stepLimit / patternCount)
+        for _ in 0..<steps {
             guard offset < subject.count else { return elements[element...].allSatisfy { $0 == .anyCharacters } }
             let next: Element? = element < elements.count ? elements[element] : nil
             switch next {
@@ -55,10 +58,22 @@ struct LikePattern: Sendable {
             default:
                 guard let last = retry else { return false }
                 (element, offset) = (last.element, LikePattern.end(ofCharacterAt: last.offset, in: subject))
+                if case .byte(let byte) = elements[element] {
+                    offset += LikePattern.skip(to: byte, in: subject, offset)
+                }
                 retry = (element, offset)
             }
         }
         return nil
+    }
+
+    /// Returns how many of the next eight bytes precede the first `byte`, so that a search takes few steps.
+    private static func skip(to byte: UInt8, in subject: UnsafeRawBufferPointer, _ offset: Int) -> Int {
+        guard offset + 8 <= subject.count else { return 0 }
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        let word = subject.loadUnaligned(fromByteOffset: offset, as: UInt64.self).littleEndian ^ (ones &* UInt64(byte))
+        // The lowest bit that remains is in the first byte that is zero.
+        return ((word &- ones) & ~word & (ones << 7)).trailingZeroBitCount / 8
     }
 
     /// A UTF-8 character has up to three continuation bytes.
