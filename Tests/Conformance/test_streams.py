@@ -250,6 +250,13 @@ def test_a_filter_selects_messages(stream, publish, read, arguments, wanted):
     assert offsets(read(name, **arguments).wait(len(wanted))) == wanted
 
 
+def test_an_empty_filter_value_counts_as_none(stream, publish, read):
+    name = stream()
+    for value in ["", "blue", "red"]:
+        publish(name, b"", headers=x(stream_filter_value=value))
+    assert offsets(read(name, stream_filter="red", stream_match_unfiltered=True).wait(2)) == [0, 2]
+
+
 def test_a_slow_reader_and_a_narrow_filter_miss_nothing(warren, channel, stream, publish, read):
     name = stream()
     slow = read(name, prefetch=65_535)

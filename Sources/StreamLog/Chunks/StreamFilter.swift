@@ -40,7 +40,7 @@ package struct StreamFilter: Sendable {
         }
     }
 
-    /// Whether the reader also wants messages without a filter value.
+    /// Whether the reader also wants messages without a filter value. As in RabbitMQ, an empty value counts as none.
     package let matchesUnfiltered: Bool
     /// The most values that a reader may ask for. Each chunk and envelope is compared with all of them.
     package static let valueLimit = 1_024
@@ -49,8 +49,9 @@ package struct StreamFilter: Sendable {
     private let hashes: [UInt64]
 
     package init(values: [Bytes], matchesUnfiltered: Bool) {
-        (self.values, self.matchesUnfiltered) = (values, matchesUnfiltered)
-        hashes = values.map { $0.withUnsafeBytes(StreamFilter.hash) }
+        // Stored filters have the bits of an empty value like those of any other.
+        (self.values, self.matchesUnfiltered) = (matchesUnfiltered ? values + [Bytes()] : values, matchesUnfiltered)
+        hashes = self.values.map { $0.withUnsafeBytes(StreamFilter.hash) }
     }
 
     /// Returns false only if the chunk with this `StreamChunk.filter` has no message that the reader wants.
