@@ -111,3 +111,10 @@ def test_the_benchmark_accounts_for_every_message(tmp_path, load):
 def test_the_benchmark_reports_a_wrong_address(options, status, complaint):
     done = bench(*options)
     assert done.returncode == status and complaint in done.stderr, done.stderr
+
+
+def test_a_text_message_may_carry_a_binary_body(serve):
+    client = serve().web_stomp().login()
+    client.subscribe("/queue/q")
+    client.stream.websocket.send(b"SEND\ndestination:/queue/q\n\n\xff\xfe\0", ABNF.OPCODE_TEXT)
+    assert client.message().body == b"\xff\xfe"

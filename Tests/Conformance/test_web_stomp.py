@@ -114,8 +114,9 @@ def test_an_error_frame_comes_before_the_close_frame(web_stomp):
 
 
 @pytest.mark.parametrize("frame", [
-    b"\x81\x01\n", b"\x80\x81\0\0\0\0\n", b"\x83\x80\0\0\0\0", b"\xc1\x81\0\0\0\0\n", b"\x09\x80\0\0\0\0"],
-    ids=["unmasked", "continuation of nothing", "unknown opcode", "reserved bit", "fragmented ping"])
+    b"\x81\x01\n", b"\x80\x81\0\0\0\0\n", b"\x83\x80\0\0\0\0", b"\xc1\x81\0\0\0\0\n", b"\x09\x80\0\0\0\0",
+    b"\x88\x81\0\0\0\0\3"],
+    ids=["unmasked", "continuation of nothing", "unknown opcode", "reserved bit", "fragmented ping", "half a code"])
 def test_a_bad_websocket_frame_is_a_protocol_error(web_stomp, frame):
     client = web_stomp().login()
     client.stream.websocket.sock.sendall(frame)

@@ -73,6 +73,9 @@ package struct WebSocketReader {
             guard isFinal && lengthSize == 0 else {
                 throw Violation(reason: "a control frame is too long or fragmented")
             }
+            guard opcode != 8 || shortLength != 1 else {
+                throw Violation(reason: "a Close frame has half a status code")
+            }
         default: throw Violation(reason: "a frame has the unknown opcode \(opcode)")
         }
         remaining =
