@@ -1,0 +1,134 @@
+"""A Mosquitto bridge and MQTT.js with their default settings, and the habits of other MQTT clients."""
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import struct
+import subprocess
+
+import pytest
+from mqtt_clients import accepts_mqtt
+from mqtt_wire import (
+    MQTT, PUBCOMP, PUBREC, PUBREL, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE, V5, V31, V311, Will, packet, string,
+    subscribe_packet)
+from peers import wait_for
+from single import ROOT, free_port
+
+pytest_plugins = ["mqtt_clients"]
+UNPACKED = ROOT / ".build/mosquitto"
+BRIDGE_STATES = "$SYS/broker/connection/+/state"
+
+
+# Mosquitto
+
+@pytest.fixture
+def start_bridge(site, tmp_path):
+    """Starts a Mosquitto that bridges `site/#` to node 0. Returns its process and a client of it."""
+    with contextlib.ExitStack() as stack:
+        def start(*settings):
+            port, configuration = free_port(), tmp_path / "mosquitto.conf"
+            configuration.write_text("\n".join([
+                f"listener {port} 127.0.0.1", "allow_anonymous true", "connection site",
+                f"address 127.0.0.1:{site.cluster[0].mqtt}", f"remote_username {site.user}", "remote_password guest",
+                "topic site/# both 1", *settings, ""]))
+            program = shutil.which("mosquitto", path=f"{UNPACKED}/usr/sbin:/usr/sbin:{os.environ['PATH']}")
+            assert program, "Mosquitto is missing; run Tests/unpack-mosquitto"
+            libraries = ":".join(sorted({str(each.parent) for each in UNPACKED.rglob("*.so*")}))
+            process = stack.enter_context(
+                subprocess.Popen([program, "-c", configuration], env={**os.environ, "LD_LIBRARY_PATH": libraries}))
+            stack.callback(process.kill)
+            wait_for(lambda: accepts_mqtt(port))
+            return process, lambda: site.keep(MQTT.open(port)).connect(user=None)
+
+        yield start
+
+
+@pytest.mark.parametrize("settings", [[], ["bridge_protocol_version mqttv31"], ["bridge_protocol_version mqttv50"]],
+                         ids=["default", "3.1", "5.0"])
+def test_a_mosquitto_bridge_forwards_each_message_once(site, start_bridge, settings):
+    monitor, centre = site.connect(1).subscribe(BRIDGE_STATES), site.connect(2)
+    centre.publish("site/ready", retain=True)
+    bridge, connect_at_edge = start_bridge(*settings)
+    assert monitor.take().payload == b"1"
+    edge = connect_at_edge().subscribe("site/#")
+    assert edge.take().topic == "site/ready"
+    centre.subscribe("site/up")
+
+    edge.publish("site/up", b"up")
+    assert centre.take().payload == b"up"
+    centre.publish("site/config", b"down", retain=True)
+    # An echo of the first message would come before the second.
+    assert edge.payloads(2) == [b"up", b"down"]
+    retained = connect_at_edge().subscribe("site/config").take()
+    assert (retained.payload, retained.retain) == (b"down", True)
+
+    bridge.kill()
+    assert monitor.take().payload == b"0"
+
+
+def test_only_the_state_of_a_bridge_may_be_published_below_sys(site):
+    client, user = site.connect(), f"edge-{site.vhost}"
+    for topic in ("$SYS/broker/uptime", "$SYS/broker/connection/a/b/state", "$SYS/broker/connection/a/state/b"):
+        assert client.publish(topic) == 0x87
+    site.add_user(user)
+    for pattern, code in ("^site[.]", 0x87), ("^[$]SYS[.]broker[.]connection[.]", 0):
+        site.put(f"topic-permissions/{site.vhost}/{user}", {"exchange": "amq.topic", "write": pattern, "read": ""})
+        will = Will("$SYS/broker/connection/a/state")
+        assert site.open().try_connect("a", user=f"{site.vhost}:{user}", will=will).code == code
+
+
+# MQTT.js
+
+def run_mqtt_js(url, user, version, qos, count):
+    # Only Debian's own build of Node.js looks for Debian's modules by itself.
+    modules = ["/usr/share/nodejs", "/usr/lib/nodejs", *map(str, pathlib.Path("/usr/lib").glob("*/nodejs"))]
+    done = subprocess.run(
+        ["node", pathlib.Path(__file__).with_name("mqtt_js_client.js"), url, user, *map(str, (version, qos, count))],
+        env={**os.environ, "NODE_PATH": ":".join(modules)}, stdout=subprocess.PIPE, timeout=60, check=True)
+    return json.loads(done.stdout)
+
+
+@pytest.mark.parametrize("scheme, version, qos", [("mqtt", V311, 1), ("mqtt", V5, 2), ("ws", V311, 2), ("ws", V5, 1)])
+def test_mqtt_js_exchanges_messages(site, scheme, version, qos):
+    node = site.cluster[0]
+    url = f"mqtt://127.0.0.1:{node.mqtt}" if scheme == "mqtt" else f"ws://127.0.0.1:{node.web_mqtt}/ws"
+    report = run_mqtt_js(url, site.user, version, qos, 100)
+    assert report == {"errors": [], "acknowledged": 100, "received": list(range(100))}
+
+
+# Other clients
+
+@pytest.mark.parametrize("is_persistent", [False, True], ids=["clean", "persistent"])
+def test_a_client_subscribes_to_ten_thousand_topics(site, is_persistent):
+    """Home Assistant subscribes to the state of each entity."""
+    topics = [f"homeassistant/sensor/entity-{number}/state" for number in range(10_000)]
+    client = site.resume(0, "home") if is_persistent else site.connect(0, "home")
+    for start in range(0, len(topics), 500):
+        client.subscribe(*topics[start:start + 500])
+    if is_persistent:
+        client = site.resume(1, "home")
+    publisher = site.connect(2)
+    for topic in topics[::1_111]:
+        assert publisher.publish(topic) == 0 and client.take().topic == topic
+
+
+def test_the_filters_of_a_session_are_bounded_in_bytes(site):
+    client = site.connect()
+    codes = client.try_subscribe(*(f"{number}{'/a' * 255}" for number in range(600)))
+    assert codes == sorted(codes) and 450 < codes.count(1) <= 512 and codes[-1] == 0x97
+
+
+def test_only_mqtt_31_may_repeat_packets_with_the_dup_flag(site):
+    client = site.connect(0, "old", version=V31)
+    client.write(packet(SUBSCRIBE, struct.pack(">H", 1) + string("t") + b"\1", flags=10))
+    assert client.expect(SUBACK).payload == b"\1"
+    client.write(packet(UNSUBSCRIBE, struct.pack(">H", 2) + string("t"), flags=10))
+    assert client.expect(UNSUBACK).id == 2
+    assert client.send("t", qos=2, id=3) == client.expect(PUBREC).id
+    for flags in 2, 10:
+        client.write(packet(PUBREL, struct.pack(">H", 3), flags))
+        assert client.expect(PUBCOMP).id == 3
+    newer = site.connect(version=V311)
+    newer.write(bytes([SUBSCRIBE << 4 | 10]) + subscribe_packet(1, ["t"], 1, V311)[1:])
+    assert newer.ending() is None and not newer.kept
