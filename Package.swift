@@ -111,7 +111,7 @@ let package = Package(
                 "LogStore", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Replication", "StreamLog",
                 "Topology",
             ]),
-        module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "QuorumQueue", "Replication"]),
+        module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "QuorumQueue", "Replication", "Topology"]),
 
         module(
             "Gateway",

@@ -16,6 +16,9 @@ package struct TopicMap<Value> {
 
     package func key(at slot: Int) -> Bytes { tree.path(at: slot) }
 
+    /// Returns the slot of a key. No key has the slot 0.
+    package func slot(of key: Bytes) -> Int? { key.withUnsafeBytes { tree.slot(of: $0) } }
+
     /// The value in a slot that a search has returned. It is nil if the key has been removed since.
     @inlinable package subscript(slot slot: Int) -> Value? { values[slot] }
 
@@ -46,15 +49,16 @@ package struct TopicMap<Value> {
 
     /// Returns the slots of the keys that a filter matches. The keys must be topic names.
     package func names(matching filter: Bytes) -> [Int] {
-        var work = 0
-        return names(matching: filter, work: &work)
+        var (search, slots) = (TopicTree.Search(), [Int]())
+        _ = names(matching: filter, &search, limit: .max, into: &slots)
+        return slots
     }
 
-    /// The same, but it also adds the number of visited nodes to `work`.
-    package func names(matching filter: Bytes, work: inout Int) -> [Int] {
-        var slots: [Int] = []
-        work += filter.withUnsafeBytes { tree.names(matching: $0, into: &slots) }
-        return slots
+    /// The same in parts. Returns the number of nodes that this part has visited, which is at most `limit`.
+    package func names(matching filter: Bytes, _ search: inout TopicTree.Search, limit: Int, into slots: inout [Int])
+        -> Int
+    {
+        filter.withUnsafeBytes { tree.names(matching: $0, &search, limit: limit, into: &slots) }
     }
 }
 

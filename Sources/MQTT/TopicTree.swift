@@ -6,14 +6,47 @@ public import Primitives
 /// The order of search results depends on the order of earlier insertions and removals.
 @usableFromInline
 package struct TopicTree: Sendable {
+    /// Most levels are short, and need no allocation of their own.
+    private enum Level {
+        case short(UInt64, UInt64, count: UInt8)
+        case long(Bytes)
+
+        init(_ level: UnsafeRawBufferPointer) {
+            guard level.count <= 16 else {
+                self = .long(Bytes(copying: level))
+                return
+            }
+            var words: (UInt64, UInt64) = (0, 0)
+            withUnsafeMutableBytes(of: &words) { $0.copyMemory(from: level) }
+            self = .short(words.0, words.1, count: UInt8(level.count))
+        }
+
+        func withUnsafeBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
+            switch self {
+            case .short(let low, let high, let count):
+                Swift.withUnsafeBytes(of: (low, high)) { body(UnsafeRawBufferPointer(rebasing: $0[..<Int(count)])) }
+            case .long(let bytes): bytes.withUnsafeBytes(body)
+            }
+        }
+    }
+
+    /// The progress of a search for topic names. It is valid only while its tree does not change.
+    package struct Search: Sendable {
+        /// The nodes to visit, each with the start of the filter's next level. If a wildcard has matched the node, its
+        /// later siblings are visited too.
+        fileprivate var pending = [(node: Int32(0), start: 0, byWildcard: false)]
+
+        package init() {}
+
+        package var isFinished: Bool { pending.isEmpty }
+    }
+
     private struct Node {
-        var level = Bytes()
+        var level = Level.short(0, 0, count: 0)
         var parent: Int32 = -1
         var firstChild: Int32 = -1
         var previous: Int32 = -1
         var next: Int32 = -1
-        /// The next node whose edge has the same hash.
-        var collision: Int32 = -1
         /// The children `+` and `#`, which are not in `edges`.
         var singleLevel: Int32 = -1
         var multiLevel: Int32 = -1
@@ -21,12 +54,12 @@ package struct TopicTree: Sendable {
     }
 
     /// The root is node 0. It stands for no level at all.
-    private var nodes = [Node()]
-    private var edges: [Int: Int32] = [:]
+    private var nodes = PagedArray<Node>()
+    private var edges = EdgeTable()
     private var free: [Int32] = []
     package private(set) var count = 0
 
-    @usableFromInline package init() {}
+    @usableFromInline package init() { nodes.append(Node()) }
 
     /// The number of nodes, on which the tree's memory depends.
     package var nodeCount: Int { nodes.count - free.count }
@@ -42,7 +75,8 @@ package struct TopicTree: Sendable {
         while let level = TopicTree.level(of: path, at: &start) {
             node = child(of: node, level) ?? addChild(to: node, level)
         }
-        if !nodes[node].isMember { count += 1 }
+        guard !nodes[node].isMember else { return node }
+        count += 1
         nodes[node].isMember = true
         return node
     }
@@ -98,29 +132,31 @@ package struct TopicTree: Sendable {
         if allowsWildcards && single >= 0 { filters(below: single, name, from: next, &found) }
     }
 
-    /// Appends the slots of the topic names that a filter matches.
+    /// Continues a search, and appends the slots of the topic names that a filter matches.
     ///
-    /// - Returns: the number of nodes visited, which depends only on the members and the filter.
-    @usableFromInline package func names(matching filter: UnsafeRawBufferPointer, into found: inout [Int]) -> Int {
-        names(below: 0, filter, from: 0, &found)
-    }
-
-    private func names(below node: Int, _ filter: UnsafeRawBufferPointer, from start: Int, _ found: inout [Int]) -> Int
-    {
-        var next = start
-        let level = TopicTree.level(of: filter, at: &next)
-        let wildcard = level.flatMap(TopicTree.wildcard)
-        if nodes[node].isMember && (level == nil || wildcard == Topic.multiLevel) { found.append(node) }
-        guard let level else { return 1 }
-        guard let wildcard else {
-            return 1 + (namedChild(of: node, level).map { names(below: $0, filter, from: next, &found) } ?? 0)
-        }
-        if wildcard == Topic.multiLevel { next = start }
-        var (child, visited) = (Int(nodes[node].firstChild), 1)
-        while child >= 0 {
-            let isHidden = node == 0 && !nodes[child].level.isEmpty && nodes[child].level[0] == UInt8(ascii: "$")
-            visited += isHidden ? 1 : names(below: child, filter, from: next, &found)
-            child = Int(nodes[child].next)
+    /// - Returns: the number of nodes visited, which is at most `limit`. Its sum over a whole search depends only on
+    ///   the members and the filter.
+    package func names(
+        matching filter: UnsafeRawBufferPointer, _ search: inout Search, limit: Int, into found: inout [Int]
+    ) -> Int {
+        var visited = 0
+        while visited < limit, let (id, start, byWildcard) = search.pending.popLast() {
+            visited += 1
+            let node = nodes[Int(id)]
+            if byWildcard {
+                if node.next >= 0 { search.pending.append((node.next, start, true)) }
+                if node.parent == 0 && node.level.withUnsafeBytes({ $0.first == UInt8(ascii: "$") }) { continue }
+            }
+            var next = start
+            let level = TopicTree.level(of: filter, at: &next)
+            let wildcard = level.flatMap(TopicTree.wildcard)
+            if node.isMember && (level == nil || wildcard == Topic.multiLevel) { found.append(Int(id)) }
+            guard let level, node.firstChild >= 0 else { continue }
+            if let wildcard {
+                search.pending.append((node.firstChild, wildcard == Topic.multiLevel ? start : next, true))
+            } else if let child = namedChild(of: Int(id), level) {
+                search.pending.append((Int32(child), next, false))
+            }
         }
         return visited
     }
@@ -140,11 +176,11 @@ package struct TopicTree: Sendable {
         level.count == 1 && (level[0] == Topic.singleLevel || level[0] == Topic.multiLevel) ? level[0] : nil
     }
 
-    private static func hash(_ parent: Int, _ level: UnsafeRawBufferPointer) -> Int {
+    private static func hash(_ parent: Int, _ level: UnsafeRawBufferPointer) -> UInt32 {
         var hasher = Hasher()
         hasher.combine(parent)
         hasher.combine(bytes: level)
-        return hasher.finalize()
+        return UInt32(truncatingIfNeeded: hasher.finalize())
     }
 
     private func child(of parent: Int, _ level: UnsafeRawBufferPointer) -> Int? {
@@ -155,23 +191,19 @@ package struct TopicTree: Sendable {
 
     private func namedChild(of parent: Int, _ level: UnsafeRawBufferPointer) -> Int? {
         guard nodes[parent].firstChild >= 0 else { return nil }
-        var node = Int(edges[TopicTree.hash(parent, level)] ?? -1)
-        while node >= 0 {
-            if nodes[node].parent == parent && nodes[node].level.withUnsafeBytes({ $0.elementsEqual(level) }) {
-                return node
-            }
-            node = Int(nodes[node].collision)
+        return edges.node(hash: TopicTree.hash(parent, level)) { id in
+            let node = nodes[id]
+            return node.parent == parent && node.level.withUnsafeBytes { $0.elementsEqual(level) }
         }
-        return nil
     }
 
     private mutating func addChild(to parent: Int, _ level: UnsafeRawBufferPointer) -> Int {
         let id = free.popLast() ?? Int32(nodes.count)
-        var node = Node(level: Bytes(copying: level), parent: Int32(parent), next: nodes[parent].firstChild)
+        let node = Node(level: Level(level), parent: Int32(parent), next: nodes[parent].firstChild)
         switch TopicTree.wildcard(level) {
         case Topic.singleLevel?: nodes[parent].singleLevel = id
         case .some: nodes[parent].multiLevel = id
-        case nil: node.collision = edges.updateValue(id, forKey: TopicTree.hash(parent, level)) ?? -1
+        case nil: edges.insert(Int(id), hash: TopicTree.hash(parent, level))
         }
         if node.next >= 0 { nodes[Int(node.next)].previous = id }
         nodes[parent].firstChild = id
@@ -193,17 +225,9 @@ package struct TopicTree: Sendable {
         } else if nodes[parent].multiLevel == id {
             nodes[parent].multiLevel = -1
         } else {
-            removeEdge(to: id, hash: node.level.withUnsafeBytes { TopicTree.hash(parent, $0) })
+            edges.remove(id)
         }
         nodes[id] = Node()
         free.append(Int32(id))
-    }
-
-    private mutating func removeEdge(to id: Int, hash: Int) {
-        let successor = nodes[id].collision
-        var node = Int(edges[hash] ?? -1)
-        guard node != id else { return edges[hash] = successor < 0 ? nil : successor }
-        while nodes[node].collision != id { node = Int(nodes[node].collision) }
-        nodes[node].collision = successor
     }
 }

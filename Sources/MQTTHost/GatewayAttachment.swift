@@ -4,45 +4,12 @@ import Primitives
 import QuorumQueue
 import Replication
 
-/// The leader's position in the queue of a connected session.
-final class DeliveryCursor {
-    let session: UInt64
-    let connection: UInt64
-    unowned let attachment: GatewayAttachment
-    /// The next number to send.
-    var next: UInt64 = 0
-    /// The sizes of the deliveries just below `next` that the store still holds.
-    var sizes = Ring<UInt32>()
-    var bytes = 0
-    /// It is in `GatewayAttachment.ready`, or waits for an entry.
-    var isScheduled = false
-    var hasEnded = false
-
-    init(session: UInt64, connection: UInt64, _ attachment: GatewayAttachment) {
-        (self.session, self.connection, self.attachment) = (session, connection, attachment)
-    }
-
-    func noteSent(_ size: Int) {
-        sizes.append(UInt32(size))
-        next += 1
-        bytes += size
-        attachment.unfinishedBytes += size
-    }
-
-    /// Forgets the deliveries below a number.
-    func noteFinished(below first: UInt64) {
-        while next - UInt64(sizes.count) < first, let size = sizes.popFirst() {
-            bytes -= Int(size)
-            attachment.unfinishedBytes -= Int(size)
-        }
-        if sizes.isEmpty { sizes.removeAll() }
-    }
-}
-
 /// The leader's side of one gateway's epoch.
 final class GatewayAttachment {
     /// The size from which a frame is sent without waiting for the end of the tick.
     private static let frameSize = 512 << 10
+    /// The unfinished bytes from which its sessions have smaller windows.
+    private static let window = 64 << 20
 
     /// Names the gateway and its epoch. The number is that of the last frame received.
     var header: StoreFrameHeader
@@ -53,10 +20,13 @@ final class GatewayAttachment {
     /// The last command whose outcome has been sent.
     var reported: UInt64 = 0
     var ready = Ring<DeliveryCursor>()
-    /// The size of the deliveries that have been sent and are not complete.
+    /// The size of the deliveries that have been sent and are not complete, without the messages in `kept`.
     var unfinishedBytes = 0
     /// The queries that the state is current enough for.
     var queries = Ring<(id: UInt64, query: StoreQuery)>()
+    /// A `retained` query that takes several ticks. Later queries wait for it.
+    var search: (id: UInt64, search: RetainedSearch)?
+    private(set) var kept = KeptMessages()
     /// The bytes that have been sent in this tick.
     private(set) var sentBytes = 0
 
@@ -73,6 +43,8 @@ final class GatewayAttachment {
 
     var gateway: GatewayID { header.gateway.gateway }
     var isOpen: Bool { request == nil && !isBroken }
+    var isFull: Bool { unfinishedBytes + kept.deliveredBytes >= GatewayAttachment.window }
+    var hasWork: Bool { !ready.isEmpty || !queries.isEmpty || search != nil }
 
     func write(_ event: StoreEvent) {
         append(event)
@@ -81,12 +53,41 @@ final class GatewayAttachment {
 
     /// Returns the position of a message in the current frame, to which it is added once for all of its deliveries.
     /// Returns nil if it has to be added and `content` is nil.
-    func position(of id: UInt64, content: () -> MQTTMessage?) -> Int? {
+    ///
+    /// - Parameter isKept: have the gateway keep the message. `hold` must follow.
+    func position(of id: UInt64, isKept: Bool, content: () -> MQTTMessage?) -> Int? {
+        guard !isKept || keep(id, content) else { return nil }
         if let known = positions[id] { return known }
-        guard let message = content() else { return nil }
-        append(.message(message))
+        guard let event = isKept ? StoreEvent.kept(id: id) : content().map({ .message($0) }) else { return nil }
+        append(event)
         positions[id] = positions.count
         return positions.count - 1
+    }
+
+    /// Has the gateway keep a retained message. Returns false if it has to be sent and `content` is nil.
+    func keepFetched(_ id: UInt64, content: () -> MQTTMessage?) -> Bool {
+        guard keep(id, content) else { return false }
+        kept.noteFetch(of: id, now: service.host.now)
+        return true
+    }
+
+    /// Notes a delivery of a message that the gateway keeps.
+    func hold(_ id: UInt64) { kept.hold(id) }
+
+    func release(_ id: UInt64) {
+        if kept.release(id) && isOpen { write(.forget(id: id)) }
+    }
+
+    private func keep(_ id: UInt64, _ content: () -> MQTTMessage?) -> Bool {
+        guard !kept.contains(id) else { return true }
+        guard let message = content() else { return false }
+        // A gateway of this node keeps a frame of the right size without copying it.
+        send()
+        frame.reserve(message.bytes.count + 64)
+        append(.keep(id: id, message))
+        send()
+        kept.insert(id, size: message.bytes.count)
+        return true
     }
 
     private func append(_ event: StoreEvent) {
@@ -105,6 +106,9 @@ final class GatewayAttachment {
     }
 
     func endTick() {
+        if kept.needsTimer {
+            for id in kept.expire(now: service.host.now) { write(.forget(id: id)) }
+        }
         send()
         sentBytes = 0
     }

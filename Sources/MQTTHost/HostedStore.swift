@@ -11,8 +11,7 @@ final class HostedStore: HostedMachine {
     /// Exists while the replica leads.
     private(set) var leader: StoreLeader?
     private var effects: [StoreEffect] = []
-    /// The work of the entries that have been applied since the last pause.
-    private var work = 0
+    private var pause = WorkPause()
 
     init(_ replica: ReplicaHandle, service: MQTTStoreService) {
         self.replica = replica
@@ -31,16 +30,15 @@ final class HostedStore: HostedMachine {
         machine.apply(entry, into: &effects)
         leader?.perform(effects)
         effects.removeAll(keepingCapacity: effects.capacity <= 4_096)
-        work += machine.work
-        guard work >= service.workLimit else { return }
+        guard let timer = pause.charge(machine.work, limit: service.workLimit, now: now) else { return }
         // A replica that catches up has many entries at once, and must leave the event loop to others between them.
         replica.pauseApplying(true)
-        service.timers.insert(replica.group, at: now + .microseconds(200))
+        service.timers.insert(replica.group, at: timer)
     }
 
     func timerFired() {
-        work = 0
-        replica.pauseApplying(false)
+        if let timer = pause.timerFired(now: service.host.now) { service.timers.insert(replica.group, at: timer) }
+        replica.pauseApplying(pause.isPaused)
         leader?.timerFired()
     }
 

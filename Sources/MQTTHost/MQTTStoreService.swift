@@ -11,8 +11,8 @@ package final class MQTTStoreService: MachineService {
     let host: MachineHost
     var stores: [GroupID: HostedStore] = [:]
     var timers = DeadlineQueue<GroupID>()
-    /// The work at which proposals are cut and replicas pause. The simulator lowers it.
-    package var workLimit = StoreMachine.workLimit
+    /// The work at which proposals are cut, jobs are interrupted and replicas pause. The simulator lowers it.
+    package var workLimit = StoreWork.limit
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<MQTTBug>()
 

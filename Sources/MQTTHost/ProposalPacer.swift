@@ -26,13 +26,13 @@ struct ProposalPacer {
 
     /// Returns the next commands to propose, or nil until earlier ones have been applied.
     mutating func next(for machine: borrowing StoreMachine, limit: Int) -> StoreBatch? {
-        guard unapplied < limit, var batch = waiting.first else { return nil }
+        guard unapplied < limit, var batch = waiting.first, let gateway = batch.sender?.gateway else { return nil }
         let commands = batch.commands
         var (count, end): (UInt64, Int) = (0, 0)
         do throws(DecodingFailure) {
             try commands.decode { reader throws(DecodingFailure) in
                 while !reader.isAtEnd && unapplied < limit {
-                    unapplied += machine.work(of: try StoreCommand(decoding: &reader, in: commands))
+                    unapplied += machine.work(of: try StoreCommand(decoding: &reader, in: commands), from: gateway)
                     (count, end) = (count + 1, reader.offset)
                 }
             }

@@ -1,4 +1,6 @@
 import LogStore
+import MQTT
+import MQTTStore
 import Primitives
 import Replication
 
@@ -26,7 +28,10 @@ final class StoreEntryCache {
     /// Whether `timerFired` has something to do.
     var needsTimer: Bool { !cache.isEmpty || !failed.isEmpty }
 
-    func entry(at index: LogIndex) -> Entry? { replica.cachedEntry(at: index) ?? cache[index] }
+    /// Returns nil if the message's entry is not in memory.
+    func content(of message: StoredMessage) -> MQTTMessage? { entry(at: message.index).flatMap(message.content(in:)) }
+
+    private func entry(at index: LogIndex) -> Entry? { replica.cachedEntry(at: index) ?? cache[index] }
 
     /// Calls `resume` when the first of the entries has arrived, or should be asked for again. The others are read
     /// ahead, as far as they can be kept.

@@ -4,16 +4,15 @@ import MQTTStore
 import Primitives
 import QuorumQueue
 import Replication
+import Topology
 
 /// What a store's replica does while it leads: it proposes the gateways' commands, and sends them outcomes, deliveries
 /// and answers. Nothing in it outlives the leadership, because all of it follows from the state.
 final class StoreLeader {
-    /// The unfinished bytes of one session from which it is sent no more.
-    private static let sessionWindow = 2 << 20
-    /// The unfinished bytes of one gateway from which each of its sessions is sent one message at a time.
-    private static let gatewayWindow = 64 << 20
-    /// The queries of one gateway that are answered in one tick.
-    private static let queriesPerTick = 256
+    /// The least time between two log lines about messages that were not retained.
+    private static let reportInterval = Interval.seconds(60)
+    /// The steps of one gateway's queries in one tick. A search for retained messages takes at least three.
+    private static let queryStepsPerTick = 768
 
     private typealias Query = (attachment: GatewayAttachment, id: UInt64, query: StoreQuery)
 
@@ -23,23 +22,27 @@ final class StoreLeader {
     private let entries: StoreEntryCache
     private var compactor = LogCompactor()
     private var pacer = ProposalPacer()
-    /// The work of the queries that have been answered in this tick.
+    private let sender: DeliverySender
+    /// Interrupts answers and deliveries. Applying has a pause of its own, so that neither starves the other.
+    private var pause = WorkPause()
+    /// The work of the queries that `pause` has not been charged for.
     private var queryWork = 0
     /// Ascending by gateway.
     private var attachments: [GatewayAttachment] = []
-    /// By session.
-    private var cursors: [UInt64: DeliveryCursor] = [:]
     /// The queries of this tick, which share one linearizable read, and those of earlier reads.
     private var newQueries: [Query] = []
     private var reads: [UInt64: [Query]] = [:]
     private var timerAt = Instant.distantFuture
     private var isServing = false
+    private var hasProposedUpgrade = false
+    private var nextReport = Instant.zero
 
     init(_ store: HostedStore) {
         self.store = store
         replica = store.replica
         host = store.service.host
         entries = StoreEntryCache(replica)
+        sender = DeliverySender(store, entries)
     }
 
     private func attachment(of gateway: GatewayID) -> GatewayAttachment? { attachments.first { $0.gateway == gateway } }
@@ -77,6 +80,10 @@ final class StoreLeader {
     }
 
     private func proposeWaiting() {
+        if isServing && !hasProposedUpgrade && !store.machine.rules.isSecond && host.topology.isEnabled(.mqttStore2) {
+            hasProposedUpgrade = true
+            propose(StoreBatch([.upgrade(.second(workPerStep: store.service.workLimit))]))
+        }
         if !replica.hasUnapplied { pacer.noteApplied(work: 0, isIdle: true) }
         while let batch = pacer.next(for: store.machine, limit: store.service.workLimit) { propose(batch) }
     }
@@ -107,9 +114,9 @@ final class StoreLeader {
         reportOutcomes(to: attachment)
         let connections = record.sessions.sorted { $0.key < $1.key }
         attachment.write(.attached(lastStamp: machine.lastStamp, connections: connections.map(\.key)))
-        for (connection, session) in connections { follow(session, connection: connection, attachment) }
+        for (connection, session) in connections { sender.follow(session, connection: connection, attachment) }
         if attachment.gateway == GatewayID(node: host.node, shard: 0) {
-            follow(StoredSession.wills, connection: StoreCommand.noConnection, attachment)
+            sender.follow(StoredSession.wills, connection: StoreCommand.noConnection, attachment)
         }
         replica.setNeedsFlush()
     }
@@ -125,9 +132,9 @@ final class StoreLeader {
     }
 
     private func close(_ attachment: GatewayAttachment) {
-        for (session, cursor) in cursors where cursor.attachment === attachment { unfollow(session) }
+        (attachment.isBroken, attachment.ready, attachment.queries, attachment.search) = (true, Ring(), Ring(), nil)
+        sender.unfollowSessions(of: attachment)
         pacer.removeBatches(of: attachment.gateway)
-        (attachment.isBroken, attachment.ready, attachment.queries) = (true, Ring(), Ring())
     }
 
     func stepDown() {
@@ -146,12 +153,15 @@ final class StoreLeader {
             switch effect {
             case .applied(let gateway): if !answered.contains(gateway) { answered.append(gateway) }
             case .opened(let connection, let session):
-                if let attachment = owner(of: connection) { follow(session, connection: connection.number, attachment) }
+                if let attachment = owner(of: connection) {
+                    sender.follow(session, connection: connection.number, attachment)
+                }
                 if !host.isUp(connection.gateway.node) { setTimer(host.now) }
             case .closed(let connection, let session, let reason):
-                unfollow(session)
+                sender.unfollow(session)
                 if let reason { owner(of: connection)?.write(.closed(connection: connection.number, reason)) }
-            case .ready(let session): if let cursor = cursors[session] { schedule(cursor) }
+            case .ready(let session): sender.schedule(session)
+            case .notRetained(let topic): reportNotRetained(topic)
             case .filterChanged(let filter, let interest):
                 haveFiltersChanged = true
                 for attachment in attachments where attachment.isOpen { attachment.write(.filter(filter, interest)) }
@@ -189,78 +199,15 @@ final class StoreLeader {
         attachment.reported = record.applied
     }
 
-    // MARK: Deliveries
-
-    private func follow(_ session: UInt64, connection: UInt64, _ attachment: GatewayAttachment) {
-        unfollow(session)
-        let cursor = DeliveryCursor(session: session, connection: connection, attachment)
-        cursors[session] = cursor
-        schedule(cursor)
-    }
-
-    private func unfollow(_ session: UInt64) {
-        guard let cursor = cursors.removeValue(forKey: session) else { return }
-        cursor.noteFinished(below: .max)
-        cursor.hasEnded = true
-    }
-
-    private func schedule(_ cursor: DeliveryCursor) {
-        guard !cursor.isScheduled else { return }
-        cursor.isScheduled = true
-        cursor.attachment.ready.append(cursor)
-    }
-
-    /// Sends a session's next messages, as far as its window allows and their entries are in memory.
-    private func deliver(_ cursor: DeliveryCursor) {
-        cursor.isScheduled = false
-        guard !cursor.hasEnded, let queue = store.machine.queues.sessions.read(cursor.session, { $0.queue }) else {
-            return
-        }
-        let (attachment, time) = (cursor.attachment, replica.time)
-        cursor.noteFinished(below: queue.first)
-        var hasSkipped = cursor.next < queue.first && cursor.next > 0
-        cursor.next = max(cursor.next, queue.first)
-        let end = min(queue.next, queue.first + DeliveryQueue.window)
-        while cursor.next < end {
-            guard let item = queue[cursor.next] else {
-                cursor.noteSent(0)
-                hasSkipped = true
-                continue
-            }
-            let isFull =
-                cursor.bytes >= StoreLeader.sessionWindow || attachment.unfinishedBytes >= StoreLeader.gatewayWindow
-            guard cursor.bytes == 0 || !isFull else { break }
-            let message = item.state == .waiting ? store.machine.queues.messages[item.message] : nil
-            guard
-                let position = message.map({ message in attachment.position(of: message.id) { content(message) } }) ?? 0
-            else {
-                awaitEntries(of: cursor, queue, below: end)
-                break
-            }
-            let delivery = StoreDelivery(
-                to: cursor.connection, number: cursor.next, item, position: position,
-                isDuplicate: cursor.next <= queue.sentThrough, age: message?.age(at: time) ?? 0)
-            attachment.write(.delivery(delivery))
-            cursor.noteSent(message?.length ?? 0)
-        }
-        if hasSkipped { attachment.write(.progress(connection: cursor.connection, number: cursor.next - 1)) }
-    }
-
-    private func content(_ message: StoredMessage) -> MQTTMessage? {
-        entries.entry(at: message.index).flatMap(message.content(in:))
-    }
-
-    private func awaitEntries(of cursor: DeliveryCursor, _ queue: DeliveryQueue, below end: UInt64) {
-        var indices: [LogIndex] = []
-        for number in cursor.next..<end {
-            guard let item = queue[number], item.state == .waiting,
-                let index = store.machine.queues.messages[item.message]?.index, index != indices.last
-            else { continue }
-            indices.append(index)
-        }
-        cursor.isScheduled = true
-        // The delivery cannot wait for the flush, because the next read may evict its entry.
-        entries.read(indices) { [unowned self] in deliver(cursor) }
+    private func reportNotRetained(_ topic: Bytes) {
+        guard host.now >= nextReport else { return }
+        nextReport = host.now + StoreLeader.reportInterval
+        let name = String(decoding: topic[0..<min(topic.count, 200)])
+        let vhost = host.topology.queue(group: replica.group)?.vhost ?? ""
+        host.report(
+            "a will or QoS 0 message for '\(name)' in virtual host '\(vhost)' was not retained, because the MQTT store "
+                + "has no room for it; see 'warren mqtt status' (logged at most once a minute)",
+            about: replica.group, isFault: false)
     }
 
     // MARK: Queries
@@ -276,45 +223,82 @@ final class StoreLeader {
         for query in reads.removeValue(forKey: id) ?? [] where query.attachment.isOpen { detach(query.attachment) }
     }
 
-    private func answer(_ id: UInt64, _ query: StoreQuery, _ attachment: GatewayAttachment) {
-        guard attachment.isOpen else { return }
-        var reader = StoreReader(store.machine, time: replica.time, content: content)
-        defer { queryWork += reader.work }
-        guard let answer = reader.answer(query) else {
-            return entries.read(reader.missing) { [unowned self] in answer(id, query, attachment) }
+    /// Answers a gateway's queries until their work reaches `share`.
+    private func answerQueries(of attachment: GatewayAttachment, share: Int) {
+        let limit = queryWork + share
+        for _ in 0..<StoreLeader.queryStepsPerTick {
+            guard queryWork < limit, hasRoom(attachment) else { return }
+            if attachment.search?.search.isFinished == false {
+                let work = attachment.search?.search.proceed(limit: limit - queryWork)
+                queryWork += work ?? 0
+            } else if let (id, search) = attachment.search.take() {
+                respond(to: id, attachment) { $0.answer(search) }
+            } else if let (id, query) = attachment.queries.popFirst() {
+                if case .retained(let filters) = query, !filters.isEmpty {
+                    attachment.search = (id, RetainedSearch(filters, in: store.machine))
+                } else {
+                    respond(to: id, attachment) { $0.answer(query) }
+                }
+            } else {
+                return
+            }
         }
-        attachment.write(.answer(id: id, answer))
+    }
+
+    /// - Parameter answer: returns nil if entries have to be read first, and is then called again.
+    private func respond(
+        to id: UInt64, _ attachment: GatewayAttachment, _ answer: @escaping (inout StoreReader) -> StoreAnswer?
+    ) {
+        guard attachment.isOpen else { return }
+        var reader = StoreReader(store.machine, time: replica.time, content: entries.content) { [self] message in
+            sender.isLarge(message) && attachment.keepFetched(message.id) { entries.content(of: message) }
+        }
+        defer { queryWork += reader.work }
+        guard let found = answer(&reader) else {
+            return entries.read(reader.missing) { [unowned self] in respond(to: id, attachment, answer) }
+        }
+        attachment.write(.answer(id: id, found))
     }
 
     // MARK: Ticks
 
+    private func hasRoom(_ attachment: GatewayAttachment) -> Bool {
+        attachment.sentBytes < host.configuration.tickBytesLimit
+    }
+
     /// Returns whether work is left for the next tick.
     func flush() -> Bool {
         proposeWaiting()
-        queryWork = 0
         if !newQueries.isEmpty {
             let id = host.nextRequestID()
             (reads[id], newQueries) = (newQueries, [])
             replica.beginRead(id: id)
         }
-        var isWorkLeft = false
+        var (isWorkLeft, needsTimer) = (false, false)
+        // Each gateway gets its share, however much work the others have.
+        let share = max(1, store.service.workLimit / max(1, attachments.count { $0.hasWork }))
         for attachment in attachments where attachment.isOpen {
             let node = attachment.gateway.node
-            var hasRoom: Bool { attachment.sentBytes < host.configuration.tickBytesLimit }
-            if node == host.node || !host.isBackedUp(node) {
-                // Each gateway gets one answer, however much work the others' have been.
-                for count in 0..<StoreLeader.queriesPerTick where count == 0 || queryWork < StoreMachine.workLimit {
-                    guard hasRoom, let (id, query) = attachment.queries.popFirst() else { break }
-                    answer(id, query, attachment)
+            if !pause.isPaused && (node == host.node || !host.isBackedUp(node)) {
+                answerQueries(of: attachment, share: share)
+                let limit = sender.work + share
+                while sender.work < limit, hasRoom(attachment), let cursor = attachment.ready.popFirst() {
+                    sender.deliver(cursor)
                 }
-                while hasRoom, let cursor = attachment.ready.popFirst() { deliver(cursor) }
-                if !attachment.ready.isEmpty || !attachment.queries.isEmpty { isWorkLeft = true }
+                if attachment.hasWork { isWorkLeft = true }
             }
             attachment.endTick()
+            if attachment.kept.needsTimer { needsTimer = true }
         }
+        if let timer = pause.charge(queryWork + sender.work, limit: store.service.workLimit, now: host.now) {
+            store.service.timers.insert(replica.group, at: timer)
+        }
+        (queryWork, sender.work) = (0, 0)
         entries.start()
-        if entries.needsTimer || needsCompaction { setTimer(host.now + StoreEntryCache.pause) }
-        return isWorkLeft
+        if needsTimer || sender.needsTimer || entries.needsTimer || needsCompaction {
+            setTimer(host.now + StoreEntryCache.pause)
+        }
+        return isWorkLeft && !pause.isPaused
     }
 
     private var needsCompaction: Bool {
@@ -337,8 +321,13 @@ final class StoreLeader {
     }
 
     func timerFired() {
+        if pause.isPaused {
+            if let timer = pause.timerFired(now: host.now) { store.service.timers.insert(replica.group, at: timer) }
+            if !pause.isPaused { replica.setNeedsFlush() }
+        }
         guard timerAt <= host.now else { return }
         timerAt = .distantFuture
+        sender.closeBlocked(now: host.now)
         entries.timerFired()
         if needsCompaction { compactor.start(store.machine.queues.messages, replica) }
         reviewNodes()

@@ -8,13 +8,15 @@ package enum MQTTListing {
         }
         var table = TextTable([
             "vhost", "state", "leader", "online", "sessions", "connected", "subscriptions", "queued", "retained",
+            "message_bytes", "free_bytes",
         ])
         for store in stores {
             let online = "\(store["online"]?.array?.count ?? 0)/\(store["members"]?.array?.count ?? 0)"
             table.append(
                 store.cells("vhost", "state", "leader") + [online]
                     + store.cells(
-                        "sessions", "connected_sessions", "subscriptions", "queued_messages", "retained_messages"))
+                        "sessions", "connected_sessions", "subscriptions", "queued_messages", "retained_messages",
+                        "message_bytes", "free_bytes"))
         }
         return table.text
     }
@@ -37,12 +39,14 @@ package enum MQTTListing {
     }
 
     package static func sessions(_ sessions: [JSON], _ clock: LocalClock) -> String {
-        var table = TextTable(["client_id", "user", "node", "queued", "subscriptions", "will", "since", "expires"])
+        var table = TextTable([
+            "client_id", "user", "node", "queued", "queued_bytes", "subscriptions", "will", "since", "expires",
+        ])
         for session in sessions {
             let end = session["expires_at"]?.integer.map(clock.text) ?? (session["connected"] == true ? "" : "never")
             table.append(
                 session.cells("client_id", "user") + [session["node"]?.text ?? "offline"]
-                    + session.cells("queued_messages", "subscription_count", "will_topic")
+                    + session.cells("queued_messages", "queued_bytes", "subscription_count", "will_topic")
                     + [session["since"]?.integer.map(clock.text) ?? "", end])
         }
         return table.text

@@ -137,6 +137,8 @@ private struct StoreInput {
 // MARK: Seeds
 
 extension StoreInput {
+    private static var upgrade: StoreCommand { .upgrade(.second(workPerStep: 4)) }
+
     private static var commands: [StoreCommand] {
         [
             .configure(StoreLimits()),
@@ -148,7 +150,8 @@ extension StoreInput {
             .subscribe(connection: 2, MQTTInput.subscriptions), .received(connection: 1, number: 1),
             .acknowledge(connection: 1, number: 2), .release(connection: 1, packetID: 1),
             .disconnect(connection: 1, expiry: 9, publishesWill: true, sentThrough: 2),
-            .unsubscribe(connection: 2, [Bytes("#")]), .clearRetained(filter: Bytes("t/+")),
+            .unsubscribe(connection: 2, [Bytes("#")]), .clearRetainedPart(filter: Bytes("t/b"), below: 9),
+            .clearRetained(filter: Bytes("t/+")),
             .restore(.session(clientID: Bytes("c"), user: Bytes("u"), expiry: 9, MQTTInput.subscriptions)),
             .discard(clientID: Bytes("b"), stamp: nil),
         ]
@@ -161,8 +164,9 @@ extension StoreInput {
         }
     }
 
-    private static func store(after count: Int) -> StoreInput {
+    private static func store(after count: Int, isUpgraded: Bool = true) -> StoreInput {
         var store = StoreInput()
+        if isUpgraded { store.apply(StoreBatch([upgrade]).commands, from: 0) }
         for command in commands.prefix(count) { store.apply(StoreBatch([command]).commands, from: 1) }
         return store
     }
@@ -171,9 +175,9 @@ extension StoreInput {
         let own: [StoreCommand] = [
             .relocate(id: 2, MQTTInput.message("t/a")), .nodeLost(NodeID(1)), .nodeRestarted(NodeID(1), Incarnation(2)),
         ]
-        var seeds: [[UInt8]] = [[0] + entries(commands)]
+        var seeds: [[UInt8]] = [[0] + entries(commands), [0] + entries([upgrade], head: 4) + entries(commands)]
         for count in [5, 8, 11] {
-            let store = store(after: count)
+            let store = store(after: count, isUpgraded: count != 8)
             let state = snapshot(store.machine).toArray()
             let length = [UInt8(state.count & 255), UInt8(state.count >> 8)]
             seeds.append([[0], entries(commands.prefix(count)), entries(own, head: 4)].flatMap(\.self))
@@ -195,6 +199,7 @@ extension StoreInput {
         let events: [StoreEvent] =
             [
                 .attached(lastStamp: 1, connections: [1]), .filter(name, .all), .message(message),
+                .keep(id: 1, message), .kept(id: 1), .forget(id: 1),
                 .resumed(connection: 1, MQTTInput.subscriptions),
                 .outcome(sequence: 1, .recorded(session: 1, serial: 1)),
             ] + store(after: 8).answers().map { .answer(id: 1, $0) }

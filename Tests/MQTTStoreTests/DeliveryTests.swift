@@ -195,10 +195,10 @@ import Testing
         #expect(store.answer(.retained(filters.map(\.filter))) == .tooManyRetained)
         #expect(store.summary.subscriptions == 0)
         let few = StoreCommand.subscribe(connection: 1, Array(filters.prefix(10)))
-        let estimate = store.machine.work(of: few)
+        let estimate = store.machine.work(of: few, from: store.sender(1).gateway)
         store.send(few)
         #expect(store.summary.subscriptions == 1)
-        #expect(estimate == 20_490)
+        #expect(estimate == 10 * (2_049 + 16))
         #expect(store.machine.work == estimate)
     }
 

@@ -6,7 +6,7 @@ import Testing
 @Suite struct SnapshotTests {
     @Test(arguments: 0..<12 as Range<UInt64>)
     func aMachineFromAnySnapshotBehavesLikeTheOriginal(seed: UInt64) throws {
-        let workload = Workload(seed: seed)
+        let workload = Workload(seed: seed, upgradeAt: seed < 4 ? .max : 40)
         let store = workload.store
         var snapshot = store.machine.snapshot
         for _ in 0..<250 {
@@ -15,6 +15,10 @@ import Testing
             try #require(StoreSummary(copy, listsShared: true) == store.summary)
             try #require(copy.approximateSnapshotSize == store.machine.approximateSnapshotSize)
             try #require(copy.queues.shared.mapValues(\.members) == store.machine.queues.shared.mapValues(\.members))
+            try #require(copy.room == store.machine.room)
+            var reader = StoreReader(copy, time: store.time, content: store.content)
+            let sessions = reader.answer(.sessions(SessionSelection()))
+            try #require(sessions == store.answer(.sessions(SessionSelection())))
             workload.step()
             copy.apply(store.log[store.log.count - 1], into: &effects)
             snapshot = store.machine.snapshot
@@ -36,20 +40,22 @@ import Testing
         for number in 1..<(store.machine.queues.sessions[StoredSession.wills]?.queue.next ?? 1) {
             store.send(.acknowledge(connection: StoreCommand.noConnection, number: number))
         }
-        var empty = StoreSummary()
+        store.finishJobs()
+        var empty = TestStore().summary
         empty.losses = store.summary.losses
         #expect(store.summary == empty)
         #expect(store.machine.approximateSnapshotSize == StoreMachine().approximateSnapshotSize)
         #expect(store.machine.queues.messages.liveIndices.isEmpty && store.machine.queues.index.interests.isEmpty)
         store.wait(seconds: 1_000)
+        store.finishJobs()
         #expect(store.machine.nextTimeout == nil)
     }
 
-    @Test func aTruncatedExtendedOrNewerSnapshotIsRefused() {
-        let workload = Workload(seed: 1)
+    @Test(arguments: [20, Int.max]) func aTruncatedExtendedOrNewerSnapshotIsRefused(upgradeAt: Int) {
+        let workload = Workload(seed: 1, upgradeAt: upgradeAt)
         for _ in 0..<40 { workload.step() }
         let bytes = workload.store.machine.snapshot.toArray()
-        let newer: [UInt8] = [2] + bytes.dropFirst()
+        let newer: [UInt8] = [3] + bytes.dropFirst()
         for damaged in bytes.indices.map({ Array(bytes[..<$0]) }) + [bytes + [0], newer] {
             #expect(throws: DecodingFailure.self) { try StoreMachine(snapshot: Bytes(damaged)) }
         }

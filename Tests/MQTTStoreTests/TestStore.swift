@@ -40,7 +40,9 @@ final class TestStore {
     var effects: [StoreEffect] = []
     var time = WallTime(milliseconds: 1_000_000)
 
-    init(_ change: ((inout StoreLimits) -> Void)? = nil) {
+    /// - Parameter rules: nil for version 1.
+    init(rules: StoreRules? = .second(), _ change: ((inout StoreLimits) -> Void)? = nil) {
+        if let rules { apply([StoreBatch([.upgrade(rules)])]) }
         guard let change else { return }
         var limits = StoreLimits()
         change(&limits)
@@ -71,6 +73,16 @@ final class TestStore {
     func wait(seconds: UInt64) {
         time.milliseconds += seconds * 1_000
         apply([])
+    }
+
+    /// Applies empty entries while the store asks for one, and returns the work of each.
+    @discardableResult func finishJobs() -> [Int] {
+        var work: [Int] = []
+        while let due = machine.nextTimeout, due <= time, work.count < 10_000 {
+            apply([])
+            work.append(machine.work)
+        }
+        return work
     }
 
     func sender(_ node: UInt16, process: UInt32? = nil) -> StoreBatch.Sender {

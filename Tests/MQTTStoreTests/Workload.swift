@@ -7,11 +7,15 @@ import QuorumQueue
 final class Workload {
     static let clients = ["a", "b", "c", "d"]
 
-    let store = TestStore()
+    let store = TestStore(rules: nil)
     private var random: SeededRandom
     private var serial: UInt64 = 0
 
-    init(seed: UInt64) { random = SeededRandom(seed: seed) }
+    private let upgradeAt: Int
+
+    /// - Parameter upgradeAt: the number of entries under version 1. The steps of version 2 are then so short that most
+    ///   jobs take several entries.
+    init(seed: UInt64, upgradeAt: Int = 40) { (random, self.upgradeAt) = (SeededRandom(seed: seed), upgradeAt) }
 
     private func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next(below: UInt64(values.count)))] }
 
@@ -29,6 +33,9 @@ final class Workload {
 
     func step() {
         store.time.milliseconds += random.next(below: 1_000)
+        guard store.log.count != upgradeAt else {
+            return store.apply([StoreBatch([.upgrade(.second(workPerStep: pick([1, 5, 40])))])])
+        }
         guard !random.oneIn(15) else { return store.apply([StoreBatch([leaderCommand()])]) }
         let client = pick(Workload.clients)
         let own = random.oneIn(12) ? nil : store.session(client)?.connection?.gateway.node.rawValue
@@ -87,7 +94,9 @@ final class Workload {
             (limits.retainedMessages, limits.dropsOverflow) = (pick([2, 9]), random.oneIn(2))
             return .configure(limits)
         case 1: return .discard(clientID: Bytes(client), stamp: pick([nil, 1, serial + 1]))
-        case 2: return .clearRetained(filter: Bytes("t/+"))
+        case 2:
+            guard store.machine.rules.isSecond else { return .clearRetained(filter: Bytes("t/+")) }
+            return .clearRetainedPart(filter: Bytes("t/+"), below: pick([nil, serial + 1]))
         case 3: return .acknowledge(connection: 0, number: store.machine.queues.sessions[0]?.queue.first ?? 0)
         case 4...7: return .restore(backupRecord(client))
         default: return .publish(connection: 0, packetID: 0, anyMessage())

@@ -79,6 +79,16 @@ import Testing
         #expect(map.nodeCount == 1 && map.slots.isEmpty)
     }
 
+    @Test func aLargeMapWithLongLevelsIsIndependentOfItsCopy() {
+        let keys = (0..<1_500).map { Bytes("\(String(repeating: "x", count: $0 % 20))\($0)/end") }
+        var map = TopicMap<Int>()
+        for (number, key) in keys.enumerated() { map.update(key) { $0 = number } }
+        let copy = map
+        for key in keys.dropFirst(100) { map.update(key) { $0 = nil } }
+        #expect(keys.map { copy[$0] } == Array(0..<1_500) && keys.compactMap { map[$0] } == Array(0..<100))
+        #expect(Set(copy.names(matching: Bytes("+/end")).map(copy.key)) == Set(keys) && map.nodeCount == 201)
+    }
+
     @Test func aTreeReusesTheSlotsOfRemovedMembers() {
         var tree = TopicTree()
         let kept = Bytes("a").withUnsafeBytes { tree.insert($0) }

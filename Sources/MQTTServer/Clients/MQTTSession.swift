@@ -304,6 +304,9 @@ final class MQTTSession {
         case .deleted: connection.fail(MQTTError(.administrativeAction, "the session has been deleted"))
         case .nodeLost:
             connection.fail(MQTTError(.unspecifiedError, "the MQTT store lost contact with this node for too long"))
+        case .blocked:
+            connection.fail(
+                MQTTError(.quotaExceeded, "a message that the client has not acknowledged blocks its session"))
         }
     }
 

@@ -57,6 +57,8 @@ final class StoreClient {
     private var completions = Ring<(sequence: UInt64, done: (StoreOutcome) -> Void)>()
     private var queries: [UInt64: Query] = [:]
     private var unsentQueries = Ring<UInt64>()
+    /// The large messages that the leader refers to in this epoch. All sessions that get one share its bytes.
+    private var kept: [UInt64: MQTTMessage] = [:]
     /// The last command that retains a message, and the last that ends a connection.
     private(set) var lastRetained: UInt64 = 0
     private(set) var lastDisconnect: UInt64 = 0
@@ -220,9 +222,24 @@ final class StoreClient {
                 delivery, delivery.item.state == .waiting && position < messages.count ? messages[position] : nil)
         case .progress(let connection, let number): host.storedSessions[connection]?.outbox.skip(through: number)
         case .answer(let id, let answer):
+            guard let answer = resolved(answer) else { return attach(to: node) }
             guard let asked = queries.removeValue(forKey: id) else { break }
             weight.queries -= StoreClient.overhead + asked.query.size
             asked.done(answer)
+        case .keep(let id, let message): kept[id] = message.compacted()
+        case .kept(let id):
+            guard let message = kept[id] else { return attach(to: node) }
+            messages.append(message)
+        case .forget(let id): kept[id] = nil
+        }
+    }
+
+    /// Returns nil if the answer refers to a message that this gateway does not keep.
+    private func resolved(_ answer: StoreAnswer) -> StoreAnswer? {
+        switch answer {
+        case .retained(let matches, var page): page.resolve(with: kept) ? .retained(matches, page) : nil
+        case .messages(var page): page.resolve(with: kept) ? .messages(page) : nil
+        default: answer
         }
     }
 
@@ -244,7 +261,10 @@ final class StoreClient {
 
     // MARK: The leader
 
-    private func setLink(_ new: Link) { (link, linkChangedAt) = (new, broker.now) }
+    private func setLink(_ new: Link) {
+        (link, linkChangedAt) = (new, broker.now)
+        if !isAttached { kept = [:] }
+    }
 
     private func attach(to node: NodeID) {
         guard group != nil, broker.node.isUp(node) else { return setLink(.detached) }

@@ -66,6 +66,10 @@ package enum StoreCommand: Hashable, Sendable {
     /// Ends a session, unless it has a connection with a higher stamp. An operator has no stamp.
     case discard(clientID: Bytes, stamp: UInt64?)
     case clearRetained(filter: Bytes)
+    /// The same in steps, with the feature `mqttStore2`. It is repeated while its outcome is `removedPart`.
+    ///
+    /// - Parameter below: nil at first, and then the `rest` of the previous outcome.
+    case clearRetainedPart(filter: Bytes, below: UInt64?)
     case restore(RestoreCommand)
     /// From the leader: a node's clients count as disconnected.
     case nodeLost(NodeID)
@@ -73,6 +77,8 @@ package enum StoreCommand: Hashable, Sendable {
     case nodeRestarted(NodeID, Incarnation)
     /// From the leader: a new copy of a message, which frees the entry that held it.
     case relocate(id: UInt64, MQTTMessage)
+    /// From the leader, with the feature `mqttStore2`: later commands follow these rules.
+    case upgrade(StoreRules)
 }
 
 extension StoreCommand {
@@ -122,6 +128,12 @@ extension StoreCommand {
         case .restore(let command):
             writer.write(UInt8(13))
             command.encode(into: &writer)
+        case .clearRetainedPart(let filter, let bound):
+            begin(14, bound ?? 0)
+            writer.put(filter)
+        case .upgrade(let rules):
+            writer.write(UInt8(35))
+            rules.encode(into: &writer)
         case .nodeLost(let node): begin(32, node.rawValue)
         case .nodeRestarted(let node, let incarnation):
             begin(33, node.rawValue)
@@ -158,9 +170,13 @@ extension StoreCommand {
             self = .discard(clientID: try reader.name(), stamp: stamp == 0 ? nil : stamp)
         case 12: self = .clearRetained(filter: try reader.filter())
         case 13: self = .restore(try RestoreCommand(decoding: &reader, in: source))
+        case 14:
+            let bound: UInt64 = try reader.number()
+            self = .clearRetainedPart(filter: try reader.filter(), below: bound == 0 ? nil : bound)
         case 32: self = .nodeLost(NodeID(try reader.number()))
         case 33: self = .nodeRestarted(NodeID(try reader.number()), Incarnation(try reader.number()))
         case 34: self = .relocate(id: try reader.number(), try reader.message(in: source))
+        case 35: self = .upgrade(try StoreRules(decoding: &reader))
         default: throw .invalid("MQTT store command")
         }
     }

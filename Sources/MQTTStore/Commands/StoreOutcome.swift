@@ -18,6 +18,8 @@ package enum StoreOutcome: Hashable, Sendable {
     /// The session remembers a QoS 2 message. A repetition of the message has the same session and serial number.
     case recorded(session: UInt64, serial: UInt64)
     case removed(count: Int)
+    /// The retained messages below the ID `rest` have not been examined yet.
+    case removedPart(count: Int, rest: UInt64)
 
     func encode(into writer: inout ByteWriter) {
         let (tag, fields): (UInt8, [UInt64]) =
@@ -31,6 +33,7 @@ package enum StoreOutcome: Hashable, Sendable {
             case .subscribed(let version, let through): (7, [version, through])
             case .recorded(let session, let serial): (8, [session, serial])
             case .removed(let count): (9, [UInt64(count)])
+            case .removedPart(let count, let rest): (10, [UInt64(count), rest])
             }
         writer.write(tag)
         for field in fields { writer.put(field) }
@@ -48,6 +51,7 @@ package enum StoreOutcome: Hashable, Sendable {
         case 7: self = .subscribed(filterVersion: try reader.number(), retainedThrough: try reader.number())
         case 8: self = .recorded(session: try reader.number(), serial: try reader.number())
         case 9: self = .removed(count: try reader.number())
+        case 10: self = .removedPart(count: try reader.number(), rest: try reader.number())
         default: throw .invalid("MQTT store outcome")
         }
     }
@@ -66,6 +70,8 @@ package enum CloseReason: UInt8, Sendable {
     case deleted
     /// The cluster could not reach the connection's node for too long.
     case nodeLost
+    /// An unacknowledged delivery has held up all later ones for too long. The store itself has changed nothing.
+    case blocked
 }
 
 /// What the leader has to do after an entry.
@@ -78,4 +84,6 @@ package enum StoreEffect: Hashable, Sendable {
     /// A connected session has new messages, or room for more deliveries.
     case ready(session: UInt64)
     case filterChanged(Bytes, Interest)
+    /// There was no room to retain a will or a QoS 0 message, whose publisher cannot be told.
+    case notRetained(topic: Bytes)
 }

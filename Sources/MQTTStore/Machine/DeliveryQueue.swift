@@ -20,9 +20,12 @@ package struct QueuedMessage: Hashable, Sendable {
     package internal(set) var qos: QoS
     package internal(set) var retain = false
     package internal(set) var state = State.waiting
+    /// Whether it is a retained message for a new subscription, which does not count towards the limits of publishers.
+    /// Only snapshots of version 2 carry this mark.
+    var isReplay = false
 
     func encode(into writer: inout ByteWriter) {
-        writer.write(qos.rawValue | (retain ? 4 : 0) | state.rawValue << 3)
+        writer.write(qos.rawValue | (retain ? 4 : 0) | state.rawValue << 3 | (isReplay ? 32 : 0))
         guard state == .waiting else { return }
         writer.put(message)
         writer.put(subscriptionID)
@@ -34,10 +37,10 @@ extension QueuedMessage {
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let flags = try reader.read(UInt8.self)
-        guard let qos = QoS(rawValue: flags & 3), let state = State(rawValue: flags >> 3) else {
+        guard let qos = QoS(rawValue: flags & 3), let state = State(rawValue: flags >> 3 & 3), flags < 64 else {
             throw .invalid("queued message")
         }
-        self.init(message: 0, qos: qos, retain: flags & 4 != 0, state: state)
+        self.init(message: 0, qos: qos, retain: flags & 4 != 0, state: state, isReplay: flags & 32 != 0)
         guard state == .waiting else { return }
         (message, subscriptionID) = (try reader.number(), try reader.number())
         guard subscriptionID <= Packet.maxRemainingLength || subscriptionID == QueuedMessage.severalIDs else {
@@ -52,13 +55,15 @@ package struct DeliveryQueue: Sendable {
     /// Only this many numbers from `first` on are sent to a client, so that their packet identifiers differ.
     package static let window: UInt64 = 1_024
 
-    private var items = Ring<QueuedMessage>()
+    private var items = QueueRows()
     /// The number of the oldest unfinished delivery, or `next` if there is none.
     package private(set) var first: UInt64 = 1
     /// An earlier connection may have sent the messages up to this number.
     package internal(set) var sentThrough: UInt64 = 0
     /// The number of unfinished deliveries.
     package private(set) var unfinished = 0
+    /// The number of rows that are marked as `isReplay`.
+    private(set) var replayed = 0
 
     package static func packetID(for number: UInt64) -> UInt16 { UInt16((number &- 1) % 65_535) + 1 }
 
@@ -66,6 +71,10 @@ package struct DeliveryQueue: Sendable {
     package var next: UInt64 { first + UInt64(items.count) }
     /// The rows that the queue holds, including finished deliveries behind an unfinished one.
     var count: Int { items.count }
+    /// Whether a delivery has finished before an earlier one.
+    package var hasGaps: Bool { unfinished < count }
+    /// The numbers that no earlier connection has sent.
+    var unsent: Range<UInt64> { min(max(first, sentThrough + 1), next)..<next }
 
     /// Nil unless the delivery is unfinished.
     package subscript(number: UInt64) -> QueuedMessage? {
@@ -77,6 +86,7 @@ package struct DeliveryQueue: Sendable {
     mutating func append(_ item: QueuedMessage) {
         items.append(item)
         if item.state != .done { unfinished += 1 }
+        if item.isReplay { replayed += 1 }
     }
 
     /// Changes the state of an unfinished delivery, and returns it as it was.
@@ -85,12 +95,11 @@ package struct DeliveryQueue: Sendable {
         items[Int(number - first)].state = state
         guard state == .done else { return item }
         unfinished -= 1
-        while items.first?.state == .done {
-            items.popFirst()
+        while let oldest = items.first, oldest.state == .done {
+            items.removeFirst()
             first += 1
+            if oldest.isReplay { replayed -= 1 }
         }
-        // An idle session keeps no buffer.
-        if items.isEmpty { items.removeAll() }
         return item
     }
 

@@ -75,23 +75,23 @@ extension StoreMachine {
     private mutating func add(_ content: MQTTMessage, storedAt: WallTime, at position: MessagePosition) -> StoredMessage
     {
         let message = queues.messages.add(content, at: position, time: min(storedAt, time))
-        if let expiry = message.expiresAt { scheduleSweep(for: expiry) }
+        if let expiry = message.expiresAt { sweep.schedule(for: expiry) }
         return message
     }
 
     private mutating func restore(_ item: QueuedMessage, for owner: RestoreCommand.QueueOwner) {
         guard let id = restoration.messages[item.message] else { return }
         var item = item
-        item.message = id
+        (item.message, item.isReplay) = (id, false)
         switch owner {
         case .session(let clientID):
             guard let number = queues.sessions.clients[clientID] else { return }
-            queues.messages.addReferences(to: id)
-            queues.append(item, to: number)
+            let length = queues.messages.addReferences(to: id)
+            queues.append(item, length: length, to: number)
         case .sharedSubscription(let filter):
             guard queues.shared[filter] != nil else { return }
-            queues.messages.addReferences(to: id)
-            queues.append(id, toShared: filter)
+            let length = queues.messages.addReferences(to: id)
+            queues.append(id, length: length, toShared: filter)
         }
     }
 }

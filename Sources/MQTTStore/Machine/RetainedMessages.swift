@@ -15,9 +15,6 @@ package struct RetainedMessages: Sendable {
     package var count: Int { topics.count }
     var nodeCount: Int { topics.nodeCount }
 
-    /// The IDs of all messages, oldest first. No filter matches all topics, because of those that begin with `$`.
-    var allMessages: [UInt64] { topics.slots.compactMap { topics[slot: $0] }.sorted() }
-
     /// The IDs of the messages whose topics match, oldest first.
     package func messages(matching filter: Bytes) -> [UInt64] {
         var work = 0
@@ -26,20 +23,26 @@ package struct RetainedMessages: Sendable {
 
     /// The same, but it also adds the cost of the search to `work`.
     func messages(matching filter: Bytes, work: inout Int) -> [UInt64] {
-        topics.names(matching: filter, work: &work).compactMap { topics[slot: $0] }.sorted()
+        var search = TopicTree.Search()
+        return messages(matching: filter, &search, limit: .max, work: &work).sorted()
     }
 
-    /// The cost of finding the messages for a filter.
-    func work(ofMatching filter: Bytes) -> Int {
-        var work = 0
-        _ = topics.names(matching: filter, work: &work)
-        return work
+    /// Continues a search for at most `limit` steps, and returns the IDs that it finds, in no particular order.
+    func messages(matching filter: Bytes, _ search: inout TopicTree.Search, limit: Int, work: inout Int) -> [UInt64] {
+        var slots: [Int] = []
+        work += topics.names(matching: filter, &search, limit: limit, into: &slots)
+        return slots.compactMap { topics[slot: $0] }
     }
 
-    /// All topics and their messages, in no particular order.
-    var entries: [(topic: Bytes, message: UInt64)] {
-        topics.slots.compactMap { slot in topics[slot: slot].map { (topics.key(at: slot), $0) } }
+    /// The cost of finding and queuing the messages for a filter, or at least `StoreWork.limit`.
+    func work(ofReplaying filter: Bytes) -> Int {
+        var (search, work) = (TopicTree.Search(), 0)
+        let found = messages(matching: filter, &search, limit: StoreWork.limit, work: &work)
+        return work + StoreWork.delivery * found.count
     }
+
+    /// The topic of a message that is retained.
+    func topic(of message: StoredMessage) -> Bytes { topics.key(at: Int(message.retainedSlot)) }
 
     subscript(topic: Bytes) -> UInt64? { topics[topic] }
 
@@ -53,29 +56,83 @@ package struct RetainedMessages: Sendable {
 
     /// Replaces or removes the message of a topic.
     mutating func set(_ message: StoredMessage?, on topic: Bytes, _ messages: inout StoredMessages) {
+        guard let message else {
+            if let id = topics[topic] { remove(id, &messages) }
+            return
+        }
         let replaced = topics.update(topic) { value in
-            defer { value = message?.id }
+            defer { value = message.id }
             return value
         }
-        if let message {
-            messages.addReferences(to: message.id)
-            (bytes, topicBytes) = (bytes + message.length, topicBytes + topic.count)
-        }
-        if let old = replaced.flatMap({ messages[$0] }) {
-            (bytes, topicBytes) = (bytes - old.length, topicBytes - topic.count)
-            messages.release(old.id)
-        }
+        bytes += messages.addReferences(to: message.id)
+        messages.setRetainedSlot(topics.slot(of: topic) ?? 0, of: message.id)
+        if let replaced { release(replaced, &messages) } else { topicBytes += topic.count }
     }
 
-    /// Removes the messages for which `isRemoved` holds, and returns their number.
-    mutating func remove(
-        matching filter: Bytes?, _ messages: inout StoredMessages, where isRemoved: (StoredMessage) -> Bool
-    ) -> Int {
-        let before = count
-        for slot in filter.map({ topics.names(matching: $0) }) ?? topics.slots {
-            guard let message = topics[slot: slot].flatMap({ messages[$0] }), isRemoved(message) else { continue }
-            set(nil, on: topics.key(at: slot), &messages)
+    private mutating func remove(_ id: UInt64, _ messages: inout StoredMessages) {
+        guard let message = messages[id] else { return }
+        topicBytes -= topic(of: message).count
+        topics.update(slot: Int(message.retainedSlot)) { $0 = nil }
+        release(id, &messages)
+    }
+
+    private mutating func release(_ id: UInt64, _ messages: inout StoredMessages) {
+        messages.setRetainedSlot(0, of: id)
+        bytes -= messages.release(id)
+    }
+
+    // MARK: Removing many messages
+
+    /// One step of a removal.
+    struct Part {
+        var removed = 0
+        var work = 0
+        /// The messages below this ID have not been examined. Nil after the last step.
+        var rest: UInt64?
+    }
+
+    /// Removes all messages that a filter matches, unless that takes more work than `limit`.
+    mutating func remove(matching filter: Bytes, _ messages: inout StoredMessages, limit: Int) -> Part {
+        var (search, part) = (TopicTree.Search(), Part())
+        let found = self.messages(matching: filter, &search, limit: limit, work: &part.work)
+        guard search.isFinished, found.count <= limit / StoreWork.topic else {
+            part.rest = messages.lastID + 1
+            return part
         }
-        return before - count
+        for id in found { remove(id, &messages) }
+        return Part(removed: found.count, work: part.work + StoreWork.topic * found.count)
+    }
+
+    /// Examines the messages below an ID until the work reaches `limit`, and removes those that are selected.
+    ///
+    /// It goes by ID, because the order of the topics differs between replicas, and downwards, so that new messages do
+    /// not prolong it.
+    ///
+    /// - Parameter filter: nil for all topics.
+    mutating func remove(
+        below bound: UInt64, matching filter: Bytes? = nil, _ messages: inout StoredMessages, limit: Int,
+        where isSelected: (StoredMessage) -> Bool = { _ in true }
+    ) -> Part {
+        var (part, selected) = (Part(), [UInt64]())
+        for message in messages.messages(below: bound) {
+            guard part.work < limit else {
+                part.rest = message.id + 1
+                break
+            }
+            part.work += 1
+            guard message.retainedSlot != 0, isSelected(message) else { continue }
+            part.work += StoreWork.topic
+            if let filter {
+                let topic = topic(of: message)
+                part.work += StoreWork.scan(topic.count)
+                guard topic.withUnsafeBytes({ name in filter.withUnsafeBytes { Topic.matches($0, name) } }) else {
+                    continue
+                }
+            }
+            selected.append(message.id)
+        }
+        for id in selected { remove(id, &messages) }
+        part.removed = selected.count
+        return part
     }
 }

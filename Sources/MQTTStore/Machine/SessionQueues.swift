@@ -31,35 +31,79 @@ package struct SessionQueues: Sendable {
     var effects: [StoreEffect] = []
     /// See `StoreMachine.work`.
     var work = 0
+    var rules = StoreRules.first
+    /// The references of ended sessions and shared subscriptions that have not been released yet.
+    var abandoned: [UInt64] = []
+    /// The sessions of lost nodes that may still hold messages of shared subscriptions.
+    var returning = Ring<UInt64>()
 
-    /// The rows of all queues, which `StoreLimits.totalQueuedMessages` bounds.
+    /// The rows of all queues.
     var rows: Int { sessions.rows + sharedBacklog }
+    /// Whether `cleanUp` has something to do.
+    var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty }
+
+    /// Adds work that version 1 does not count. Its count decides how many sessions an entry ends, and must not change.
+    mutating func charge(_ added: Int) {
+        if rules.isSecond { work += added }
+    }
+
+    /// Continues what ended connections and sessions have left, until the work of the entry reaches `limit`.
+    mutating func cleanUp(until limit: Int) {
+        while work < limit, let number = returning.popFirst() {
+            work += StoreWork.lookup
+            returnBorrowed(of: number)
+            if returning.isEmpty { returning.removeAll() }
+        }
+        while work < limit, let message = abandoned.popLast() {
+            work += StoreWork.delivery
+            messages.release(message)
+            if abandoned.isEmpty { abandoned = [] }
+        }
+    }
+
+    private mutating func abandon(_ message: UInt64) {
+        losses.abandoned += 1
+        if rules.isSecond { abandoned.append(message) } else { messages.release(message) }
+    }
 
     // MARK: Queues
 
     /// Appends a message to a session's queue, which takes over one reference to it.
     ///
     /// - Parameter filter: the shared subscription that the message comes from.
-    mutating func append(_ item: QueuedMessage, to number: UInt64, from filter: Bytes? = nil) {
+    mutating func append(_ item: QueuedMessage, length: Int, to number: UInt64, from filter: Bytes? = nil) {
         let isConnected = sessions.update(number) { session in
             if let filter { session.borrowed[session.queue.next] = filter }
             session.queue.append(item)
+            session.queuedBytes += length
             return session.connection != nil
         }
         if isConnected == true || number == StoredSession.wills { effects.append(.ready(session: number)) }
     }
 
+    /// Appends retained messages to the queue of a connected session.
+    mutating func append(_ replay: RetainedReplay, to number: UInt64) {
+        guard !replay.items.isEmpty else { return }
+        sessions.update(number) { session in
+            for item in replay.items {
+                session.queuedBytes += messages.addReferences(to: item.message)
+                session.queue.append(item)
+            }
+        }
+        effects.append(.ready(session: number))
+    }
+
     /// Moves a delivery on to a later state, and releases its message.
     mutating func advance(_ delivery: UInt64, of number: UInt64, to state: QueuedMessage.State) {
-        let change = sessions.update(number) { session in
-            (
-                item: session.queue.advance(delivery, to: state),
-                filter: state == .done ? session.borrowed.removeValue(forKey: delivery) : nil,
-                prefetch: session.connection == nil ? nil : session.sharedPrefetch
+        let change = sessions.update(number) { session -> (filter: Bytes?, prefetch: Int?)? in
+            guard let item = session.queue.advance(delivery, to: state) else { return nil }
+            if item.state == .waiting { session.queuedBytes -= messages.release(item.message) }
+            return (
+                state == .done ? session.borrowed.removeValue(forKey: delivery) : nil,
+                session.connection == nil ? nil : session.sharedPrefetch
             )
         }
-        guard let change, let item = change.item else { return }
-        if item.state == .waiting { messages.release(item.message) }
+        guard let change = change ?? nil else { return }
         if state == .done { effects.append(.ready(session: number)) }
         guard let filter = change.filter, let held = shared[filter]?.members[number] else { return }
         shared[filter]?.members[number] = held - 1
@@ -82,11 +126,13 @@ package struct SessionQueues: Sendable {
         if !message.isKeptForSessions { filters.removeAll { !hasConnectedMember($0) } }
         let count = recipients.count + filters.count
         work += count
+        charge((StoreWork.delivery - 1) * count)
         // When the whole store is full, clients that keep up must not suffer from those that do not.
         let limit = count <= totalRoom ? limits.queuedMessages : min(limits.queuedMessages, Int(DeliveryQueue.window))
         recipients.removeAll { recipient in
-            sessions.read(recipient.session) { $0.queue.count >= limit || (count > totalRoom && $0.connection == nil) }
-                ?? true
+            sessions.read(recipient.session) {
+                $0.queue.count - $0.queue.replayed >= limit || (count > totalRoom && $0.connection == nil)
+            } ?? true
         }
         filters.removeAll { shared[$0]?.queue.count ?? limit >= limit }
         let full = count - recipients.count - filters.count
@@ -98,45 +144,46 @@ package struct SessionQueues: Sendable {
                 message: message.id, subscriptionID: recipient.subscriptionID,
                 qos: min(message.qos, recipient.options.qos),
                 retain: message.retain && recipient.options.retainAsPublished)
-            append(item, to: recipient.session)
+            append(item, length: message.length, to: recipient.session)
         }
-        for filter in filters { append(message.id, toShared: filter) }
+        for filter in filters { append(message.id, length: message.length, toShared: filter) }
         return (count, full)
     }
 
-    /// Removes the expired messages at the front of the queues that nobody reads. A connected client's gateway skips
-    /// expired messages itself.
+    // MARK: Expiry
+
+    /// Removes the expired messages at the front of an offline session's unsent ones, until the work reaches `limit`.
     ///
-    /// - Returns: when the next of the remaining first messages expires.
-    mutating func expire() -> WallTime? {
-        var next: WallTime?
-        func isExpired(_ message: StoredMessage?) -> Bool {
-            guard let expiry = message?.expiresAt else { return false }
-            if expiry >= time { next = min(next ?? expiry, expiry) }
-            return expiry < time
-        }
-        for number in sessions.clients.values {
-            guard let range = sessions.read(number, { $0.connection == nil ? $0.queue.unsent : nil }) ?? nil else {
-                continue
+    /// - Returns: when the first remaining one expires.
+    mutating func expire(inSession number: UInt64, until limit: Int) -> WallTime? {
+        var (removed, allowed) = (0, (limit - work) / StoreWork.lookup + 1)
+        let expiry = sessions.update(number) { session -> WallTime? in
+            guard session.connection == nil else { return nil }
+            for delivery in session.queue.unsent {
+                guard let item = session.queue[delivery], item.state == .waiting else { continue }
+                let expiry = messages[item.message]?.expiresAt
+                guard let expiry, expiry < time, allowed > 0 else { return expiry }
+                _ = session.queue.advance(delivery, to: .done)
+                session.queuedBytes -= messages.release(item.message)
+                (removed, allowed) = (removed + 1, allowed - 1)
             }
-            for delivery in range {
-                guard let item = sessions.read(number, { $0.queue[delivery] }) ?? nil, item.state == .waiting else {
-                    continue
-                }
-                guard isExpired(messages[item.message]) else { break }
-                losses.expired += 1
-                sessions.update(number) { _ = $0.queue.advance(delivery, to: .done) }
-                messages.release(item.message)
-            }
+            return nil
         }
-        for filter in shared.keys {
-            while let first = shared[filter]?.queue.first, isExpired(messages[first]) {
-                _ = takeFirst(of: filter)
-                losses.expired += 1
-                messages.release(first)
-            }
+        losses.expired += UInt64(removed)
+        charge(StoreWork.lookup * (1 + removed))
+        return expiry ?? nil
+    }
+
+    /// The same for a shared subscription.
+    mutating func expire(inShared filter: Bytes, until limit: Int) -> WallTime? {
+        defer { charge(StoreWork.lookup) }
+        while let first = shared[filter]?.queue.first, let expiry = messages[first]?.expiresAt {
+            guard expiry < time, work < limit else { return expiry }
+            _ = takeFirst(of: filter)
+            losses.expired += 1
+            messages.release(first)
         }
-        return next
+        return nil
     }
 
     // MARK: Subscriptions
@@ -144,6 +191,7 @@ package struct SessionQueues: Sendable {
     /// Adds or replaces a subscription.
     mutating func subscribe(_ subscription: MQTTSubscription, for number: UInt64) {
         let filter = subscription.filter
+        charge(StoreWork.topic)
         let isNew = sessions.update(number) { $0.subscriptions.updateValue(subscription, forKey: filter) == nil }
         if isNew == true { count(filter, by: 1) }
         guard subscription.isShared else { return note(index.set(subscription, for: filter, of: number)) }
@@ -167,27 +215,28 @@ package struct SessionQueues: Sendable {
     mutating func unsubscribe(_ filter: Bytes, for number: UInt64) {
         guard sessions.update(number, { $0.subscriptions.removeValue(forKey: filter) != nil }) == true else { return }
         count(filter, by: -1)
+        charge(StoreWork.topic)
         guard Topic.isShared(filter) else { return note(index.set(nil, for: filter, of: number)) }
         shared[filter]?.members[number] = nil
-        shared[filter]?.unlist(number)
+        unlist(number, from: filter)
         guard shared[filter]?.members.isEmpty == true, let ended = shared.removeValue(forKey: filter) else { return }
-        for message in ended.queue { messages.release(message) }
+        for message in ended.queue { abandon(message) }
         sharedBacklog -= ended.queue.count
-        losses.abandoned += UInt64(ended.queue.count)
+        charge(StoreWork.scan(ended.queue.count))
         note(index.setShared(filter, exists: false))
     }
 
     /// Removes an offline session with all that it holds.
     mutating func remove(_ number: UInt64) {
+        returnBorrowed(of: number)
         for subscription in sessions[number]?.sortedSubscriptions ?? [] {
             unsubscribe(subscription.filter, for: number)
         }
         guard let session = sessions.remove(number) else { return }
         for delivery in session.queue.first..<session.queue.next {
-            guard let item = session.queue[delivery], item.state == .waiting else { continue }
-            losses.abandoned += 1
-            messages.release(item.message)
+            if let item = session.queue[delivery], item.state == .waiting { abandon(item.message) }
         }
+        charge(StoreWork.connection + StoreWork.scan(session.queue.count))
         if let will = session.will { messages.release(will.message) }
     }
 
@@ -203,7 +252,8 @@ package struct SessionQueues: Sendable {
     // MARK: Shared subscriptions
 
     /// Appends a message to a shared subscription that exists, which takes over one reference to it.
-    mutating func append(_ message: UInt64, toShared filter: Bytes) {
+    mutating func append(_ message: UInt64, length: Int, toShared filter: Bytes) {
+        shared[filter]?.bytes += length
         shared[filter]?.queue.append(message)
         sharedBacklog += 1
         dispatch(filter)
@@ -221,7 +271,13 @@ package struct SessionQueues: Sendable {
         shared[filter, default: SharedSubscription()].members[number] = held
     }
 
-    private func sharedFilters(of number: UInt64) -> [Bytes] {
+    private mutating func unlist(_ number: UInt64, from filter: Bytes) {
+        charge(StoreWork.scan(shared[filter]?.ready.count ?? 0))
+        shared[filter]?.unlist { $0 == number }
+    }
+
+    func sharedFilters(of number: UInt64) -> [Bytes] {
+        guard !shared.isEmpty else { return [] }
         let filters = sessions.read(number) { $0.subscriptions.keys.filter(Topic.isShared) }
         return (filters ?? []).sorted { $0.precedes($1) }
     }
@@ -239,47 +295,73 @@ package struct SessionQueues: Sendable {
         dispatch(filter)
     }
 
-    /// Returns the messages of a session that has just disconnected to its shared subscriptions. A QoS 2 message that
-    /// may have been sent stays, because it must not reach a second client (MQTT-4.8.2-4).
+    /// Takes a session that has just disconnected out of the turns of its shared subscriptions.
     mutating func suspendShared(of number: UInt64) {
-        for filter in sharedFilters(of: number) { shared[filter]?.unlist(number) }
-        let borrowed = sessions.update(number) { session in
+        for filter in sharedFilters(of: number) { unlist(number, from: filter) }
+        returnBorrowed(of: number)
+    }
+
+    /// The same for the sessions of a lost node. `cleanUp` returns their messages, and none goes to another of them.
+    mutating func suspendShared(ofLost numbers: [UInt64]) {
+        let lost = Set(numbers)
+        for filter in Set(numbers.flatMap(sharedFilters)) {
+            work += shared[filter]?.ready.count ?? 0
+            shared[filter]?.unlist(where: lost.contains)
+        }
+        for number in numbers where sessions.read(number, { $0.borrowed.isEmpty }) == false { returning.append(number) }
+    }
+
+    /// Returns the messages of an offline session to their shared subscriptions. A QoS 2 message that may have been
+    /// sent stays, because it must not reach a second client (MQTT-4.8.2-4).
+    mutating func returnBorrowed(of number: UInt64) {
+        let borrowed = sessions.update(number) { session -> [(key: UInt64, value: Bytes)] in
+            guard session.connection == nil else { return [] }
             defer { session.borrowed = [:] }
             return session.borrowed.sorted { $0.key > $1.key }
         }
+        charge(StoreWork.sharedMessage * (borrowed?.count ?? 0))
         var filters: [Bytes] = []
         for (delivery, filter) in borrowed ?? [] where shared[filter] != nil {
             if shared[filter]?.members[number] != nil { shared[filter]?.members[number] = 0 }
-            let returned = sessions.update(number) { session -> QueuedMessage? in
+            let returned = sessions.update(number) { session -> StoredMessage? in
                 guard let item = session.queue[delivery], item.state == .waiting,
-                    item.qos != .exactlyOnce || delivery > session.queue.sentThrough
+                    item.qos != .exactlyOnce || delivery > session.queue.sentThrough,
+                    let message = messages[item.message]
                 else { return nil }
-                return session.queue.advance(delivery, to: .done)
+                _ = session.queue.advance(delivery, to: .done)
+                session.queuedBytes -= message.length
+                return message
             }
-            guard let item = returned ?? nil else { continue }
-            shared[filter]?.queue.prepend(item.message)
+            guard let message = returned ?? nil else { continue }
+            shared[filter]?.queue.prepend(message.id)
+            shared[filter]?.bytes += message.length
             sharedBacklog += 1
             if !filters.contains(filter) { filters.append(filter) }
         }
         for filter in filters { dispatch(filter) }
     }
 
-    private mutating func takeFirst(of filter: Bytes) -> UInt64? {
-        guard let first = shared[filter]?.queue.popFirst() else { return nil }
-        if shared[filter]?.queue.isEmpty == true { shared[filter]?.queue.removeAll() }
+    private mutating func takeFirst(of filter: Bytes) -> StoredMessage? {
+        guard let index = shared.index(forKey: filter), let id = shared.values[index].queue.popFirst() else {
+            return nil
+        }
+        let message = messages[id]
+        if shared.values[index].queue.isEmpty { shared.values[index].queue.removeAll() }
+        shared.values[index].bytes -= message?.length ?? 0
         sharedBacklog -= 1
-        return first
+        charge(StoreWork.sharedMessage)
+        return message
     }
 
     /// Hands the waiting messages to the members that have room, one each in turn.
     private mutating func dispatch(_ filter: Bytes) {
-        while let member = shared[filter]?.ready.first, let id = takeFirst(of: filter) {
-            guard let message = messages[id], !message.isExpired(at: time),
+        while let member = shared[filter]?.ready.first, let message = takeFirst(of: filter) {
+            guard !message.isExpired(at: time),
                 let (subscription, prefetch) = sessions.read(member, { ($0.subscriptions[filter], $0.sharedPrefetch) }),
                 let subscription
             else {
                 losses.expired += 1
-                messages.release(id)
+                messages.release(message.id)
                 continue
             }
             let held = (shared[filter]?.members[member] ?? 0) + 1
@@ -287,14 +369,10 @@ package struct SessionQueues: Sendable {
             shared[filter]?.ready.popFirst()
             if held < prefetch { shared[filter]?.ready.append(member) }
             let item = QueuedMessage(
-                message: id, subscriptionID: subscription.identifier, qos: min(message.qos, subscription.options.qos),
+                message: message.id, subscriptionID: subscription.identifier,
+                qos: min(message.qos, subscription.options.qos),
                 retain: message.retain && subscription.options.retainAsPublished)
-            append(item, to: member, from: filter)
+            append(item, length: message.length, to: member, from: filter)
         }
     }
-}
-
-extension DeliveryQueue {
-    /// The numbers that no connection has sent.
-    fileprivate var unsent: Range<UInt64> { min(max(first, sentThrough + 1), next)..<next }
 }

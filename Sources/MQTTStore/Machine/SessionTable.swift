@@ -18,8 +18,10 @@ package struct SessionTable: Sendable {
     var lastNumber: UInt64 = 0
     /// The sum of `StoredSession.baseSize`.
     private(set) var size = StoredSession(clientID: Bytes()).baseSize
-    /// The rows of all queues.
-    private(set) var rows = 0
+    /// The sum of `StoredSession.connectionSize`.
+    private(set) var connectionSize = StoredSession(clientID: Bytes()).connectionSize
+    /// The rows of all queues, and those of them that are marked as `isReplay`.
+    private(set) var (rows, replayed) = (0, 0)
     /// The unfinished deliveries of all sessions.
     package private(set) var unfinished = 0
 
@@ -93,19 +95,21 @@ package struct SessionTable: Sendable {
     }
 
     private struct Footprint {
-        var (size, rows, unfinished) = (0, 0, 0)
+        var (size, connectionSize, rows, replayed, unfinished) = (0, 0, 0, 0, 0)
         var deadline: WallTime?
 
         init() {}
 
         init(_ session: borrowing StoredSession) {
             (size, rows, unfinished) = (session.baseSize, session.queue.count, session.queue.unfinished)
-            deadline = session.deadline
+            (connectionSize, replayed, deadline) = (session.connectionSize, session.queue.replayed, session.deadline)
         }
     }
 
     private mutating func account(_ after: Footprint, replacing before: Footprint) {
         size += after.size - before.size
+        connectionSize += after.connectionSize - before.connectionSize
+        replayed += after.replayed - before.replayed
         rows += after.rows - before.rows
         unfinished += after.unfinished - before.unfinished
     }

@@ -11,10 +11,13 @@ package struct SharedSubscription: Sendable {
     var ready = Ring<UInt64>()
     /// The IDs of the waiting messages.
     package internal(set) var queue = Ring<UInt64>()
+    /// Their size.
+    var bytes = 0
 
-    mutating func unlist(_ session: UInt64) {
+    /// Takes members out of `ready`.
+    mutating func unlist(where isLeaving: (UInt64) -> Bool) {
         for _ in 0..<ready.count {
-            if let member = ready.popFirst(), member != session { ready.append(member) }
+            if let member = ready.popFirst(), !isLeaving(member) { ready.append(member) }
         }
     }
 }

@@ -5,16 +5,8 @@ import QuorumQueue
 /// The replicated state of one virtual host's MQTT clients: sessions, shared subscriptions, wills and retained
 /// messages. The bytes of messages stay in the entries that brought them.
 package struct StoreMachine: Sendable {
-    /// The estimated size from which the store takes nothing new. A snapshot may have 256 MiB.
-    static let capacity = 192 << 20
-    /// How far beyond its capacity the store lets existing sessions grow.
-    private static let reserve = 16 << 20
-    /// The work of about ten milliseconds. One unit is a recipient of a message, or a step of a search.
-    package static let workLimit = 65_536
     /// The most wills and session expiries that one entry handles, so that a lost node does not stall the others.
     private static let deadlinesPerEntry = 1_000
-    /// The least time between two searches for expired messages, in seconds.
-    private static let sweepInterval: UInt32 = 10
 
     package internal(set) var appliedIndex = LogIndex.zero
     package internal(set) var limits = StoreLimits()
@@ -26,43 +18,32 @@ package struct StoreMachine: Sendable {
     /// The batches that could not be decoded to their end.
     package internal(set) var faults: UInt64 = 0
     var restoration = Restoration()
-    var lastSweep = WallTime.zero
-    /// When expired messages are next removed; nil if no message is known to expire.
-    var nextSweep: WallTime?
+    var sweep = ExpirySweep()
     package var planted = BugSwitch<MQTTBug>()
 
     package init() {}
 
     package var time: WallTime { queues.time }
-    /// The work that the last entry has caused, apart from that which its size bounds.
+    package var rules: StoreRules { queues.rules }
+    /// The work that the last entry has caused, in the units of ``StoreWork``, apart from that which its size bounds.
     package var work: Int { queues.work }
 
     package var nextTimeout: WallTime? {
-        guard let deadline = queues.sessions.nextDeadline else { return nextSweep }
-        return min(deadline, nextSweep ?? deadline)
+        guard !queues.needsCleanUp, sweep.position == nil else { return time }
+        guard let deadline = queues.sessions.nextDeadline else { return sweep.nextStart }
+        return min(deadline, sweep.nextStart ?? deadline)
     }
 
     package var approximateSnapshotSize: Int {
-        256 + queues.sessions.size + queues.subscriptionSize + 8 * queues.rows + 32 * queues.messages.count
-            + retained.topicBytes + 8 * retained.count
+        256 + queues.sessions.size + queues.subscriptionSize + 8 * (queues.rows + queues.abandoned.count)
+            + StoredMessage.snapshotSize * queues.messages.count + retained.topicBytes + 8 * retained.count
     }
 
-    /// The bytes that may still be added. A level of a topic takes far more memory than space in a snapshot.
-    var room: Int {
-        StoreMachine.capacity - approximateSnapshotSize - 128 * (queues.index.nodeCount + retained.nodeCount)
-    }
-
-    /// Estimates the work of applying a command now.
-    package func work(of command: StoreCommand) -> Int {
-        switch command {
-        case .publish(_, _, _, let message?): message.withTopic(queues.index.subscriberCount)
-        case .subscribe(_, let subscriptions):
-            subscriptions.reduce(0) { work, one in
-                work > RetainedMessages.searchLimit || one.isShared
-                    ? work : work + retained.work(ofMatching: one.filter)
-            }
-        default: 0
-        }
+    /// The bytes that may still be added before messages are refused; negative while the reserves are in use. A level
+    /// of a topic takes far more memory than space in a snapshot.
+    package var room: Int {
+        rules.capacity - approximateSnapshotSize - 128 * (queues.index.nodeCount + retained.nodeCount)
+            + min(queues.sessions.connectionSize, rules.connectionShare)
     }
 
     // MARK: Entries
@@ -76,12 +57,15 @@ package struct StoreMachine: Sendable {
         if entry.header.kind == .commands {
             do { try applyBatches(of: entry) } catch { faults += 1 }
         }
-        let limit = work + StoreMachine.workLimit
+        let start = work
         for _ in 0..<StoreMachine.deadlinesPerEntry {
-            guard work < limit, let session = queues.sessions.takeDue(at: time) else { break }
+            guard work < start + StoreWork.limit, let session = queues.sessions.takeDue(at: time) else { break }
             meetDeadline(of: session)
         }
-        if let nextSweep, nextSweep <= time { sweep() }
+        // The sweep comes last, because it must not expire a message that is still to be returned.
+        let limit = rules.isSecond ? start + rules.workPerStep : .max
+        queues.cleanUp(until: limit)
+        sweep.run(&queues, &retained, until: limit)
     }
 
     private mutating func applyBatches(of entry: Entry) throws(DecodingFailure) {
@@ -128,6 +112,7 @@ package struct StoreMachine: Sendable {
         case .nodeLost(let node): disconnectClients(of: node)
         case .nodeRestarted(let node, let incarnation): noteProcess(incarnation, of: node)
         case .relocate(let id, let message): queues.messages.relocate(id, length: message.bytes.count, to: position)
+        case .upgrade(let new): if new.version > rules.version { queues.rules = new }
         default: faults += 1
         }
     }
@@ -167,15 +152,16 @@ package struct StoreMachine: Sendable {
             guard let session = isWill ? StoredSession.wills : session(of: connection, on: gateway) else { break }
             queues.advance(number, of: session, to: .done)
         case .discard(let clientID, let stamp): return discard(clientID, stamp: stamp)
-        case .clearRetained(let filter):
-            return .removed(count: retained.remove(matching: filter, &queues.messages) { _ in true })
+        case .clearRetained(let filter): return clearRetained(filter, below: nil, limit: .max)
+        case .clearRetainedPart(let filter, let bound):
+            return clearRetained(filter, below: bound, limit: rules.workPerStep)
         case .restore(let command): return restore(command, at: position)
-        case .nodeLost, .nodeRestarted, .relocate: faults += 1
+        case .nodeLost, .nodeRestarted, .relocate, .upgrade: faults += 1
         }
         return .done
     }
 
-    private func session(of connection: UInt64, on gateway: GatewayID) -> UInt64? {
+    func session(of connection: UInt64, on gateway: GatewayID) -> UInt64? {
         gateways.records[gateway]?.sessions[connection]
     }
 
@@ -189,12 +175,11 @@ package struct StoreMachine: Sendable {
         if let stamp = existing.flatMap({ queues.sessions.read($0) { $0.stamp } }), stamp > request.stamp {
             return .superseded(stamp: stamp)
         }
-        // A returning client is what empties a full store.
-        guard room > (existing == nil ? 0 : request.will == nil ? .min : -StoreMachine.reserve) else {
-            return .quotaExceeded
-        }
+        guard hasRoom(for: request, isReturning: existing != nil) else { return .quotaExceeded }
+        queues.charge(StoreWork.connection)
         if let number = existing {
             disconnect(number, publishesWill: true, sentThrough: nil, reason: .takenOver)
+            queues.returnBorrowed(of: number)
             meetDeadline(of: number)
             if request.cleanStart { end(number) }
             existing = queues.sessions.clients[request.clientID]
@@ -220,12 +205,25 @@ package struct StoreMachine: Sendable {
         return .connected(connection: connection.number, isPresent: existing != nil)
     }
 
+    private func hasRoom(for request: SessionRequest, isReturning: Bool) -> Bool {
+        // A returning client is what empties a full store.
+        if isReturning && request.will == nil { return true }
+        if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionShare {
+            return true
+        }
+        return room > -(isReturning ? rules.reserve : rules.sessionReserve)
+    }
+
     /// Takes a session offline, if it has a connection.
     ///
-    /// - Parameter sentThrough: nil if the gateway has not said what it has sent.
-    private mutating func disconnect(_ number: UInt64, publishesWill: Bool, sentThrough: UInt64?, reason: CloseReason?)
-    {
+    /// - Parameters:
+    ///   - sentThrough: nil if the gateway has not said what it has sent.
+    ///   - suspendsShared: false if the caller suspends its shared subscriptions.
+    private mutating func disconnect(
+        _ number: UInt64, publishesWill: Bool, sentThrough: UInt64?, reason: CloseReason?, suspendsShared: Bool = true
+    ) {
         guard let connection = queues.sessions.read(number, { $0.connection }) ?? nil else { return }
+        queues.charge(StoreWork.connection)
         let now = time
         queues.sessions.update(number) { session in
             let sent = min(sentThrough ?? session.queue.first + DeliveryQueue.window - 1, session.queue.next - 1)
@@ -235,8 +233,8 @@ package struct StoreMachine: Sendable {
         if !publishesWill { cancelWill(of: number) }
         gateways.records[connection.gateway]?.sessions[connection.number] = nil
         queues.effects.append(.closed(connection, session: number, reason: reason))
-        queues.suspendShared(of: number)
-        if queues.messages.expiringCount > 0 { scheduleSweep(for: time) }
+        if suspendsShared { queues.suspendShared(of: number) }
+        if queues.messages.expiringCount > 0 { sweep.schedule(for: time) }
     }
 
     private mutating func discard(_ clientID: Bytes, stamp: UInt64?) -> StoreOutcome {
@@ -250,9 +248,13 @@ package struct StoreMachine: Sendable {
     }
 
     private mutating func disconnectClients(of node: NodeID) {
-        for number in gateways.sessions(on: node) {
-            disconnect(number, publishesWill: !planted(.losesWills), sentThrough: nil, reason: .nodeLost)
+        let numbers = gateways.sessions(on: node)
+        for number in numbers {
+            disconnect(
+                number, publishesWill: !planted(.losesWills), sentThrough: nil, reason: .nodeLost,
+                suspendsShared: !rules.isSecond)
         }
+        if rules.isSecond { queues.suspendShared(ofLost: numbers) }
     }
 
     /// Ends the earlier processes of a node when a newer one appears.
@@ -287,46 +289,45 @@ package struct StoreMachine: Sendable {
         guard let will = queues.sessions.update(number, { $0.will.take() }) ?? nil,
             let message = queues.messages.restart(will.message, at: time)
         else { return }
-        _ = distribute(message, topic: will.topic, isEmpty: will.isEmpty, from: number, isAtomic: false)
-        queues.append(QueuedMessage(message), to: StoredSession.wills)
+        _ = distribute(message, topic: will.topic, isEmpty: will.isEmpty, from: number, isAtomic: false, isWill: true)
+        queues.append(QueuedMessage(message), length: message.length, to: StoredSession.wills)
     }
 
     // MARK: Subscribing
 
     /// Adds all subscriptions or none, and queues their retained messages.
     private mutating func subscribe(_ subscriptions: [MQTTSubscription], for number: UInt64) -> StoreOutcome {
-        var replay: [QueuedMessage] = []
-        var size = 0
-        let allowed = limits.queuedMessages + limits.retainedMessages - (queues.sessions[number]?.queue.count ?? 0)
+        var (replay, size) = (RetainedReplay(), 0)
+        let (queued, replayed) = queues.sessions.read(number) { ($0.queue.count, $0.queue.replayed) } ?? (0, 0)
+        let allowed = min(
+            limits.queuedMessages + limits.retainedMessages - queued, limits.totalQueuedMessages - queues.rows, room / 8
+        )
         let limit = work + RetainedMessages.searchLimit
         for subscription in subscriptions {
             let isNew = queues.sessions.read(number) { $0.subscriptions[subscription.filter] == nil } ?? true
             if isNew { size += 16 + subscription.filter.count }
             guard !subscription.isShared, subscription.options.wantsRetained(isNew: isNew) else { continue }
             guard work <= limit else { return .quotaExceeded }
-            for id in retained.messages(matching: subscription.filter, work: &queues.work) {
-                guard let message = queues.messages[id], !message.isExpired(at: time) else { continue }
-                replay.append(
-                    QueuedMessage(
-                        message: id, subscriptionID: subscription.identifier,
-                        qos: min(message.qos, subscription.options.qos), retain: true))
-            }
-            guard replay.isEmpty || replay.count <= min(allowed, queueRoom) else { return .quotaExceeded }
+            let ids = retained.messages(matching: subscription.filter, work: &queues.work)
+            replay.add(ids, for: subscription, in: queues)
+            guard replay.items.count <= max(0, allowed) + replayed else { return .quotaExceeded }
         }
-        guard size == 0 || size <= room else { return .quotaExceeded }
+        let matched = replay.items.count
+        let scanned = queues.sessions.read(number) { replay.removeUnsent(in: $0.queue) }
+        queues.charge(StoreWork.delivery * matched + (scanned ?? 0))
+        guard replay.items.count <= max(0, allowed), size == 0 || size <= room + rules.sessionReserve else {
+            return .quotaExceeded
+        }
         for subscription in subscriptions { queues.subscribe(subscription, for: number) }
-        for item in replay {
-            queues.messages.addReferences(to: item.message)
-            queues.append(item, to: number)
-        }
-        let last = replay.isEmpty ? nil : queues.sessions.read(number) { $0.queue.next - 1 }
+        queues.append(replay, to: number)
+        let last = matched == 0 ? nil : queues.sessions.read(number) { $0.queue.next - 1 }
         return .subscribed(filterVersion: queues.index.version, retainedThrough: last ?? 0)
     }
 
     // MARK: Publishing
 
-    /// How many more rows all queues may have.
-    var queueRoom: Int { min(limits.totalQueuedMessages - queues.rows, room / 8) }
+    /// How many more rows publishers may add to all queues.
+    var queueRoom: Int { min(limits.totalQueuedMessages - queues.rows + queues.sessions.replayed, room / 8) }
 
     private mutating func publishOnce(
         _ message: MQTTMessage?, _ packetID: UInt16, _ checksum: UInt32, _ number: UInt64, _ position: MessagePosition
@@ -335,7 +336,7 @@ package struct StoreMachine: Sendable {
         if let known = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil, known.checksum == checksum {
             return .recorded(session: number, serial: known.serial)
         }
-        guard room > -StoreMachine.reserve else { return .quotaExceeded }
+        guard room > -rules.reserve else { return .quotaExceeded }
         // The client may repeat a refused message, so no session must have it.
         if let message, publish(message, from: number, at: position, isAtomic: true) == .quotaExceeded {
             return .quotaExceeded
@@ -359,10 +360,17 @@ package struct StoreMachine: Sendable {
 
     /// Gives a message to its subscribers, and retains it if it asks for that.
     private mutating func distribute(
-        _ message: StoredMessage, topic: Bytes, isEmpty: Bool, from session: UInt64?, isAtomic: Bool
+        _ message: StoredMessage, topic: Bytes, isEmpty: Bool, from session: UInt64?, isAtomic: Bool,
+        isWill: Bool = false
     ) -> StoreOutcome {
         let fits = !message.retain || isEmpty || mayRetain(message, on: topic)
+        if message.retain { queues.charge(StoreWork.topic) }
         if !fits { queues.losses.overflowed += 1 }
+        if !fits && (isWill || message.qos == .atMostOnce) {
+            // Nobody will send it again, so the earlier message is outdated (MQTT 5.0, section 3.3.1.3).
+            if rules.isSecond { retained.set(nil, on: topic, &queues.messages) }
+            queues.effects.append(.notRetained(topic: topic))
+        }
         guard fits || !isAtomic else { return .quotaExceeded }
         let (recipients, full) = queues.route(
             message, topic: topic, from: session, limits: limits, totalRoom: queueRoom,
@@ -371,7 +379,7 @@ package struct StoreMachine: Sendable {
         if message.retain && fits && !(isRefused && isAtomic) {
             retained.set(isEmpty ? nil : message, on: topic, &queues.messages)
         }
-        if let expiry = message.expiresAt { scheduleSweep(for: expiry) }
+        if let expiry = message.expiresAt { sweep.schedule(for: expiry) }
         return isRefused || !fits ? .quotaExceeded : recipients == 0 ? .notFound : .done
     }
 
@@ -380,23 +388,15 @@ package struct StoreMachine: Sendable {
             && (room > 0 || retained[topic] != nil)
     }
 
-    // MARK: Message expiry
-
-    mutating func scheduleSweep(for expiry: WallTime) {
-        let due = max(expiry + 1, lastSweep + StoreMachine.sweepInterval)
-        nextSweep = min(nextSweep ?? due, due)
-    }
-
-    private mutating func sweep() {
-        (lastSweep, nextSweep) = (time, nil)
-        var next = queues.expire()
-        let now = time
-        let removed = retained.remove(matching: nil, &queues.messages) { message in
-            guard let expiry = message.expiresAt else { return false }
-            if expiry >= now { next = min(next ?? expiry, expiry) }
-            return expiry < now
-        }
-        queues.losses.expired += UInt64(removed)
-        if let next { scheduleSweep(for: next) }
+    /// - Parameter bound: where an earlier part has stopped; nil for the first part.
+    private mutating func clearRetained(_ filter: Bytes, below bound: UInt64?, limit: Int) -> StoreOutcome {
+        let part =
+            if let bound {
+                retained.remove(below: bound, matching: filter, &queues.messages, limit: limit)
+            } else {
+                retained.remove(matching: filter, &queues.messages, limit: limit)
+            }
+        queues.charge(part.work)
+        return part.rest.map { .removedPart(count: part.removed, rest: $0) } ?? .removed(count: part.removed)
     }
 }

@@ -3,15 +3,13 @@ import QuorumQueue
 
 // Equal states have equal snapshots. Indexes and totals are not encoded, but computed again.
 extension StoreMachine {
-    private static let snapshotVersion: UInt8 = 1
-
     package func encodeSnapshot(into writer: inout ByteWriter) {
-        writer.write(StoreMachine.snapshotVersion)
+        rules.encode(into: &writer)
         let losses = queues.losses
         for number in [
             appliedIndex.rawValue, time.milliseconds, lastStamp, faults, losses.expired, losses.overflowed,
-            losses.abandoned, lastSweep.milliseconds, nextSweep?.milliseconds ?? 0, queues.index.version,
-            queues.sessions.lastNumber,
+            losses.abandoned, sweep.lastStart.milliseconds, sweep.nextStart?.milliseconds ?? 0,
+            queues.index.version, queues.sessions.lastNumber,
         ] {
             writer.put(number)
         }
@@ -27,11 +25,26 @@ extension StoreMachine {
             writer.put(Array(shared.value.ready)) { $0.put($1) }
             writer.put(Array(shared.value.queue)) { $0.put($1) }
         }
-        writer.put(retained.entries.sorted { $0.topic.precedes($1.topic) }) {
-            $0.put($1.topic)
-            $0.put($1.message)
-        }
+        encodeRetained(into: &writer)
         restoration.encode(into: &writer)
+        guard rules.isSecond else { return }
+        writer.put(queues.abandoned) { $0.put($1) }
+        writer.put(Array(queues.returning)) { $0.put($1) }
+        sweep.encodePosition(into: &writer)
+    }
+
+    /// Version 1 orders them by topic. Version 2 orders them by ID, for which the topics need not be in memory at once.
+    private func encodeRetained(into writer: inout ByteWriter) {
+        let entries = queues.messages.messages(after: 0).lazy.filter { $0.retainedSlot != 0 }
+            .map { (topic: retained.topic(of: $0), id: $0.id) }
+        func write(_ entries: some Sequence<(topic: Bytes, id: UInt64)>) {
+            writer.put(retained.count)
+            for (topic, id) in entries {
+                writer.put(topic)
+                writer.put(id)
+            }
+        }
+        if rules.isSecond { write(entries) } else { write(entries.sorted { $0.topic.precedes($1.topic) }) }
     }
 
     /// Treats its input as untrusted: every reference must be to something that the snapshot holds.
@@ -41,13 +54,13 @@ extension StoreMachine {
     }
 
     private mutating func decode(_ reader: inout ByteReader) throws(DecodingFailure) {
-        guard try reader.read(UInt8.self) == StoreMachine.snapshotVersion else { throw .invalid("snapshot version") }
+        queues.rules = try StoreRules(decoding: &reader)
         (appliedIndex, queues.time) = (LogIndex(try reader.number()), try reader.time())
         (lastStamp, faults) = (try reader.number(), try reader.number())
         (queues.losses.expired, queues.losses.overflowed) = (try reader.number(), try reader.number())
-        (queues.losses.abandoned, lastSweep) = (try reader.number(), try reader.time())
-        let sweep = try reader.time()
-        nextSweep = sweep == .zero ? nil : sweep
+        (queues.losses.abandoned, sweep.lastStart) = (try reader.number(), try reader.time())
+        let nextSweep = try reader.time()
+        sweep.nextStart = nextSweep == .zero ? nil : nextSweep
         let filterVersion: UInt64 = try reader.number()
         queues.sessions.lastNumber = try reader.number()
         limits = try StoreLimits(decoding: &reader)
@@ -57,13 +70,19 @@ extension StoreMachine {
         try decodeSharedSubscriptions(&reader)
         for _ in 0..<(try reader.count()) {
             let topic = try reader.topic()
-            guard let message = queues.messages[try reader.number()], retained[topic] == nil else {
-                throw .invalid("retained message")
-            }
+            guard let message = queues.messages[try reader.number()], message.retainedSlot == 0,
+                retained[topic] == nil
+            else { throw .invalid("retained message") }
             retained.set(message, on: topic, &queues.messages)
         }
         restoration = try Restoration(decoding: &reader)
         for id in restoration.messages.values { try queues.messages.restoreReference(to: id) }
+        if rules.isSecond {
+            queues.abandoned = try reader.numbers()
+            for id in queues.abandoned { try queues.messages.restoreReference(to: id) }
+            for number in try reader.numbers() { queues.returning.append(number) }
+            try sweep.decodePosition(&reader)
+        }
         try queues.messages.finishDecoding()
         guard reader.isAtEnd else { throw .invalid("bytes after the snapshot") }
         (queues.index.version, queues.effects) = (filterVersion, [])
@@ -73,7 +92,7 @@ extension StoreMachine {
         var previous: UInt64?
         for _ in 0..<(try reader.count()) {
             let number: UInt64 = try reader.number()
-            let session = try StoredSession(decoding: &reader)
+            var session = try StoredSession(decoding: &reader)
             let isValid =
                 previous.map { number > $0 && queues.sessions.clients[session.clientID] == nil }
                 ?? (number == StoredSession.wills && session.connection == nil && session.subscriptions.isEmpty)
@@ -87,7 +106,7 @@ extension StoreMachine {
             if let will = session.will { try queues.messages.restoreReference(to: will.message) }
             for delivery in session.queue.first..<session.queue.next {
                 guard let item = session.queue[delivery], item.state == .waiting else { continue }
-                try queues.messages.restoreReference(to: item.message)
+                session.queuedBytes += try queues.messages.restoreReference(to: item.message)
             }
             queues.sessions.insert(session, as: number)
             queues.restoreSubscriptions(of: session, number)
@@ -105,7 +124,7 @@ extension StoreMachine {
             }
             for _ in 0..<(try reader.count()) {
                 let message: UInt64 = try reader.number()
-                try queues.messages.restoreReference(to: message)
+                shared.bytes += try queues.messages.restoreReference(to: message)
                 shared.queue.append(message)
                 queues.sharedBacklog += 1
             }

@@ -3,6 +3,9 @@ package import Primitives
 
 /// A message whose bytes are in an entry of the log.
 package struct StoredMessage: Hashable, Sendable {
+    /// The estimated size of one in a snapshot.
+    static var snapshotSize: Int { 32 }
+
     package let id: UInt64
     package fileprivate(set) var index: LogIndex
     package internal(set) var storedAt: WallTime
@@ -11,6 +14,8 @@ package struct StoredMessage: Hashable, Sendable {
     fileprivate let size: UInt32
     /// The sessions, wills and topics that refer to it. A message without references no longer exists.
     fileprivate(set) var references: UInt32 = 0
+    /// The slot of the topic on which it is retained, or 0. It differs between replicas, and is not in snapshots.
+    fileprivate(set) var retainedSlot: Int32 = 0
     /// The expiry interval, in seconds.
     let expiry: UInt32?
     package let qos: QoS
@@ -70,8 +75,8 @@ struct MessagePosition {
 /// The messages that the store refers to, and the entries that hold them. Each message is stored once, however many
 /// sessions wait for it.
 ///
-/// Both tables are sorted arrays, whose dead rows are removed once they are the majority. Plain arrays are cheap to
-/// copy for a snapshot, and yield the live entries without sorting.
+/// Both tables are sorted arrays, whose dead rows are removed once they are the majority. Arrays are cheap to copy for
+/// a snapshot, and yield the live entries without sorting.
 package struct StoredMessages: Sendable {
     private struct EntryUse {
         let index: LogIndex
@@ -80,7 +85,7 @@ package struct StoredMessages: Sendable {
         var liveBytes: UInt32 = 0
     }
 
-    private var rows: [StoredMessage] = []
+    private var rows = PagedArray<StoredMessage>()
     private var entries: [EntryUse] = []
     private var liveEntries = 0
     private(set) var lastID: UInt64 = 0
@@ -96,7 +101,14 @@ package struct StoredMessages: Sendable {
 
     /// The messages above an ID, in ascending order.
     package func messages(after id: UInt64) -> some Sequence<StoredMessage> {
-        rows[rows.partitioningIndex { $0.id > id }...].lazy.filter { $0.references > 0 }
+        let first = rows.indices.partitioningIndex { rows[$0].id > id }
+        return (first..<rows.count).lazy.map { [rows] in rows[$0] }.filter { $0.references > 0 }
+    }
+
+    /// The messages below an ID, in descending order.
+    func messages(below id: UInt64) -> some Sequence<StoredMessage> {
+        let end = rows.indices.partitioningIndex { rows[$0].id >= id }
+        return (0..<end).reversed().lazy.map { [rows] in rows[$0] }.filter { $0.references > 0 }
     }
 
     package var liveIndices: [ClosedRange<LogIndex>] {
@@ -117,7 +129,7 @@ package struct StoredMessages: Sendable {
     }
 
     private func position(of id: UInt64) -> Int? {
-        let position = rows.partitioningIndex { $0.id >= id }
+        let position = rows.indices.partitioningIndex { rows[$0].id >= id }
         return position < rows.count && rows[position].id == id && rows[position].references > 0 ? position : nil
     }
 
@@ -143,19 +155,29 @@ package struct StoredMessages: Sendable {
         return row
     }
 
-    mutating func addReferences(_ added: Int = 1, to id: UInt64) {
-        if let position = position(of: id) { rows[position].references += UInt32(added) }
+    /// Returns the length of the message.
+    @discardableResult mutating func addReferences(_ added: Int = 1, to id: UInt64) -> Int {
+        guard let position = position(of: id) else { return 0 }
+        rows[position].references += UInt32(added)
+        return rows[position].length
     }
 
-    mutating func release(_ id: UInt64) {
-        guard let position = position(of: id) else { return }
+    /// Returns the length of the message.
+    @discardableResult mutating func release(_ id: UInt64) -> Int {
+        guard let position = position(of: id) else { return 0 }
         rows[position].references -= 1
-        guard rows[position].references == 0 else { return }
+        let row = rows[position]
+        guard row.references == 0 else { return row.length }
         count -= 1
-        if rows[position].expiry != nil { expiringCount -= 1 }
-        bytes -= rows[position].length
-        unpin(rows[position])
+        if row.expiry != nil { expiringCount -= 1 }
+        bytes -= row.length
+        unpin(row)
         if rows.count > 2 * count + 64 { rows = rows.filter { $0.references > 0 } }
+        return row.length
+    }
+
+    mutating func setRetainedSlot(_ slot: Int, of id: UInt64) {
+        if let position = position(of: id) { rows[position].retainedSlot = Int32(slot) }
     }
 
     /// Starts the expiry interval of a will, which counts from its publication.
@@ -201,7 +223,7 @@ extension StoredMessages {
             $0.put($1.size)
         }
         writer.put(count)
-        for row in rows where row.references > 0 { row.encode(into: &writer) }
+        for row in messages(after: 0) { row.encode(into: &writer) }
     }
 
     /// Every message starts with one reference, which `finishDecoding` takes back.
@@ -223,20 +245,22 @@ extension StoredMessages {
             row.references = 1
             entries[entry].liveBytes += row.size
             bytes += row.length
+            if row.expiry != nil { expiringCount += 1 }
             rows.append(row)
         }
         guard entries.allSatisfy({ $0.liveBytes > 0 }) else { throw .invalid("entry without messages") }
-        (count, liveEntries, expiringCount) = (rows.count, entries.count, rows.count { $0.expiry != nil })
+        (count, liveEntries) = (rows.count, entries.count)
     }
 
-    /// Counts a reference that a snapshot holds.
-    mutating func restoreReference(to id: UInt64) throws(DecodingFailure) {
+    /// Counts a reference that a snapshot holds, and returns the length of its message.
+    @discardableResult mutating func restoreReference(to id: UInt64) throws(DecodingFailure) -> Int {
         guard let position = position(of: id) else { throw .invalid("reference to a missing message") }
         rows[position].references += 1
+        return rows[position].length
     }
 
     mutating func finishDecoding() throws(DecodingFailure) {
-        guard rows.allSatisfy({ $0.references > 1 }) else { throw .invalid("message without references") }
+        guard rows.indices.allSatisfy({ rows[$0].references > 1 }) else { throw .invalid("message without references") }
         for position in rows.indices { rows[position].references -= 1 }
     }
 }

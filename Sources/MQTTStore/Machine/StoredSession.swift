@@ -22,7 +22,7 @@ package struct StoredSession: Sendable {
     /// The session expiry interval, in seconds.
     package internal(set) var expiry: UInt32 = 0
     var stamp: UInt64 = 0
-    var receiveMaximum = UInt16.max
+    package internal(set) var receiveMaximum = UInt16.max
     /// Nil while the client is offline.
     package internal(set) var connection: ConnectionID?
     /// When the client last connected or disconnected.
@@ -30,6 +30,8 @@ package struct StoredSession: Sendable {
     package internal(set) var will: StoredWill?
     package internal(set) var subscriptions: [Bytes: MQTTSubscription] = [:]
     package internal(set) var queue = DeliveryQueue()
+    /// The size of the messages that the queue refers to.
+    var queuedBytes = 0
     /// The shared subscriptions from which deliveries came, by delivery number.
     var borrowed: [UInt64: Bytes] = [:]
     /// The QoS 2 messages that the client has published and not released, by packet identifier.
@@ -51,6 +53,11 @@ package struct StoredSession: Sendable {
 
     /// The estimated size in a snapshot, without the subscriptions and the queue.
     var baseSize: Int { 64 + clientID.count + user.count + (will?.topic.count ?? 0) + 16 * incoming.count }
+
+    /// The part of the store's estimated size that belongs to `StoreRules.connectionShare`.
+    var connectionSize: Int {
+        (expiry == 0 ? baseSize : will?.topic.count ?? 0) + (will == nil ? 0 : StoredMessage.snapshotSize)
+    }
 }
 
 extension StoredSession {

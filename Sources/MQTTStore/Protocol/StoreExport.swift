@@ -125,7 +125,9 @@ extension StoreReader {
         let lastMessage = cursor.lastMessage
         let items = Array(waiting.lazy.filter { $1.message <= lastMessage }.prefix(StoreReader.deliveriesPerRecord))
         guard let last = items.last else { return true }
-        RestoreCommand.deliveries(owner, position: Int(cursor.written), items.map(\.1)).encode(into: &page)
+        var deliveries = items.map(\.1)
+        for index in deliveries.indices { deliveries[index].isReplay = false }
+        RestoreCommand.deliveries(owner, position: Int(cursor.written), deliveries).encode(into: &page)
         (cursor.last, cursor.written) = (last.0, cursor.written + UInt64(items.count))
         return items.count < StoreReader.deliveriesPerRecord
     }

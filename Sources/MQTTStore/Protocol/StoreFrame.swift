@@ -83,6 +83,7 @@ package struct StoreDelivery: Hashable, Sendable {
     ) {
         (self.connection, self.number, self.item) = (connection, number, item)
         (self.item.message, self.isDuplicate, self.age) = (UInt64(position), isDuplicate, age)
+        self.item.isReplay = false
     }
 }
 
@@ -107,6 +108,12 @@ package enum StoreEvent: Hashable, Sendable {
     /// A connection has been sent all of its deliveries up to this number.
     case progress(connection: UInt64, number: UInt64)
     case answer(id: UInt64, StoreAnswer)
+    /// A large message that the gateway keeps until `forget` or the end of the epoch, so that all of its sessions share
+    /// one copy. This and the next two are sent only by stores of version 2.
+    case keep(id: UInt64, MQTTMessage)
+    /// Stands for a `message` event with a message that the gateway keeps.
+    case kept(id: UInt64)
+    case forget(id: UInt64)
 
     package func encode(into writer: inout ByteWriter) {
         func begin(_ tag: UInt8, _ number: some BinaryInteger) {
@@ -149,6 +156,11 @@ package enum StoreEvent: Hashable, Sendable {
         case .answer(let id, let answer):
             begin(12, id)
             answer.encode(into: &writer)
+        case .keep(let id, let message):
+            begin(13, id)
+            writer.put(message.bytes)
+        case .kept(let id): begin(14, id)
+        case .forget(let id): begin(15, id)
         }
     }
 
@@ -177,6 +189,9 @@ package enum StoreEvent: Hashable, Sendable {
                     age: try reader.number()))
         case 11: self = .progress(connection: try reader.number(), number: try reader.number())
         case 12: self = .answer(id: try reader.number(), try StoreAnswer(decoding: &reader, in: source))
+        case 13: self = .keep(id: try reader.number(), try reader.message(in: source))
+        case 14: self = .kept(id: try reader.number())
+        case 15: self = .forget(id: try reader.number())
         default: throw .invalid("MQTT store event")
         }
     }

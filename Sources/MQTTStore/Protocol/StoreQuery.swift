@@ -72,23 +72,54 @@ package struct MessagePage: Hashable, Sendable {
         package let age: UInt64
     }
 
+    /// A message that the gateway keeps (see `StoreEvent.keep`).
+    struct Reference: Hashable, Sendable {
+        let id: UInt64
+        let age: UInt64
+    }
+
     /// One element for each of the first IDs of the list. It is nil if the message is gone or has expired.
     package var messages: [Message?] = []
+    /// The elements that are nil only until `resolve` is called, by position.
+    var references: [Int: Reference] = [:]
+
+    /// Fills in the messages that the gateway keeps, and returns false if one is missing.
+    package mutating func resolve(with kept: [UInt64: MQTTMessage]) -> Bool {
+        for (position, reference) in references {
+            guard let content = kept[reference.id] else { return false }
+            messages[position] = Message(content: content, age: reference.age)
+        }
+        references = [:]
+        return true
+    }
 
     fileprivate func encode(into writer: inout ByteWriter) {
-        writer.put(messages) { writer, message in
-            writer.put(message != nil)
-            guard let message else { return }
-            writer.put(message.content.bytes)
-            writer.put(message.age)
+        writer.put(messages.indices) { writer, position in
+            if let message = messages[position] {
+                writer.write(UInt8(1))
+                writer.put(message.content.bytes)
+                writer.put(message.age)
+            } else if let reference = references[position] {
+                writer.write(UInt8(2))
+                writer.put(reference.id)
+                writer.put(reference.age)
+            } else {
+                writer.write(UInt8(0))
+            }
         }
     }
 }
 
 extension MessagePage {
     fileprivate init(decoding reader: inout ByteReader, in source: Bytes) throws(DecodingFailure) {
-        messages = try reader.list { reader throws(DecodingFailure) in
-            try reader.flag() ? Message(content: reader.message(in: source), age: reader.number()) : nil
+        for position in 0..<(try reader.count()) {
+            messages.append(nil)
+            switch try reader.read(UInt8.self) {
+            case 0: break
+            case 1: messages[position] = Message(content: try reader.message(in: source), age: try reader.number())
+            case 2: references[position] = Reference(id: try reader.number(), age: try reader.number())
+            default: throw .invalid("page of messages")
+            }
         }
     }
 }
@@ -125,10 +156,10 @@ package enum StoreAnswer: Hashable, Sendable {
             writer.write(UInt8(4))
             page.encode(into: &writer)
         case .summary(let summary):
-            writer.write(UInt8(5))
+            writer.write(UInt8(summary.room == nil ? 5 : 8))
             summary.encode(into: &writer)
         case .sessions(let sessions, let matching):
-            writer.write(UInt8(6))
+            writer.write(UInt8(sessions.first?.queuedBytes == nil ? 6 : 9))
             writer.put(sessions) { $1.encode(into: &$0) }
             writer.put(matching)
         case .export(let page, let next):
@@ -150,8 +181,13 @@ package enum StoreAnswer: Hashable, Sendable {
             self = .retained(matches, try MessagePage(decoding: &reader, in: source))
         case 3: self = .tooManyRetained
         case 4: self = .messages(try MessagePage(decoding: &reader, in: source))
-        case 5: self = .summary(try StoreSummary(decoding: &reader))
-        case 6: self = .sessions(try reader.list(SessionSummary.init(decoding:)), matching: try reader.number())
+        case let tag where tag == 5 || tag == 8:
+            self = .summary(try StoreSummary(decoding: &reader, hasSizes: tag == 8))
+        case let tag where tag == 6 || tag == 9:
+            let sessions = try reader.list { reader throws(DecodingFailure) in
+                try SessionSummary(decoding: &reader, hasSize: tag == 9)
+            }
+            self = .sessions(sessions, matching: try reader.number())
         case 7:
             self = .export(
                 try reader.readSlice(of: source), next: try reader.flag() ? ExportCursor(decoding: &reader) : nil)

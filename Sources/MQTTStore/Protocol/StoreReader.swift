@@ -9,14 +9,20 @@ package struct StoreReader {
     let machine: StoreMachine
     private let time: WallTime
     let content: (StoredMessage) -> MQTTMessage?
+    private let share: (StoredMessage) -> Bool
     /// The entries that have to be read, after `answer` has returned nil.
     package internal(set) var missing: [LogIndex] = []
-    /// The cost of its searches, in the units of `StoreMachine.workLimit`.
+    /// The cost of its answers, in the units of ``StoreWork``.
     package private(set) var work = 0
 
-    /// - Parameter content: returns nil if the message's entry is not in memory.
-    package init(_ machine: StoreMachine, time: WallTime, content: @escaping (StoredMessage) -> MQTTMessage?) {
-        (self.machine, self.time, self.content) = (machine, time, content)
+    /// - Parameters:
+    ///   - content: returns nil if the message's entry is not in memory.
+    ///   - share: returns whether the gateway keeps the message, so that a page needs only a reference to it.
+    package init(
+        _ machine: StoreMachine, time: WallTime, content: @escaping (StoredMessage) -> MQTTMessage?,
+        share: @escaping (StoredMessage) -> Bool = { _ in false }
+    ) {
+        (self.machine, self.time, self.content, self.share) = (machine, time, content, share)
     }
 
     /// Returns nil if entries have to be read first.
@@ -33,22 +39,24 @@ package struct StoreReader {
         }
     }
 
+    /// Answers a `retained` query whose search has finished.
+    package mutating func answer(_ search: RetainedSearch) -> StoreAnswer {
+        search.matches.map { answer($0) } ?? .tooManyRetained
+    }
+
     private mutating func retained(_ filters: [Bytes]) -> StoreAnswer {
-        var matches: [RetainedMatch] = []
-        for (position, filter) in filters.enumerated() {
-            guard work <= RetainedMessages.searchLimit else { return .tooManyRetained }
-            matches += machine.retained.messages(matching: filter, work: &work).map {
-                RetainedMatch(message: $0, filter: position)
-            }
-            guard matches.count <= 2 * max(machine.limits.retainedMessages, machine.retained.count) else {
-                return .tooManyRetained
-            }
+        guard !filters.isEmpty else {
+            // No filter matches all topics, because of those that begin with `$`.
+            let all = machine.queues.messages.messages(after: 0).lazy.filter { $0.retainedSlot != 0 }
+            return answer(all.map { RetainedMatch(message: $0.id, filter: 0) })
         }
-        if filters.isEmpty {
-            matches = machine.retained.allMessages.map { RetainedMatch(message: $0, filter: 0) }
-            work += matches.count
-        }
-        if filters.count > 1 { matches.sort { ($0.message, $0.filter) < ($1.message, $1.filter) } }
+        var search = RetainedSearch(filters, in: machine)
+        work += search.proceed(limit: .max)
+        return answer(search)
+    }
+
+    private mutating func answer(_ matches: [RetainedMatch]) -> StoreAnswer {
+        work += matches.count
         return .retained(matches, page(of: matches.lazy.map(\.message)))
     }
 
@@ -59,12 +67,16 @@ package struct StoreReader {
         missing = []
         for id in ids {
             guard size < StoreReader.pageSize else { break }
+            work += StoreWork.lookup
             guard let message = machine.queues.messages[id], !message.isExpired(at: time) else {
                 if missing.isEmpty { page.messages.append(nil) }
                 continue
             }
             size += 16 + message.length
-            if missing.isEmpty, let content = content(message) {
+            if missing.isEmpty && share(message) {
+                page.references[page.messages.count] = MessagePage.Reference(id: id, age: message.age(at: time))
+                page.messages.append(nil)
+            } else if missing.isEmpty, let content = content(message) {
                 page.messages.append(MessagePage.Message(content: content, age: message.age(at: time)))
             } else if missing.last != message.index {
                 missing.append(message.index)
@@ -74,10 +86,11 @@ package struct StoreReader {
     }
 
     private mutating func sessions(_ selection: SessionSelection) -> StoreAnswer {
-        let table = machine.queues.sessions
+        let (table, hasSize) = (machine.queues.sessions, machine.rules.isSecond)
         guard !selection.isExact else {
             let found = table.clients[selection.prefix].flatMap { table[$0] }
-            return .sessions(found.map { [SessionSummary($0, isDetailed: true)] } ?? [], matching: found == nil ? 0 : 1)
+            let page = found.map { [SessionSummary($0, isDetailed: true, hasSize: hasSize)] } ?? []
+            return .sessions(page, matching: page.count)
         }
         let prefix = selection.prefix.toArray()
         var rows: [(clientID: Bytes, number: UInt64, backlog: Int)] = []
@@ -86,14 +99,20 @@ package struct StoreReader {
         for (clientID, number) in table.clients where clientID.withUnsafeBytes({ $0.starts(with: prefix) }) {
             matching += 1
             guard selection.after.precedes(clientID) else { continue }
-            let backlog = selection.ordersByBacklog ? table.read(number) { $0.queue.unfinished } : nil
+            let backlog: Int? =
+                switch selection.order {
+                case .clientID: nil
+                case .mostMessages: table.read(number) { $0.queue.unfinished }
+                case .mostBytes: table.read(number) { $0.queuedBytes }
+                }
             rows.append((clientID, number, backlog ?? 0))
         }
         let page = rows.least(selection.limit) {
             $0.backlog == $1.backlog ? $0.clientID.precedes($1.clientID) : $0.backlog > $1.backlog
         }
         return .sessions(
-            page.compactMap { row in table[row.number].map { SessionSummary($0, isDetailed: false) } },
+            page.compactMap { row in table[row.number].map { SessionSummary($0, isDetailed: false, hasSize: hasSize) }
+            },
             matching: matching)
     }
 }

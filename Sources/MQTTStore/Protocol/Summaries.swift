@@ -9,6 +9,8 @@ package struct StoreSummary: Hashable, Sendable {
         package let members: Int
         /// The messages that no member holds.
         package let waiting: Int
+        /// Their size; nil for a store of version 1.
+        package let waitingBytes: Int?
     }
 
     /// The most shared subscriptions that a summary lists.
@@ -20,6 +22,8 @@ package struct StoreSummary: Hashable, Sendable {
     package var (retained, retainedBytes) = (0, 0)
     /// The size of all stored messages, and of the log entries that hold them.
     package var (messageBytes, logBytes) = (0, 0)
+    /// See `StoreMachine.room`. It is not negative. It is nil for a store of version 1, whose answers lack it.
+    package var room: Int?
     package var losses = StoreLosses()
     /// The shared subscriptions with the longest backlogs.
     package var shared: [Shared] = []
@@ -34,11 +38,16 @@ package struct StoreSummary: Hashable, Sendable {
         (sharedSubscriptions, queued) = (queues.shared.count, queues.sessions.unfinished + queues.sharedBacklog)
         (retained, retainedBytes) = (machine.retained.count, machine.retained.bytes)
         (messageBytes, logBytes, losses) = (queues.messages.bytes, queues.messages.pinnedBytes, queues.losses)
+        let hasSizes = machine.rules.isSecond
+        room = hasSizes ? max(0, machine.room) : nil
         guard listsShared else { return }
-        shared = queues.shared.lazy.map { Shared(filter: $0, members: $1.members.count, waiting: $1.queue.count) }
-            .least(StoreSummary.sharedLimit) {
-                $0.waiting == $1.waiting ? $0.filter.precedes($1.filter) : $0.waiting > $1.waiting
-            }
+        let all = queues.shared.lazy.map {
+            Shared(
+                filter: $0, members: $1.members.count, waiting: $1.queue.count, waitingBytes: hasSizes ? $1.bytes : nil)
+        }
+        shared = all.least(StoreSummary.sharedLimit) {
+            $0.waiting == $1.waiting ? $0.filter.precedes($1.filter) : $0.waiting > $1.waiting
+        }
     }
 
     private static var counts: [WritableKeyPath<StoreSummary, Int>] {
@@ -55,21 +64,32 @@ package struct StoreSummary: Hashable, Sendable {
             $0.put($1.filter)
             $0.put($1.members)
             $0.put($1.waiting)
+            if let bytes = $1.waitingBytes { $0.put(bytes) }
         }
+        if let room { writer.put(room) }
     }
 
-    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader, hasSizes: Bool) throws(DecodingFailure) {
         for count in StoreSummary.counts { self[keyPath: count] = try reader.number() }
         (losses.expired, losses.overflowed) = (try reader.number(), try reader.number())
         losses.abandoned = try reader.number()
         shared = try reader.list { reader throws(DecodingFailure) in
-            Shared(filter: try reader.name(), members: try reader.number(), waiting: try reader.number())
+            Shared(
+                filter: try reader.name(), members: try reader.number(), waiting: try reader.number(),
+                waitingBytes: hasSizes ? try reader.number() as Int : nil)
         }
+        room = hasSizes ? try reader.number() as Int : nil
     }
 }
 
 /// Selects one page of sessions.
 package struct SessionSelection: Hashable, Sendable {
+    package enum Order: UInt8, Sendable {
+        case clientID, mostMessages
+        /// It needs the feature `mqttStore2`.
+        case mostBytes
+    }
+
     /// The most sessions in one answer.
     package static let maxLimit = 10_000
 
@@ -79,8 +99,7 @@ package struct SessionSelection: Hashable, Sendable {
     package var isExact = false
     /// The last client identifier of the previous page.
     package var after = Bytes()
-    /// Put the longest backlogs first, instead of ordering by client identifier.
-    package var ordersByBacklog = false
+    package var order = Order.clientID
     package var limit = 100
 
     package init() {}
@@ -89,13 +108,14 @@ package struct SessionSelection: Hashable, Sendable {
         writer.put(prefix)
         writer.put(isExact)
         writer.put(after)
-        writer.put(ordersByBacklog)
+        writer.write(order.rawValue)
         writer.put(limit)
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         (prefix, isExact, after) = (try reader.name(), try reader.flag(), try reader.name())
-        (ordersByBacklog, limit) = (try reader.flag(), min(try reader.number(), SessionSelection.maxLimit))
+        guard let order = Order(rawValue: try reader.read()) else { throw .invalid("order of sessions") }
+        (self.order, limit) = (order, min(try reader.number(), SessionSelection.maxLimit))
     }
 }
 
@@ -111,13 +131,16 @@ package struct SessionSummary: Hashable, Sendable {
     package let expiry: UInt32
     /// Its unfinished deliveries.
     package let queued: Int
+    /// The size of their messages; nil for a store of version 1.
+    package let queuedBytes: Int?
     /// Empty if it has no will.
     package let willTopic: Bytes
     package let subscriptionCount: Int
     /// Only for an exact selection.
     package let subscriptions: [MQTTSubscription]
 
-    init(_ session: StoredSession, isDetailed: Bool) {
+    init(_ session: StoredSession, isDetailed: Bool, hasSize: Bool) {
+        queuedBytes = hasSize ? session.queuedBytes : nil
         (clientID, user, node) = (session.clientID, session.user, session.connection?.gateway.node)
         (since, expiry, queued) = (session.since, session.expiry, session.queue.unfinished)
         (willTopic, subscriptionCount) = (session.will?.topic ?? Bytes(), session.subscriptions.count)
@@ -134,14 +157,16 @@ package struct SessionSummary: Hashable, Sendable {
         writer.put(willTopic)
         writer.put(subscriptionCount)
         writer.put(subscriptions)
+        if let queuedBytes { writer.put(queuedBytes) }
     }
 
-    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader, hasSize: Bool) throws(DecodingFailure) {
         (clientID, user) = (try reader.name(), try reader.name())
         node = try reader.optionalNumber().map { NodeID(UInt16(truncatingIfNeeded: $0)) }
         (since, expiry, queued) = (try reader.time(), try reader.number(), try reader.number())
         (willTopic, subscriptionCount) = (try reader.name(), try reader.number())
         subscriptions = try reader.subscriptions()
+        queuedBytes = hasSize ? try reader.number() as Int : nil
     }
 }
 

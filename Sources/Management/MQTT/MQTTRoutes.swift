@@ -69,9 +69,7 @@ struct MQTTRoutes {
             guard let filter = request.queryObject["filter"]?.string else {
                 throw HTTPError(.badRequest, message: "the 'filter' parameter is required")
             }
-            let outcome = try await change(store, .clearRetained(filter: try MQTTRoutes.filter(filter)))
-            guard case .removed(let count) = outcome else { return Removed(removed: 0) }
-            return Removed(removed: count)
+            return Removed(removed: try await clearRetained(in: store, try MQTTRoutes.filter(filter)))
         }
     }
 
@@ -141,14 +139,18 @@ struct MQTTRoutes {
         selection.limit = Int(min(try query.wholeNumber("count") ?? 100, UInt64(SessionSelection.maxLimit)))
         switch query["sort"]?.string ?? "client_id" {
         case "client_id": break
-        case "queued_messages": selection.ordersByBacklog = true
-        default: throw HTTPError(.badRequest, message: "'sort' must be client_id or queued_messages")
+        case "queued_messages": selection.order = .mostMessages
+        case "queued_bytes": selection.order = .mostBytes
+        default: throw HTTPError(.badRequest, message: "'sort' must be client_id, queued_messages or queued_bytes")
         }
         return selection
     }
 
     private func sessions(in store: MQTTStorePath, _ selection: SessionSelection) async throws -> Page<MQTTSessionView>
     {
+        if selection.order == .mostBytes, try await !view.look({ $0.topology.isEnabled(.mqttStore2) }) {
+            throw HTTPError(.badRequest, message: "sessions can be sorted by queued_bytes once all nodes are upgraded")
+        }
         guard case .sessions(let sessions, let matching) = try await store.ask(.sessions(selection)) else {
             return Page(items: [], matching: 0)
         }
@@ -161,6 +163,22 @@ struct MQTTRoutes {
     }
 
     // MARK: Retained messages
+
+    /// Returns the number of removed messages. Each command removes only as many as take a few milliseconds.
+    private func clearRetained(in store: MQTTStorePath, _ filter: Bytes) async throws -> Int {
+        let hasParts = try await view.look { $0.topology.isEnabled(.mqttStore2) }
+        var command: StoreCommand =
+            hasParts ? .clearRetainedPart(filter: filter, below: nil) : .clearRetained(filter: filter)
+        var total = 0
+        while true {
+            switch try await change(store, command) {
+            case .removedPart(let count, let rest)?:
+                (total, command) = (total + count, .clearRetainedPart(filter: filter, below: rest))
+            case .removed(let count)?: return total + count
+            default: return total
+            }
+        }
+    }
 
     /// Lists the messages oldest first.
     private func retained(in store: MQTTStorePath, _ query: JSON) async throws -> Page<RetainedMessageView> {

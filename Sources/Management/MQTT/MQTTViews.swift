@@ -12,6 +12,7 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
         var filter: String
         var members: Int
         var waiting_messages: Int
+        var waiting_bytes: Int?
     }
 
     var vhost: String
@@ -30,6 +31,8 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
     var retained_messages: Int?
     var retained_bytes: Int?
     var message_bytes: Int?
+    /// The room for further sessions, subscriptions and index entries of messages.
+    var free_bytes: Int?
     var dropped_messages: [String: UInt64]?
     var shared: [Shared]?
 
@@ -40,8 +43,11 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
         (shared_subscriptions, queued_messages) = (summary.sharedSubscriptions, summary.queued)
         (retained_messages, retained_bytes) = (summary.retained, summary.retainedBytes)
         (message_bytes, dropped_messages) = (summary.messageBytes, summary.losses.byReason)
+        free_bytes = summary.room
         shared = summary.shared.map {
-            Shared(filter: String(decoding: $0.filter), members: $0.members, waiting_messages: $0.waiting)
+            Shared(
+                filter: String(decoding: $0.filter), members: $0.members, waiting_messages: $0.waiting,
+                waiting_bytes: $0.waitingBytes)
         }
     }
 }
@@ -67,6 +73,7 @@ struct MQTTSessionView: ResponseEncodable, Sendable {
     /// Absent while the client is connected, and for a session that never expires.
     var expires_at: UInt64?
     var queued_messages: Int
+    var queued_bytes: Int?
     var will_topic: String?
     var subscription_count: Int
     /// Only in the answer about one session.
@@ -75,7 +82,7 @@ struct MQTTSessionView: ResponseEncodable, Sendable {
     init(_ session: SessionSummary, node: String?, isDetailed: Bool) {
         (client_id, user) = (String(decoding: session.clientID), String(decoding: session.user))
         (connected, self.node, since) = (node != nil, node, session.since.milliseconds)
-        (expiry_interval, queued_messages) = (session.expiry, session.queued)
+        (expiry_interval, queued_messages, queued_bytes) = (session.expiry, session.queued, session.queuedBytes)
         expires_at = connected || session.expiry == .max ? nil : since + UInt64(session.expiry) * 1_000
         will_topic = session.willTopic.isEmpty ? nil : String(decoding: session.willTopic)
         subscription_count = session.subscriptionCount

@@ -6,7 +6,7 @@ import Topology
 
 /// The metrics of MQTT stores. Only a store's leader reports it, so that a sum over the nodes counts it once.
 struct MQTTMetrics: Sendable {
-    private let stores: [(vhost: String, summary: StoreSummary)]
+    private let stores: [(vhost: String, summary: StoreSummary, room: Int)]
 
     init(_ view: NodeView) async throws {
         stores = try await view.look { broker in
@@ -15,7 +15,9 @@ struct MQTTMetrics: Sendable {
                     broker.leader(of: group).node == broker.nodeID
                 else { return nil }
                 return broker.withShard(of: group) { shard in
-                    shard.mqttStores?.machine(of: group).map { (host.name, StoreSummary($0, listsShared: false)) }
+                    shard.mqttStores?.machine(of: group).map {
+                        (host.name, StoreSummary($0, listsShared: false), max(0, $0.room))
+                    }
                 }
             }
         }
@@ -35,10 +37,15 @@ struct MQTTMetrics: Sendable {
             ("queued_messages", "Unfinished deliveries of stored MQTT sessions and shared subscriptions", \.queued),
             ("retained_messages", "Retained MQTT messages", \.retained),
             ("retained_bytes", "Size of retained MQTT messages", \.retainedBytes),
+            ("message_bytes", "Size of the queued and retained MQTT messages and wills on disk", \.messageBytes),
         ]
         for (name, help, count) in gauges {
             metrics.family(.gauge, "warren_mqtt_" + name, help, series { Double($0[keyPath: count]) })
         }
+        let least = stores.map(\.room).min() ?? StoreRules.maxCapacity
+        metrics.family(
+            .gauge, "warren_mqtt_store_free_bytes", "Room that is left in the fullest MQTT store",
+            perVirtualHost ? stores.map { ([("vhost", $0.vhost)], Double($0.room)) } : [([], Double(least))])
         metrics.family(
             .counter, "warren_mqtt_store_dropped_messages_total", "Messages that an MQTT store has refused or dropped",
             StoreLosses().byReason.keys.sorted().flatMap { reason in

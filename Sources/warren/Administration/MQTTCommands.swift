@@ -71,6 +71,9 @@ struct MQTTCommands: AsyncParsableCommand {
         @Flag(help: "List the longest backlogs first, up to 10,000 sessions.")
         var byBacklog = false
 
+        @Flag(help: "List the largest backlogs in bytes first, up to 10,000 sessions.")
+        var bySize = false
+
         @Option(help: "The maximum number of sessions.")
         var count = 100
 
@@ -78,6 +81,7 @@ struct MQTTCommands: AsyncParsableCommand {
 
         func validate() throws {
             guard count > 0 else { throw ValidationError("--count must be at least 1.") }
+            guard !(byBacklog && bySize) else { throw ValidationError("Use either --by-backlog or --by-size.") }
         }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -86,11 +90,11 @@ struct MQTTCommands: AsyncParsableCommand {
                 let after = sessions.last?["client_id"]?.string ?? ""
                 let query =
                     "prefix=\(prefix.escaped)&after=\(after.escaped)&count=\(count - sessions.count)"
-                    + (byBacklog ? "&sort=queued_messages" : "")
+                    + (byBacklog ? "&sort=queued_messages" : bySize ? "&sort=queued_bytes" : "")
                 let page = try await read(vhost, "sessions", query: query, by: client)
                 guard !page.items.isEmpty else { break }
                 (sessions, matching) = (sessions + page.items, page.matching)
-            } while !byBacklog && sessions.count < min(count, matching)
+            } while !byBacklog && !bySize && sessions.count < min(count, matching)
             print(format.isJSON ? JSON.array(sessions).description : MQTTListing.sessions(sessions, LocalClock()))
             if matching == 0 && !format.isJSON { complain("none in virtual host '\(vhost.name)'; see --vhost") }
             if sessions.count < matching { complain("\(sessions.count) of \(matching) sessions; see --count") }

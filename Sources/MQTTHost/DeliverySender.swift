@@ -1,0 +1,128 @@
+import MQTT
+import MQTTStore
+import Primitives
+import Replication
+
+/// Sends the messages of connected sessions from a store's leader to their gateways.
+final class DeliverySender {
+    /// How long unacknowledged deliveries may hold up a client that has room for more.
+    private static let blockLimit = Interval.seconds(30)
+
+    private unowned let store: HostedStore
+    private let entries: StoreEntryCache
+    /// By session.
+    private var cursors: [UInt64: DeliveryCursor] = [:]
+    /// The sessions that can be sent nothing until the delivery `number` is finished, although later ones are.
+    private var blocked: [UInt64: (number: UInt64, since: Instant)] = [:]
+    /// The work that the leader has not taken into account yet.
+    var work = 0
+
+    init(_ store: HostedStore, _ entries: StoreEntryCache) { (self.store, self.entries) = (store, entries) }
+
+    /// Whether `closeBlocked` will have something to do.
+    var needsTimer: Bool { !blocked.isEmpty }
+
+    func follow(_ session: UInt64, connection: UInt64, _ attachment: GatewayAttachment) {
+        unfollow(session)
+        cursors[session] = DeliveryCursor(session: session, connection: connection, attachment)
+        schedule(session)
+    }
+
+    func unfollow(_ session: UInt64) {
+        guard let cursor = cursors.removeValue(forKey: session) else { return }
+        cursor.forget(below: .max)
+        cursor.hasEnded = true
+        blocked[session] = nil
+    }
+
+    func unfollowSessions(of attachment: GatewayAttachment) {
+        for (session, cursor) in cursors where cursor.attachment === attachment { unfollow(session) }
+    }
+
+    func schedule(_ session: UInt64) {
+        guard let cursor = cursors[session], !cursor.isScheduled else { return }
+        cursor.isScheduled = true
+        cursor.attachment.ready.append(cursor)
+    }
+
+    /// Sends a session's next messages, as far as its window allows and their entries are in memory.
+    func deliver(_ cursor: DeliveryCursor) {
+        cursor.isScheduled = false
+        guard !cursor.hasEnded, let queue = store.machine.queues.sessions.read(cursor.session, { $0.queue }) else {
+            return
+        }
+        let (attachment, time) = (cursor.attachment, store.replica.time)
+        cursor.noteFinished(in: queue, now: store.service.host.now)
+        var hasSkipped = cursor.next < queue.first && cursor.next > 0
+        cursor.next = max(cursor.next, queue.first)
+        let (start, end) = (cursor.next, min(queue.next, queue.first + DeliveryQueue.window))
+        while cursor.next < end {
+            guard let item = queue[cursor.next] else {
+                cursor.noteSent(nil)
+                hasSkipped = true
+                continue
+            }
+            guard cursor.hasRoom else { break }
+            let message = item.state == .waiting ? store.machine.queues.messages[item.message] : nil
+            let isKept = message.map(isLarge) ?? false
+            let position = message.map { message in
+                attachment.position(of: message.id, isKept: isKept) { entries.content(of: message) }
+            }
+            guard let position = position ?? 0 else {
+                awaitEntries(of: cursor, queue, below: end)
+                break
+            }
+            let delivery = StoreDelivery(
+                to: cursor.connection, number: cursor.next, item, position: position,
+                isDuplicate: cursor.next <= queue.sentThrough, age: message?.age(at: time) ?? 0)
+            attachment.write(.delivery(delivery))
+            cursor.noteSent(message, isKept: isKept)
+        }
+        if hasSkipped { attachment.write(.progress(connection: cursor.connection, number: cursor.next - 1)) }
+        work += StoreWork.delivery * Int(cursor.next - start)
+        if queue.hasGaps && isBlocked(cursor, queue) && blocked[cursor.session]?.number != queue.first {
+            blocked[cursor.session] = (queue.first, store.service.host.now)
+        }
+    }
+
+    /// Whether gateways keep the message instead of getting it in each frame that needs it.
+    func isLarge(_ message: StoredMessage) -> Bool {
+        message.length >= KeptMessages.threshold && store.machine.rules.isSecond
+    }
+
+    private func awaitEntries(of cursor: DeliveryCursor, _ queue: DeliveryQueue, below end: UInt64) {
+        var indices: [LogIndex] = []
+        for number in cursor.next..<end {
+            guard let item = queue[number], item.state == .waiting,
+                let index = store.machine.queues.messages[item.message]?.index, index != indices.last
+            else { continue }
+            indices.append(index)
+        }
+        cursor.isScheduled = true
+        // The delivery cannot wait for the flush, because the next read may evict its entry.
+        entries.read(indices) { [unowned self] in deliver(cursor) }
+    }
+
+    // MARK: Missing acknowledgements
+
+    /// Whether the client has room for a waiting message, which has no packet identifier until the oldest is finished.
+    private func isBlocked(_ cursor: DeliveryCursor, _ queue: DeliveryQueue) -> Bool {
+        let end = queue.first + DeliveryQueue.window
+        guard cursor.next == end, queue.next > end, cursor.session != StoredSession.wills, store.machine.rules.isSecond,
+            let slots = store.machine.queues.sessions.read(cursor.session, { Int($0.receiveMaximum) })
+        else { return false }
+        return (queue.first..<end).count { queue[$0] != nil } < min(slots, Int(DeliveryQueue.window))
+    }
+
+    /// Disconnects the clients that have been blocked for too long. MQTT repeats a message only on a new connection.
+    func closeBlocked(now: Instant) {
+        let due = blocked.filter { now >= $0.value.since + DeliverySender.blockLimit }
+        for (session, block) in due.sorted(by: { $0.key < $1.key }) {
+            blocked[session] = nil
+            guard let cursor = cursors[session],
+                store.machine.queues.sessions.read(session, { $0.queue.first }) == block.number
+            else { continue }
+            cursor.attachment.write(.closed(connection: cursor.connection, .blocked))
+        }
+    }
+}

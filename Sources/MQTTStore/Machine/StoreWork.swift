@@ -1,0 +1,63 @@
+import MQTT
+import Primitives
+package import QuorumQueue
+
+/// The costs of a store's operations. One unit is about 150 nanoseconds, such as one step of a search.
+///
+/// The costs decide where an entry interrupts a job, so changing one needs a new version of ``StoreRules``.
+package enum StoreWork {
+    /// The work of about ten milliseconds.
+    package static let limit = 65_536
+
+    /// Queuing a message for a session, or sending it to a gateway.
+    package static let delivery = 2
+    /// Opening or closing a connection.
+    static let connection = 32
+    /// Adding or removing a subscription or a retained message.
+    static let topic = 16
+    /// Moving a message between a shared subscription and a member.
+    static let sharedMessage = 10
+    /// Looking a session or a message up.
+    static let lookup = 4
+
+    /// Going through consecutive rows.
+    static func scan(_ rows: Int) -> Int { rows / 16 }
+}
+
+extension StoreMachine {
+    /// Estimates the work of applying a command now. An estimate above `StoreWork.limit` may be too low.
+    package func work(of command: StoreCommand, from gateway: GatewayID) -> Int {
+        switch command {
+        case .publish(_, _, _, let message?):
+            return StoreWork.delivery * message.withTopic(queues.index.subscriberCount)
+                + (message.retain ? StoreWork.topic : 0)
+        case .subscribe(let connection, let subscriptions):
+            let queued = session(of: connection, on: gateway).flatMap { number in
+                queues.sessions.read(number) { $0.queue.replayed > 0 ? $0.queue.count : 0 }
+            }
+            return subscriptions.reduce(StoreWork.scan(queued ?? 0)) { work, one in
+                guard work < StoreWork.limit, !one.isShared else { return work + StoreWork.topic }
+                return work + StoreWork.topic + retained.work(ofReplaying: one.filter)
+            }
+        case .unsubscribe(_, let filters): return StoreWork.topic * filters.count
+        case .connect(_, let request): return work(ofClosing: queues.sessions.clients[request.clientID])
+        case .disconnect(let connection, _, _, _): return work(ofClosing: session(of: connection, on: gateway))
+        case .discard(let clientID, _): return work(ofClosing: queues.sessions.clients[clientID])
+        case .clearRetained, .clearRetainedPart: return StoreWork.limit
+        case .restore(.deliveries(_, _, let items)): return StoreWork.lookup * items.count
+        case .restore: return StoreWork.topic
+        default: return 0
+        }
+    }
+
+    /// Assumes that the session ends, and that those who close before it double its shared messages.
+    private func work(ofClosing number: UInt64?) -> Int {
+        guard let number else { return StoreWork.connection }
+        let own = queues.sessions.read(number) {
+            StoreWork.topic * $0.subscriptions.count + 4 * StoreWork.sharedMessage * $0.borrowed.count
+                + StoreWork.scan($0.queue.count)
+        }
+        let members = queues.sharedFilters(of: number).reduce(0) { $0 + (queues.shared[$1]?.ready.count ?? 0) }
+        return StoreWork.connection + (own ?? 0) + StoreWork.scan(members)
+    }
+}

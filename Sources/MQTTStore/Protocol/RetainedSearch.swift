@@ -1,0 +1,40 @@
+import MQTT
+package import Primitives
+
+/// Finds the retained messages for the filters of a query, in as many steps as its caller likes. It searches the topics
+/// as they were when it began.
+package struct RetainedSearch {
+    private let retained: RetainedMessages
+    private let filters: [Bytes]
+    private let mostMatches: Int
+    /// The filter that is being searched.
+    private var position = 0
+    private var search = TopicTree.Search()
+    private var visited = 0
+    /// Nil if there are too many, or if the search takes too long. In the end, they are ordered by message.
+    private(set) var matches: [RetainedMatch]? = []
+    package private(set) var isFinished = false
+
+    package init(_ filters: [Bytes], in machine: borrowing StoreMachine) {
+        (retained, self.filters) = (machine.retained, filters)
+        mostMatches = 2 * max(machine.limits.retainedMessages, machine.retained.count)
+    }
+
+    /// Searches until the work reaches `limit`, and returns the work.
+    package mutating func proceed(limit: Int) -> Int {
+        let start = visited
+        while position < filters.count && matches != nil {
+            guard visited - start < limit else { return visited - start }
+            let rest = limit - (visited - start)
+            let found = retained.messages(matching: filters[position], &search, limit: rest, work: &visited)
+            for id in found { matches?.append(RetainedMatch(message: id, filter: position)) }
+            guard search.isFinished else { continue }
+            (position, search) = (position + 1, TopicTree.Search())
+            let isTooLong = position < filters.count && visited > RetainedMessages.searchLimit
+            if isTooLong || matches?.count ?? 0 > mostMatches { matches = nil }
+        }
+        matches?.sort { ($0.message, $0.filter) < ($1.message, $1.filter) }
+        isFinished = true
+        return visited - start + (matches?.count ?? 0)
+    }
+}

@@ -1,0 +1,148 @@
+"""The MQTT store with stalled, forgetful and very many subscribers, and when it is full."""
+import os
+
+import pytest
+from mqtt_clients import metric
+from mqtt_loads import peak_mebibytes, publish_all, slow_reader
+from mqtt_wire import Will
+from peers import wait_for
+
+pytest_plugins = ["mqtt_clients"]
+
+
+def store_of(site):
+    return site.cluster[0].get(f"warren/mqtt/{site.vhost.replace('/', '%2F')}")
+
+
+def await_new_rules(site):
+    """A new cluster needs a moment to enable its features."""
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in site.cluster[0].get("feature-flags")))
+
+
+@pytest.mark.parametrize("is_retained", [False, True])
+def test_the_subscribers_of_a_large_message_share_one_copy(own_site, is_retained):
+    site, firmware, count = own_site(), os.urandom(4 << 20), 60
+    await_new_rules(site)
+    node, publisher = site.cluster[0], site.connect()
+    # A client with one unacknowledged message keeps the large one waiting, wherever the node holds it.
+    options = {"receive_maximum": 1} if is_retained else {"receive_maximum": 1, "clean": False, "session_expiry": 60}
+    devices = [site.connect(0, f"device-{number}", **options).subscribe("notice") for number in range(count)]
+    assert publisher.publish("notice") == 0
+    notices = [device.message() for device in devices]
+    before = peak_mebibytes(node)
+    if is_retained:
+        assert publisher.publish("firmware", firmware, retain=True) < 0x80
+    for device in devices:
+        device.subscribe("firmware")
+    if not is_retained:
+        assert publisher.publish("firmware", firmware) == 0
+    wait_for(lambda: sum(each.get("mqtt", {}).get("waiting_messages", 0) for each in node.get("connections")) == count)
+    for device, notice in zip(devices[::20], notices[::20], strict=True):
+        device.acknowledge(notice)
+        assert device.take().payload == firmware
+    # A copy for each device would take 240 MiB.
+    assert peak_mebibytes(node) - before < 100
+
+
+def test_large_messages_reach_every_node_across_a_change_of_the_leader(site):
+    await_new_rules(site)
+    payloads = [os.urandom(100_000) for _ in range(30)]
+    devices = [site.resume(number % 3, f"device-{number}").subscribe("t/#") for number in range(6)]
+    assert publish_all(site.connect(), [(f"t/{number}", each) for number, each in enumerate(payloads)], True) == 30
+    assert all(device.payloads(5) == payloads[:5] for device in devices)
+    target = next(node.name for node in site.cluster.nodes if node.name != store_of(site)["leader"])
+    status, _ = site.cluster[0].ask("POST", f"queues/quorum/{site.vhost}/amq.mqtt-store/transfer", {"node": target})
+    assert status in (202, 204)
+    wait_for(lambda: store_of(site).get("leader") == target)
+    assert all(device.payloads(25) == payloads[5:] for device in devices)
+    for node in (0, 1, 2, 0):
+        assert site.connect(node).subscribe("t/#").payloads(30) == payloads
+
+
+def test_stalled_sessions_leave_a_healthy_one_its_window(own_site):
+    site = own_site()
+    for number in range(100):
+        stalled = site.keep(slow_reader(site.cluster[0].mqtt))
+        stalled.connect(f"stalled-{number}", clean=False, session_expiry=60, receive_maximum=1).subscribe("bulk")
+    publisher = site.connect()
+    assert publish_all(publisher, [("bulk", bytes(50_000))] * 45) == 45
+    healthy = site.resume(0, "healthy").subscribe("t")
+    assert publish_all(publisher, [("t", b"%d" % number) for number in range(100)]) == 100
+    # All of them arrive before the first is acknowledged.
+    assert [healthy.message().payload for _ in range(100)] == [b"%d" % number for number in range(100)]
+
+
+def test_one_missing_acknowledgement_takes_only_its_own_bytes(site):
+    client = site.resume(1, "client").subscribe("t")
+    payloads = [b"%d" % number + bytes(20_000) for number in range(200)]
+    assert publish_all(site.connect(), [("t", each) for each in payloads]) == 200
+    client.message()
+    assert client.payloads(199) == payloads[1:]
+
+
+@pytest.mark.long
+def test_a_client_that_blocks_its_session_is_disconnected_and_then_gets_the_message_again(site):
+    await_new_rules(site)
+    client, slow = site.resume(1, "client").subscribe("t"), site.resume(2, "slow", receive_maximum=1).subscribe("t")
+    payloads = [b"%d" % number for number in range(1100)]
+    assert publish_all(site.connect(), [("t", each) for each in payloads]) == 1100
+    client.message()
+    assert client.payloads(1023) == payloads[1:1024]
+    client.stream.settimeout(60)
+    assert client.ending() == 0x97 and "blocks its session" in site.cluster[1].log()
+    assert site.resume(0, "client").payloads(77) == payloads[:1] + payloads[1024:]
+    # A client without a free slot is only slow.
+    assert slow.payloads(3) == payloads[:3]
+
+
+def test_subscribing_again_neither_fills_a_session_nor_blocks_publishers(own_site):
+    site, count = own_site("mqtt.max_queued_messages=2000"), 3000
+    await_new_rules(site)
+    publisher = site.connect()
+    assert publish_all(publisher, [(f"site/{number}", b"x") for number in range(count)], retain=True) == count
+    for _ in range(5):
+        site.resume(0, "dashboard").subscribe("site/#").disconnect()
+    assert publisher.publish("site/new") == 0
+    assert store_of(site)["queued_messages"] == count + 1024 + 1
+    assert site.cluster[0].delete("warren/mqtt/%2F/retained?filter=site%2F%23") == {"removed": count}
+
+
+def test_many_retained_messages_are_cleared_in_several_entries(own_site):
+    site, count = own_site(), 10_000
+    await_new_rules(site)
+    topics = [f"{'ab'[number % 2]}/{number}" for number in range(count)]
+    assert publish_all(site.connect(), [(topic, b"x") for topic in topics], retain=True) == count
+    before = store_of(site)["last_index"]
+    assert site.cluster[0].delete("warren/mqtt/%2F/retained?filter=a%2F%23") == {"removed": count // 2}
+    assert store_of(site)["retained_messages"] == count // 2 and store_of(site)["last_index"] > before + 2
+
+
+def test_a_full_store_accepts_a_clean_client_with_a_will(own_site):
+    site = own_site()
+    await_new_rules(site)
+    monitor = site.connect().subscribe("will")
+    assert 5000 < publish_all(site.connect(), ((f"{number}" + "/" * 255, b"x") for number in range(7000)), True) < 7000
+    site.connect(0, "device", will=Will("will")).close()
+    assert monitor.take().payload == b"gone"
+    assert store_of(site)["free_bytes"] == metric(site.cluster[0], "warren_mqtt_store_free_bytes") == 0
+
+
+def test_a_retained_qos_0_message_without_room_removes_the_old_one_and_is_logged(own_site):
+    site = own_site("mqtt.retained_message_store.max_size_bytes=100")
+    await_new_rules(site)
+    publisher = site.connect()
+    assert publisher.publish("state", b"old", retain=True) < 0x80
+    publisher.send("state", bytes(200), qos=0, retain=True)
+    wait_for(lambda: store_of(site)["retained_messages"] == 0)
+    wait_for(lambda: "message for 'state' in virtual host '/' was not retained" in site.cluster[0].log())
+
+
+def test_operators_see_backlogs_in_bytes(site):
+    await_new_rules(site)
+    for name, filter in [("many", "small"), ("large", "large"), ("worker", "$share/g/large")]:
+        site.resume(0, name).subscribe(filter).disconnect()
+    assert publish_all(site.connect(1), [("small", b"x")] * 5 + [("large", bytes(10_000))]) == 6
+    rows = site.cluster[2].get(f"warren/mqtt/{site.vhost}/sessions?sort=queued_bytes")["items"]
+    # A message has 7 bytes besides its topic and its payload.
+    assert [(row["client_id"], row["queued_bytes"]) for row in rows] == [("large", 10_012), ("many", 65), ("worker", 0)]
+    assert [each["waiting_bytes"] for each in store_of(site)["shared"]] == [10_012]
