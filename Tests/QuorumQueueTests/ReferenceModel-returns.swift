@@ -3,7 +3,7 @@ import QuorumQueue
 
 // Messages that come back from consumers, and dead letters that their consumer cannot publish.
 extension ReferenceModel {
-    func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
+    func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.history.losses > $0 / 2 } ?? false }
 
     /// Takes what lost consumers leave. Their suspects have failed, or else the oldest message of each.
     mutating func takeLeft(_ numbers: ClosedRange<UInt64> = 0...UInt64.max, by isMeant: (ConsumerID) -> Bool) {
@@ -23,12 +23,12 @@ extension ReferenceModel {
     }
 
     private mutating func noteLoss(of ids: Set<MessageID>) {
-        guard version >= 6, let limit = rules.deliveryLimit else { return }
+        guard version >= 6 else { return }
         for at in messages.indices where ids.contains(messages[at].id) {
-            if isSuspect(messages[at]) {
+            if let limit = rules.deliveryLimit, isSuspect(messages[at]) {
                 messages[at].history.deliveryCount = max(messages[at].history.deliveryCount, limit / 2)
             }
-            messages[at].losses += 1
+            if messages[at].history.losses < .max { messages[at].history.losses += 1 }
         }
     }
 

@@ -17,7 +17,6 @@ struct ReferenceModel {
         var holder: ConsumerID?
         var number: UInt64 = 0
         var annotations: [Annotation] = []
-        var losses: UInt32 = 0
 
         var isReady: Bool { holder == nil && due == nil && history.death == nil }
     }
@@ -389,7 +388,7 @@ struct ReferenceModel {
                 if version >= 4, messages[at].history.death == .rejected { messages[at].history.redelivered = true }
                 messages[at].history.death = nil
                 messages[at].history.deliveryCount = 0
-                messages[at].losses = 0
+                messages[at].history.losses = 0
                 messages[at].isReturned = true
             }
             dead = []

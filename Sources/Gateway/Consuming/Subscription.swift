@@ -116,10 +116,11 @@ package final class Subscription: QueueConsumer {
             for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }
             return
         }
+        // RabbitMQ's classic queues add no headers with counts. In AMQP 1.0, JMS reads `JMSRedelivered` from the count.
+        let hidesCounts = (isClassic && !options.readsAMQP10) || options.link != 0
         bodies.bytes.withUnsafeBytes { bytes in
             var run = DeliveryRun(
-                self, firstNumber: firstNumber, isClassic || options.link != 0 ? history.uncounted : history, bodies,
-                bytes: bytes)
+                self, firstNumber: firstNumber, hidesCounts ? history.uncounted : history, bodies, bytes: bytes)
             subscriber.deliver(&run)
         }
         output.didWrite()

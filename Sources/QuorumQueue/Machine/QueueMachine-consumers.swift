@@ -246,14 +246,14 @@ extension QueueMachine {
         var taken = 0
         // What the broker itself tries again tells nothing of consumers.
         let countsLetters = version < 4
-        let threshold = isLost && version >= 6 ? rules.suspectThreshold : nil
+        let (notesLoss, threshold) = (isLost && version >= 6, isLost ? rules.suspectThreshold : nil)
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
             messages.state.redelivered = true
             let counts = countsLetters || messages.state.death == nil
             if counts, messages.state.acquiredCount < .max { messages.state.acquiredCount += 1 }
             if counts, reason.isFailure, messages.state.deliveryCount < .max { messages.state.deliveryCount += 1 }
-            if let threshold { messages.state.noteLoss(threshold: threshold) }
+            if notesLoss { messages.state.noteLoss(threshold: threshold) }
             runs.append(messages)
             taken += Int(run.count)
         }

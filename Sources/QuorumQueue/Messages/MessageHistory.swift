@@ -10,6 +10,12 @@ public struct MessageHistory: Hashable, Sendable {
     public var redelivered: Bool
     /// Why it is a dead letter; nil while it is alive.
     public var death: DeathReason?
+    /// How many consumers were lost while they held it. Only queues of machine version 6 count that.
+    public var losses: UInt8 = 0
+
+    /// The deliveries that have failed or were lost with their consumer. A loss counts towards the delivery limit for
+    /// only some of a consumer's messages, but the consumer may have processed any of them.
+    public var unsuccessfulCount: UInt32 { max(deliveryCount, UInt32(losses)) }
 
     /// A history; that of a new message unless said.
     @inlinable public init(
@@ -23,11 +29,13 @@ public struct MessageHistory: Hashable, Sendable {
 }
 
 extension MessageHistory {
-    /// Writes flags (u8: 1 redelivered, 2 counts; the reason of death from 4 on) and both counts as varints, if they
-    /// are announced.
+    /// Writes flags (u8: 1 redelivered, 2 counts, 128 losses; the reason of death from 4 on) and what they announce:
+    /// the losses as a u8, and both counts as varints.
     public func encode(into writer: inout ByteWriter) {
         let hasCounts = deliveryCount != 0 || acquiredCount != 0
-        writer.write((redelivered ? 1 : 0) | (hasCounts ? 2 : 0) | (death?.rawValue ?? 0) << 2)
+        let flags: UInt8 = (redelivered ? 1 : 0) | (hasCounts ? 2 : 0)
+        writer.write(flags | (death?.rawValue ?? 0) << 2 | (losses > 0 ? 128 : 0))
+        if losses > 0 { writer.write(losses) }
         guard hasCounts else { return }
         writer.writeVarint(UInt64(deliveryCount))
         writer.writeVarint(UInt64(acquiredCount))
@@ -35,8 +43,12 @@ extension MessageHistory {
 
     /// - Throws: when the bytes end early or hold what `encode(into:)` does not write.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        let flags = try reader.read(UInt8.self)
+        var flags = try reader.read(UInt8.self)
         self.init(redelivered: flags & 1 != 0)
+        if flags >= 128 {
+            (losses, flags) = (try reader.read(), flags - 128)
+            guard losses > 0 else { throw .invalid("losses") }
+        }
         if flags >> 2 != 0 {
             guard let reason = DeathReason(rawValue: flags >> 2) else { throw .invalid("reason of death") }
             death = reason

@@ -36,14 +36,16 @@ struct MessageState: Hashable, Sendable {
     static let plain = MessageState()
 
     /// Records that the message's consumer was lost. A suspect is now charged for the losses that made it one.
-    mutating func noteLoss(threshold: UInt8) {
-        if losses >= threshold { deliveryCount = max(deliveryCount, UInt32(threshold)) }
+    mutating func noteLoss(threshold: UInt8?) {
+        if let threshold, losses >= threshold { deliveryCount = max(deliveryCount, UInt32(threshold)) }
         if losses < .max { losses += 1 }
     }
 
     var history: MessageHistory {
-        MessageHistory(
+        var history = MessageHistory(
             deliveryCount: deliveryCount, acquiredCount: acquiredCount, redelivered: redelivered, death: death)
+        history.losses = losses
+        return history
     }
 }
 

@@ -18,8 +18,11 @@ extension QueueModel {
     func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
 
     mutating func noteLoss(of position: UInt64) {
-        guard version >= 6, let limit = rules.deliveryLimit, var message = live[position] else { return }
-        if isSuspect(message) { message.failures = max(message.failures, limit / 2) }
+        guard version >= 6, var message = live[position] else { return }
+        if let limit = rules.deliveryLimit {
+            if isSuspect(message) { message.failures = max(message.failures, limit / 2) }
+            message.lossesUnderLimit += 1
+        }
         message.losses += 1
         live[position] = message
     }
@@ -47,7 +50,7 @@ extension QueueModel {
         if let invariant = objection(toGiving: 1, to: consumer) {
             fail(invariant, "\(id) was given message \(message.stamp.message) while it had to wait")
         }
-        if let limit = rules.deliveryLimit, Int(message.losses) >= Int(limit) + 2 {
+        if let limit = rules.deliveryLimit, Int(message.lossesUnderLimit) >= Int(limit) + 2 {
             fail("poison messages", "message \(message.stamp.message) outlived \(message.losses) consumers")
         }
         if isSuspect(message), consumer.suspect.flatMap({ consumer.held[$0.number] }) == nil {

@@ -25,6 +25,8 @@ struct QueueModel {
         var failures: UInt32 = 0
         /// Consumers that were lost while they held it.
         var losses: UInt32 = 0
+        /// Those of `losses` that happened while the queue had a delivery limit.
+        var lossesUnderLimit: UInt32 = 0
         /// Its delay is the default one after repeated refusals.
         var isBackedOff = false
         /// A consumer did not want it, for good.
