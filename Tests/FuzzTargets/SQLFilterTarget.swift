@@ -2,7 +2,7 @@ import AMQP10
 import Primitives
 
 extension FuzzTarget {
-    /// The SQL filter of an AMQP 1.0 link, which is parsed and then evaluated for a message.
+    /// The SQL filter or JMS selector of an AMQP 1.0 link, which is parsed and then evaluated for a message.
     static let sqlFilter = FuzzTarget(
         name: "sqlfilter", maximumLength: 4_096, seeds: { SQLFilterTarget.seeds.map { Array($0.utf8) } },
         run: { SQLFilterTarget.run($0) })
@@ -13,10 +13,17 @@ private enum SQLFilterTarget {
         "s = 'text' AND NOT b OR missing IS NULL", "(i + u) * -d / 2 % 3 >= 1.5E-3", "s NOT LIKE '%t_!%' ESCAPE '!'",
         "i IN (1, u, \"a\"\"b\", 0x00FF)", "p.creation_time < UTC() - 1000", "[a[[b]]] <> TRUE", "h.priority != a.i",
         "x LIKE '_%é'", "u * u * u > 170141183460469231731687303715884105727", "properties.message_id IS NOT NULL",
+        "i / -1 not between 0x1FL and .5e1f", "JMSMessageID like 'ID:%' or JMSPriority > 010",
     ]
 
     static func run(_ input: UnsafeRawBufferPointer) {
         let sql = String(decoding: input, as: UTF8.self)
+        if let selector = try? MessageSelector(sql), let negated = try? MessageSelector("NOT (\(sql))") {
+            let fields = SelectorFields(message(with: Bytes(copying: input)))
+            promise(
+                selector.matches(fields) != true || negated.matches(fields) != true,
+                "a selector and its negation never both match")
+        }
         guard let filter = parse(sql) else { return }
         message(with: Bytes(copying: input)).withUnsafeBytes { buffer in
             guard let message = try? AMQP10Message(buffer) else { return promise(false, "the message is valid") }

@@ -3,6 +3,8 @@ enum FilterField: Sendable {
     case priority
     case property(PropertyField)
     case applicationProperty(String)
+    /// Only selectors have these; `SelectorFields` reads them.
+    case jms(JMSHeader)
 
     /// The names of the properties in the specification, in the order of `PropertyField`.
     private static let propertyNames = [
@@ -39,6 +41,7 @@ enum FilterField: Sendable {
             let priority = message[HeaderField.priority]
             return priority == .null ? FilterField.defaultPriority : priority
         case .property(let field): return message[field]
+        case .jms: return nil
         case .applicationProperty(let name):
             // `String`'s own equality would treat different encodings of an accented letter as the same.
             return message.applicationProperties.first { $0.key.text?.utf8.elementsEqual(name.utf8) == true }?.value

@@ -63,6 +63,9 @@ enum FilterValue: Sendable {
         }
     }
 
+    /// The length of a text or a binary; nil for any other value.
+    var byteCount: Int? { withBytes { $0.count } }
+
     /// False for values of different kinds, and if one of them is unknown.
     func equals(_ other: FilterValue) -> Bool {
         if let truth { return truth == other.truth }

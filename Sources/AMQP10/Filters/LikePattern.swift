@@ -42,10 +42,18 @@ struct LikePattern: Sendable {
     /// could. That needs at most length times pattern steps, which could still block an event loop for minutes, so the
     /// steps are limited to a linear number, and to the pattern's share of `stepLimit`.
     func matches(_ subject: UnsafeRawBufferPointer) -> Bool? {
+        var steps = min(LikePattern.baseSteps / patternCount + 4 * subject.count, LikePattern.stepLimit / patternCount)
+        return matches(subject, steps: &steps)
+    }
+
+    /// As `matches(_:)`, but within the caller's steps.
+    func matches(_ subject: UnsafeRawBufferPointer, steps: inout Int) -> Bool? {
         var (element, offset) = (0, 0)
         var retry: (element: Int, offset: Int)?
-        let steps = min(LikePattern.baseSteps / patternCount + 4 * subject.count, LikePattern.stepLimit / patternCount)
-        for _ in 0..<steps {
+        var left = steps
+        defer { steps = left }
+        while left > 0 {
+            left -= 1
             guard offset < subject.count else { return elements[element...].allSatisfy { $0 == .anyCharacters } }
             let next: Element? = element < elements.count ? elements[element] : nil
             switch next {

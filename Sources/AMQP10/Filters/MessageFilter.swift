@@ -54,7 +54,7 @@ package struct MessageFilter: Sendable {
         guard !kinds.contains(kind) else { throw InvalidFilter("a link can have only one \(kind.symbol)") }
         if kind == .sql {
             guard let text = value.text else { throw InvalidFilter("\(kind.symbol) must be a string") }
-            expression = try SQLParser.parse(text)
+            expression = try SQLParser.parse(text, as: .amqp)
             expressionLength = text.utf8.count
         } else {
             conditions += try MessageFilter.conditions(in: value, of: kind)
@@ -71,7 +71,8 @@ package struct MessageFilter: Sendable {
     package func matches(_ message: AMQP10Message, now: Int64?) -> Bool {
         guard conditions.allSatisfy({ $0.holds(for: message) }) else { return false }
         guard let expression else { return true }
-        return expression.value(for: message, now: now).truth == true
+        var context = SQLContext(message, now: now)
+        return expression.value(in: &context).truth == true
     }
 
     private static func conditions(in value: AMQP10Value, of kind: Kind) throws(InvalidFilter) -> [PropertyCondition] {

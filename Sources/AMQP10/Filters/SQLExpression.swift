@@ -1,4 +1,5 @@
-/// A parsed SQL filter. The limit on its tokens bounds its depth, and so the recursion of its evaluation.
+/// A parsed SQL filter or JMS selector. The limit on its tokens bounds its depth, and so the recursion of its
+/// evaluation.
 indirect enum SQLExpression: Sendable {
     enum Comparison: String {
         case equal = "="
@@ -25,37 +26,57 @@ indirect enum SQLExpression: Sendable {
     case not(SQLExpression)
     case comparison(Comparison, SQLExpression, SQLExpression)
     case arithmetic(Arithmetic, SQLExpression, SQLExpression)
+    case isBetween(SQLExpression, SQLExpression, SQLExpression, isNegated: Bool)
     case isIn(SQLExpression, [SQLExpression])
     case isLike(SQLExpression, LikePattern)
     case isNull(SQLExpression)
 
     /// Evaluates the expression in three-valued logic, where any operand that is not a Boolean counts as unknown.
-    func value(for message: AMQP10Message, now: Int64?) -> FilterValue {
-        func evaluate(_ operand: SQLExpression) -> FilterValue { operand.value(for: message, now: now) }
+    func value(in context: inout SQLContext) -> FilterValue {
+        func evaluate(_ operand: SQLExpression) -> FilterValue { operand.value(in: &context) }
 
         /// One operand with the value `decisive` decides the result, even if the other one is unknown.
-        func connect(_ left: SQLExpression, _ right: SQLExpression, decisive: Bool) -> FilterValue {
-            let first = evaluate(left).truth
+        func connect(_ first: Bool?, _ right: @autoclosure () -> Bool?, decisive: Bool) -> FilterValue {
             if first == decisive { return .boolean(decisive) }
-            let second = evaluate(right).truth
+            let second = right()
             return FilterValue(truth: second == decisive || first != nil ? second : nil)
+        }
+
+        func compare(_ comparison: Comparison, _ left: FilterValue, _ right: SQLExpression) -> FilterValue {
+            let right = evaluate(right)
+            guard context.dialect == .jms else { return comparison.apply(left, right) }
+            return context.charge(comparing: left, right) ? comparison.applyStrictly(left, right) : .unknown
         }
 
         switch self {
         case .constant(let value): return value
-        case .field(let field): return FilterValue(field.value(in: message) ?? .null)
-        case .currentTime: return now.map { .integer(Int128($0)) } ?? .unknown
-        case .and(let left, let right): return connect(left, right, decisive: false)
-        case .or(let left, let right): return connect(left, right, decisive: true)
+        case .field(let field): return context.value(of: field)
+        case .currentTime: return context.now.map { .integer(Int128($0)) } ?? .unknown
+        case .and(let left, let right): return connect(evaluate(left).truth, evaluate(right).truth, decisive: false)
+        case .or(let left, let right): return connect(evaluate(left).truth, evaluate(right).truth, decisive: true)
         case .not(let operand): return FilterValue(truth: evaluate(operand).truth.map { !$0 })
-        case .comparison(let comparison, let left, let right): return comparison.apply(evaluate(left), evaluate(right))
-        case .arithmetic(let operation, let left, let right): return operation.apply(evaluate(left), evaluate(right))
+        case .comparison(let comparison, let left, let right): return compare(comparison, evaluate(left), right)
+        case .arithmetic(let operation, let left, let right):
+            let (a, b) = (evaluate(left), evaluate(right))
+            guard context.dialect == .jms, operation == .divide, case .integer(let x) = a, case .integer(let y) = b
+            else { return operation.apply(a, b) }
+            // As in Java, the quotient of integers is an integer.
+            let quotient = x.dividedReportingOverflow(by: y)
+            return quotient.overflow ? .unknown : .integer(quotient.partialValue)
+        case .isBetween(let operand, let low, let high, let isNegated):
+            let value = evaluate(operand)
+            return connect(
+                compare(isNegated ? .less : .greaterOrEqual, value, low).truth,
+                compare(isNegated ? .greater : .lessOrEqual, value, high).truth, decisive: isNegated)
         case .isIn(let operand, let list):
             let value = evaluate(operand)
-            return value.isUnknown ? .unknown : .boolean(list.contains { value.equals(evaluate($0)) })
-        case .isLike(let operand, let pattern):
-            return FilterValue(truth: evaluate(operand).withBytes { pattern.matches($0) })
-        case .isNull(let operand): return .boolean(evaluate(operand).isUnknown)
+            guard !value.isUnknown else { return .unknown }
+            if list.contains(where: { compare(.equal, value, $0).truth == true }) { return .boolean(true) }
+            return context.isExhausted ? .unknown : .boolean(false)
+        case .isLike(let operand, let pattern): return FilterValue(truth: context.match(evaluate(operand), pattern))
+        case .isNull(let operand):
+            let isNull = evaluate(operand).isUnknown
+            return isNull && context.isExhausted ? .unknown : .boolean(isNull)
         }
     }
 }
@@ -72,6 +93,17 @@ extension SQLExpression.Comparison {
         case .greater: return .boolean(left.order(right) == 1)
         case .greaterOrEqual: return .boolean((left.order(right) ?? -1) >= 0)
         }
+    }
+
+    /// In JMS, every comparison of different kinds is false, and only numbers have an order.
+    fileprivate func applyStrictly(_ left: FilterValue, _ right: FilterValue) -> FilterValue {
+        if left.isUnknown || right.isUnknown { return .unknown }
+        if left.approximation != nil && right.approximation != nil { return apply(left, right) }
+        guard self == .equal || self == .notEqual else { return .boolean(false) }
+        if let (a, b) = left.byteCount.flatMap({ a in right.byteCount.map { (a, $0) } }) {
+            return a == b ? apply(left, right) : .boolean(self == .notEqual)
+        }
+        return left.truth != nil && right.truth != nil ? apply(left, right) : .boolean(false)
     }
 }
 

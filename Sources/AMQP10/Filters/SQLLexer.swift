@@ -15,7 +15,7 @@ struct SQLToken {
     var offset: Int
 }
 
-/// Splits an SQL filter into tokens.
+/// Splits an SQL filter or a JMS selector into tokens.
 struct SQLLexer {
     /// In Unicode code points.
     private static let lengthLimit = 4_096
@@ -26,6 +26,8 @@ struct SQLLexer {
     private static let reservedWords = keywords.union([
         "TRUE", "FALSE", "EXISTS", "NAN", "INF", "LOWER", "UPPER", "LEFT", "RIGHT", "SUBSTRING", "DATE",
     ])
+    /// In a selector, these can be in any mix of cases.
+    private static let jmsKeywords: Set = ["AND", "OR", "NOT", "BETWEEN", "LIKE", "ESCAPE", "IN", "IS", "NULL"]
     /// Those of two characters come first, so that the longest one is found.
     private static let operators = ["<>", "!=", "<=", ">=", "=", "<", ">", "+", "-", "*", "/", "%", "(", ")", ","]
 
@@ -37,7 +39,7 @@ struct SQLLexer {
     private init(_ scalars: [Unicode.Scalar]) { self.scalars = scalars }
 
     /// The last token is always `end`.
-    static func tokens(of text: String) throws(InvalidFilter) -> [SQLToken] {
+    static func tokens(of text: String, in dialect: SQLDialect) throws(InvalidFilter) -> [SQLToken] {
         var lexer = SQLLexer(Array(text.unicodeScalars.prefix(lengthLimit + 1)))
         guard lexer.scalars.count <= lengthLimit else {
             throw InvalidFilter("the expression is longer than \(lengthLimit) characters", at: lengthLimit)
@@ -50,7 +52,7 @@ struct SQLLexer {
             guard tokens.count < tokenLimit else {
                 throw lexer.failure("the expression has more than \(tokenLimit) tokens")
             }
-            let kind = try lexer.token(beginningWith: first)
+            let kind = try dialect == .jms ? lexer.jmsToken(beginningWith: first) : lexer.token(beginningWith: first)
             tokens.append(SQLToken(kind: kind, offset: lexer.start))
         }
     }
@@ -67,6 +69,10 @@ struct SQLLexer {
         if take("0x") { return .constant(try binary()) }
         if first.isDigit { return .constant(try number()) }
         if first.isLetter { return try word() }
+        return try symbol(beginningWith: first)
+    }
+
+    private mutating func symbol(beginningWith first: Unicode.Scalar) throws(InvalidFilter) -> SQLToken.Kind {
         for symbol in SQLLexer.operators where take(symbol) { return .symbol(symbol == "!=" ? "<>" : symbol) }
         throw failure(first.isControl ? "unexpected control character" : "unexpected character '\(first)'")
     }
@@ -141,6 +147,48 @@ struct SQLLexer {
         return .field(.applicationProperty(word))
     }
 
+    // MARK: JMS
+
+    private mutating func jmsToken(beginningWith first: Unicode.Scalar) throws(InvalidFilter) -> SQLToken.Kind {
+        if first == "'" { return .constant(.text(try delimited(by: first, and: first))) }
+        // Qpid JMS allows any name in double quotes.
+        if first == "\"" { return try jmsField(try delimited(by: first, and: first)) }
+        if first.isDigit || first == "." { return .constant(try javaNumber()) }
+        guard first.isPartOfJavaName else { return try symbol(beginningWith: first) }
+        skip(\.isPartOfJavaName)
+        let word = text(from: start)
+        let keyword = word.utf8.allSatisfy { $0 < 0x80 } ? word.uppercased() : word
+        if keyword == "TRUE" || keyword == "FALSE" { return .constant(.boolean(keyword == "TRUE")) }
+        return SQLLexer.jmsKeywords.contains(keyword) ? .symbol(keyword) : try jmsField(word)
+    }
+
+    private func jmsField(_ name: String) throws(InvalidFilter) -> SQLToken.Kind {
+        guard !JMSHeader.unselectable.contains(name) else { throw failure("a selector cannot read \(name)") }
+        return .field(JMSHeader(rawValue: name).map { .jms($0) } ?? .applicationProperty(name))
+    }
+
+    /// Reads a literal such as `57`, `0x1F`, `017`, `5L`, `7.`, `.5`, `7E3` or `1.5f`.
+    private mutating func javaNumber() throws(InvalidFilter) -> FilterValue {
+        let isHexadecimal = take("0x") || take("0X")
+        skip { $0.isPartOfName || $0 == "." }
+        if !isHexadecimal, "eE".unicodeScalars.contains(scalars[offset - 1]), take("+") || take("-") {
+            skip(\.isPartOfName)
+        }
+        var literal = text(from: start).lowercased()[...]
+        let isReal = !isHexadecimal && literal.contains { ".efd".contains($0) }
+        let suffix = literal.last.flatMap { (isReal ? "fd" : "l").contains($0) ? literal.removeLast() : nil }
+        if isReal, let number = suffix == "f" ? Float(literal).map({ Double($0) }) : Double(literal), number.isFinite {
+            return .real(number)
+        }
+        let radix = isHexadecimal ? 16 : literal.hasPrefix("0") ? 8 : 10
+        guard !isReal, let number = UInt64(literal.dropFirst(isHexadecimal ? 2 : 0), radix: radix) else {
+            throw failure("\(text(from: start).quotedExcerpt) is not a valid number")
+        }
+        return .integer(Int128(number))
+    }
+
+    // MARK: Characters
+
     private func peek() -> Unicode.Scalar? { offset < scalars.count ? scalars[offset] : nil }
 
     private mutating func take(_ expected: String) -> Bool {
@@ -166,5 +214,8 @@ extension Unicode.Scalar {
     var isControl: Bool { value < 0x20 || value == 0x7F }
     fileprivate var isDigit: Bool { self >= "0" && self <= "9" }
     fileprivate var isLetter: Bool { isASCII && properties.isAlphabetic }
+    fileprivate var isPartOfJavaName: Bool {
+        isPartOfName || properties.isXIDContinue || properties.generalCategory == .currencySymbol
+    }
     fileprivate var isPartOfName: Bool { isLetter || isDigit || self == "_" }
 }

@@ -10,8 +10,8 @@ struct SQLParser {
 
     private init(_ tokens: [SQLToken]) { self.tokens = tokens }
 
-    static func parse(_ text: String) throws(InvalidFilter) -> SQLExpression {
-        var parser = SQLParser(try SQLLexer.tokens(of: text))
+    static func parse(_ text: String, as dialect: SQLDialect) throws(InvalidFilter) -> SQLExpression {
+        var parser = SQLParser(try SQLLexer.tokens(of: text, in: dialect))
         let expression = try parser.disjunction()
         guard case .end = parser.next.kind else { throw parser.expected("an operator or the end of the expression") }
         return expression
@@ -53,6 +53,11 @@ struct SQLParser {
             return isNegated ? .not(.isNull(left)) : .isNull(left)
         }
         let isNegated = take("NOT")
+        if take("BETWEEN") {
+            let low = try sum()
+            try require("AND")
+            return .isBetween(left, low, try sum(), isNegated: isNegated)
+        }
         let test: SQLExpression
         if take("LIKE") {
             test = .isLike(left, try pattern())
