@@ -1,4 +1,5 @@
 import AMQP
+import AMQP10
 import Primitives
 import Topology
 
@@ -36,7 +37,7 @@ extension Operations {
                 // The policy may be so new that this node lacks it, and the consumer would then take live messages.
                 if asksForOffset && topology.isEnabled(.streams) { try checkCurrent() }
                 return try channel.subscriptions.subscribe(
-                    to: record, options, for: subscriber, attached, ifGone: ifGone)
+                    to: record, try options.forQueue(), for: subscriber, attached, ifGone: ifGone)
             }
             let arguments = try StreamArguments(options, for: record, now: broker.node.wallTime)
             read(name, from: arguments.position) { result in
@@ -47,5 +48,20 @@ extension Operations {
                 }
             }
         }
+    }
+}
+
+extension SubscriptionOptions {
+    /// The options without the stream arguments of an AMQP 1.0 link, which a queue would only keep in memory.
+    ///
+    /// - Throws: if there is a filter, because the consumer would take messages that it has excluded.
+    fileprivate func forQueue() throws(Refusal) -> SubscriptionOptions {
+        guard filter.isEmpty else { throw .unsupported("property filters and SQL filters work only on a stream") }
+        guard readsAMQP10 else { return self }
+        var options = self
+        for name in [StreamArguments.offsetName, "x-stream-filter", "x-stream-match-unfiltered"] {
+            options.arguments[name] = nil
+        }
+        return options
     }
 }

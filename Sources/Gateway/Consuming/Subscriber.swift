@@ -43,7 +43,7 @@ package struct SubscriptionOptions {
     package var usesCredit = false
     /// Whether the adapter takes messages in their stored format, with ``DeliveryRun/nextStored(sizeLimit:_:)``.
     package var readsAMQP10 = false
-    /// A consumer of a stream gets only the messages that match. Queues do not apply it.
+    /// A consumer of a stream gets only the messages that match. A queue refuses it.
     package var filter = MessageFilter()
     package var isExclusive = false
     /// `x-priority` and `x-consumer-timeout` are understood, and so are those of `StreamArguments`.

@@ -10,6 +10,7 @@ package protocol TopologyObserver: AnyObject {
 package struct MetadataWork {
     /// Changes that must happen and could not be proposed yet.
     var cleanups: [TopologyCommand] = []
+    let filters = SubscriptionFilters()
     package var observer: (any TopologyObserver)?
 }
 
@@ -18,6 +19,7 @@ extension BrokerLoop {
     /// The local copy of the topology has changed so.
     package func topologyChanged(_ changes: [TopologyChange]) {
         topologyGeneration += 1
+        metadataWork.filters.topologyChanged(changes)
         certainty.note(changes, in: node.topology)
         deadLetters.topologyChanged(changes)
         lease.topologyChanged(changes)

@@ -61,11 +61,11 @@ extension Operations {
             let implied = broker.type(impliedBy: request.arguments, in: vhost)
             let arguments = try QueueArguments(
                 request, vhost: vhost, defaultType: isServerNamed && implied == .stream ? nil : implied)
-            if arguments.isStream {
-                guard !isServerNamed else { throw .invalid("a stream cannot have a name that the server generates") }
-                if !topology.isEnabled(.streams) { try checkCurrent() }
-                try arguments.checkSupport(in: topology)
+            if arguments.isStream && isServerNamed {
+                throw .invalid("a stream cannot have a name that the server generates")
             }
+            if arguments.missingFeature(in: topology) != nil { try checkCurrent() }
+            try arguments.checkSupport(in: topology)
             if let exchange = arguments.deadLetterExchange {
                 do throws(Refusal) {
                     try access.check(.read, queue: request.name)

@@ -1,4 +1,5 @@
 package import AMQP
+import AMQP10
 import Primitives
 import Topology
 
@@ -36,6 +37,11 @@ struct QueueArguments {
             if let problem = ArgumentRule.name.problem(exchange) { throw invalid("x-dead-letter-exchange", problem) }
         } else if table["x-dead-letter-routing-key"] != nil {
             throw invalid("x-dead-letter-routing-key", "routing key but no dead letter exchange")
+        }
+        if let selector = table[TopicSubscription.selectorArgument]?.text {
+            do { _ = try MessageSelector(selector) } catch {
+                throw invalid(TopicSubscription.selectorArgument, error.text)
+            }
         }
         isTransient = request.exclusive || request.autoDelete
         if table["x-queue-type"]?.text == "quorum" {
@@ -75,12 +81,21 @@ struct QueueArguments {
         }
     }
 
-    /// Refuses a stream while some node would create an ordinary queue from the same declaration.
+    /// The feature without which some node would create an ordinary queue from the same declaration, or would route
+    /// messages past its selector.
+    func missingFeature(in topology: Topology) -> ClusterFeature? {
+        if isStream && !topology.isEnabled(.streams) { return .streams }
+        let hasFilter = [TopicSubscription.selectorArgument, TopicSubscription.noLocalArgument].contains {
+            arguments[$0] != nil
+        }
+        return hasFilter && !topology.isEnabled(.topicSelectors) ? .topicSelectors : nil
+    }
+
     func checkSupport(in topology: Topology) throws(Refusal) {
-        guard isStream && !topology.isEnabled(.streams) else { return }
+        guard let feature = missingFeature(in: topology) else { return }
         throw .invalid(
-            "upgrade all nodes first: '\(ClusterFeature.streams.rawValue)' needs every node, and some have not "
-                + "reported support for it")
+            "upgrade all nodes first: '\(feature.rawValue)' needs every node, and some have not reported support for it"
+        )
     }
 
     private static func refusedProperty(_ request: QueueRequest) -> String? {

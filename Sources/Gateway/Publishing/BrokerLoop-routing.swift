@@ -1,4 +1,5 @@
 package import AMQP
+import AMQP10
 package import Primitives
 import Topology
 
@@ -28,12 +29,13 @@ extension BrokerLoop {
     ///     internal exchanges.
     ///   - isBridged: set by the bridge itself, which knows whether it has subscribers for the message.
     ///   - headers: looks up a header of the message; called only for exchanges that route by headers.
-    ///   - properties: looks up a property of the message; called only for exchanges that hash one.
+    ///   - properties: the message's properties; called only for selectors, and for exchanges that hash one.
+    ///   - amqp10: the message's sections, if it has that format. Selectors then read them instead of `properties`.
     /// - Throws: when the exchange does not exist, or `access` may not publish to it with these keys.
     func route(
         to exchangeName: String, in vhost: String, key: UnsafeRawBufferPointer, otherKeys: [Bytes] = [],
-        checking access: Access?, isBridged: Bool? = nil, headers: (String) -> FieldValue?,
-        properties: (HashedProperty) -> TopologyValue?
+        checking access: Access?, isBridged: Bool? = nil, amqp10: UnsafeRawBufferPointer? = nil,
+        headers: (String) -> FieldValue?, properties: () -> BasicProperties?
     ) throws(Refusal) -> Routing {
         let topology = node.topology
         var name = topology.plainName(exchange: exchangeName, vhost: vhost)
@@ -66,7 +68,7 @@ extension BrokerLoop {
         func route() {
             _ = topology.route(
                 exchange, in: host, key: key, into: &buffer, headers: { headers($0).map { TopologyValue($0) } },
-                properties: properties)
+                properties: { properties()?[$0] })
         }
         route()
         let asksBridge = isBridged == nil && buffer.reachedBridgedExchange
@@ -79,11 +81,19 @@ extension BrokerLoop {
         if queues.isEmpty, name.isEmpty, let queue = topology.queueTarget(forLineEndsIn: key, in: host) {
             queues = [queue]
         }
+        // A message that is addressed to a subscription's queue by its name is not filtered.
+        let isFiltered = !name.isEmpty && metadataWork.filters.concerns(queues, self)
+        var work = TurnBudget.routing + buffer.work
+        if isFiltered {
+            work += metadataWork.filters.apply(to: &queues, from: access?.connection, logger: logger) {
+                amqp10.map { SelectorFields(sections: $0) } ?? SelectorFields(properties() ?? BasicProperties())
+            }
+        }
         return Routing(
             exchange: exchange, exchangeName: name, queues: queues, histories: buffer.histories,
             reachesBridge: subscribers != .absent,
-            isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge,
-            work: TurnBudget.routing + buffer.work)
+            isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge
+                && !isFiltered, work: work)
     }
 
     /// Makes all publishers route their next messages again.
@@ -105,7 +115,7 @@ extension BrokerLoop {
 
     /// Routes a message that the broker itself publishes.
     ///
-    /// - Parameter properties: called only for exchanges that look at headers or properties.
+    /// - Parameter properties: called only for selectors, and for exchanges that look at headers or properties.
     /// - Returns: nil when the exchange does not exist.
     package func routeInternally(
         to exchange: String, in vhost: String, key: Bytes, otherKeys: [Bytes] = [], properties: () -> BasicProperties
@@ -113,7 +123,7 @@ extension BrokerLoop {
         key.withUnsafeBytes { key in
             try? route(
                 to: exchange, in: vhost, key: key, otherKeys: otherKeys, checking: nil,
-                headers: { properties().headers?[$0] }, properties: { properties()[$0] })
+                headers: { properties().headers?[$0] }, properties: properties)
         }
     }
 }

@@ -22,6 +22,8 @@ package final class PooledPublisher {
         /// The exchange's place in `ExchangeTallies`; nil if the exchange does not exist.
         fileprivate var tally: Int?
         fileprivate var isCacheable = true
+        /// What finding the route has cost, in about microseconds. Selectors can make that considerable.
+        package fileprivate(set) var work = 0
 
         package var queueCount: Int { queues.count }
     }
@@ -54,14 +56,14 @@ package final class PooledPublisher {
             routing = try key.withUnsafeBytes { key throws(Refusal) in
                 try broker.route(
                     to: exchange, in: vhost, key: key, checking: connection?.access, isBridged: hasSubscribers,
-                    headers: { properties().headers?[$0] }, properties: { properties()[$0] })
+                    headers: { properties().headers?[$0] }, properties: properties)
             }
         } catch {
             guard case .notFound = error else { throw error }
             return route
         }
         if key.count <= 255 { (route.queues, route.histories) = (routing.queues, routing.histories) }
-        route.isCacheable = routing.isCacheable
+        (route.isCacheable, route.work) = (routing.isCacheable, routing.work)
         route.tally = broker.statistics.exchanges.place(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: broker.node.topology,
             generation: route.generation)

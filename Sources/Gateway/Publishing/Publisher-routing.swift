@@ -44,8 +44,8 @@ extension Publisher {
         let routing = try head.withParts { exchange, key, _ throws(Refusal) in
             try broker.route(
                 to: String(decoding: exchange, as: UTF8.self), in: vhost, key: key, otherKeys: extraKeys,
-                checking: access, headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] },
-                properties: { properties()?[$0] })
+                checking: access, amqp10: isAMQP10 ? body : nil,
+                headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] }, properties: properties)
         }
         broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
         // A message that will be routed again keeps its `BCC` header.

@@ -144,11 +144,12 @@ final class VirtualHostRouter {
     func route(
         _ message: MQTTMessage, _ targets: MessageTargets, for connection: GatewayConnection?
     ) throws(Refusal) -> PooledPublisher.Route {
-        router.turns.charge(16)
-        return try router.queues.route(
+        let route = try router.queues.route(
             to: broker.configuration.mqtt.exchange, in: name, key: Bytes(message.withTopic(Topic.routingKey)),
             for: connection, hasSubscribers: targets.hasSubscribers
         ) { MQTTConversion.properties(of: message) }
+        router.turns.charge(max(16, 4 * route.work))
+        return route
     }
 
     /// Gives a message to all of its targets, including the store.

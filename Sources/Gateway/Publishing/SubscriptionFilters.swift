@@ -1,0 +1,114 @@
+import AMQP
+import AMQP10
+import Logging
+import Messages
+import Primitives
+import Topology
+
+/// The selectors and no-local filters of topic subscriptions, compiled for one event loop.
+///
+/// Routing removes the queues that exclude a message, so such a message is never stored for them.
+final class SubscriptionFilters {
+    private final class Filter {
+        let queue: QueueRecord
+        let selector: MessageSelector?
+        let excludedClient: String?
+        var hasWarned = false
+
+        init?(_ queue: QueueRecord) {
+            self.queue = queue
+            // Declarations are checked, so only a release that ignored the argument can have stored an invalid one.
+            selector = queue.text(TopicSubscription.selectorArgument).flatMap { try? MessageSelector($0) }
+            excludedClient = queue.text(TopicSubscription.noLocalArgument)
+            if selector == nil && excludedClient == nil { return nil }
+        }
+
+        func excludes(_ publisher: GatewayConnection?) -> Bool {
+            guard let excludedClient, let publisher else { return false }
+            return queue.exclusiveOwner.map { $0 == publisher.owner } ?? (publisher.containerID == excludedClient)
+        }
+    }
+
+    /// The steps that all selectors together may take for one message, and the least that each of them gets. The
+    /// least is comparable to the cost of storing a copy.
+    private static let steps = (total: 8 * MessageSelector.stepLimit, least: 4_096)
+    /// How many steps make one unit of `TurnBudget`.
+    private static let stepsPerUnit = 256
+
+    private var filters: [GroupID: Filter] = [:]
+    /// All queues up to this ID are accounted for; 0 before the first use. IDs only grow.
+    private var knownThrough: UInt64 = 0
+
+    func topologyChanged(_ changes: [TopologyChange]) {
+        for change in changes where knownThrough > 0 {
+            switch change {
+            case .queueCreated(let record): add(record)
+            case .queueDeleted(let record): filters[record.group] = nil
+            case .replaced: (filters, knownThrough) = ([:], 0)
+            default: break
+            }
+        }
+    }
+
+    private func add(_ queue: QueueRecord) {
+        filters[queue.group] = queue.arguments.isEmpty ? nil : Filter(queue)
+        knownThrough = max(knownThrough, queue.id)
+    }
+
+    /// Whether any of the queues, which are in ascending order, has a filter.
+    @inline(__always)
+    func concerns(_ queues: [GroupID], _ broker: BrokerLoop) -> Bool {
+        if let newest = queues.last, newest.rawValue > knownThrough {
+            for queue in broker.node.topology.queues { add(queue) }
+        }
+        return !filters.isEmpty && queues.contains { filters[$0] != nil }
+    }
+
+    /// Removes the queues that exclude a message. A selector that runs out of steps keeps the message, because dropping
+    /// it could lose one that matches.
+    ///
+    /// - Parameter fields: called at most once.
+    /// - Returns: the work done, in the units of `TurnBudget`.
+    @inline(never)
+    func apply(
+        to queues: inout [GroupID], from publisher: GatewayConnection?, logger: Logger, fields: () -> SelectorFields
+    ) -> Int {
+        let selectorCount = queues.count { filters[$0]?.selector != nil }
+        let (total, least) = SubscriptionFilters.steps
+        let share = min(MessageSelector.stepLimit, max(least, total / max(1, selectorCount)))
+        let message = selectorCount > 0 ? fields() : nil
+        var spent = message?.size ?? 0
+        queues.removeAll { group in
+            guard let filter = filters[group] else { return false }
+            guard !filter.excludes(publisher) else { return true }
+            guard let selector = filter.selector, let message else { return false }
+            var steps = share
+            let isMatch = selector.matches(message, steps: &steps)
+            spent += share - steps + 16 * selector.text.utf8.count
+            if isMatch == nil && !filter.hasWarned {
+                filter.hasWarned = true
+                logger.warning(
+                    "a selector needs too many steps for some messages, so its subscription gets them",
+                    metadata: ["queue": "\(filter.queue.name)", "vhost": "\(filter.queue.vhost)"])
+            }
+            return isMatch == false
+        }
+        return selectorCount + spent / SubscriptionFilters.stepsPerUnit
+    }
+}
+
+extension SelectorFields {
+    /// The fields of a message with these properties, as a consumer of AMQP 1.0 would get them.
+    convenience init(_ properties: BasicProperties) {
+        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+        var head = EnvelopeHead()
+        var sections = ByteWriter()
+        head.begin(exchange: nothing, routingKey: nothing)
+        properties.encoded().withUnsafeBytes { head.finish(properties: $0) }
+        head.withUnsafeBytes { envelope in
+            if let view = try? MessageView(envelope) { MessageConversion.appendAMQP10(of: view, to: &sections) }
+        }
+        let encoded = sections.take()
+        self.init(encoded)
+    }
+}
