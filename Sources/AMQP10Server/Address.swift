@@ -4,6 +4,15 @@ import AMQP10
 struct PublishAddress {
     var exchange: String
     var key: String
+    /// The client publishes to a JMS topic, where it is no error that nobody subscribes.
+    var isTopic = false
+}
+
+extension Terminus {
+    /// Whether the client takes the node for a JMS topic.
+    var isTopic: Bool { capabilities.contains { $0 == "topic" || $0 == Terminus.temporaryTopic } }
+
+    static let temporaryTopic = "temporary-topic"
 }
 
 /// The address of a terminus, or the property `to` of a message, in one of RabbitMQ's two versions.
@@ -12,7 +21,7 @@ enum Address {
     case queue(String)
     /// `/queue/NAME` or `NAME` in version 1: a queue that is declared if it is missing.
     case declaredQueue(String)
-    /// `/exchanges/NAME[/KEY]`, which can only be a target.
+    /// `/exchanges/NAME[/KEY]`, which can only be a target, or the source of a JMS topic.
     case exchange(String, key: String)
     /// `/exchange/NAME[/KEY]`, `/topic/KEY` or `/queue` in version 1. Without a key, each message's subject is its key.
     /// A receiver gets a queue of its own that is bound to the exchange.
@@ -21,7 +30,7 @@ enum Address {
     static let management = "/management"
     private static let topicExchange = "amq.topic"
 
-    /// - Parameter isTopic: the terminus has the capability `topic`, as those of JMS topics do.
+    /// - Parameter isTopic: the client takes the node for a JMS topic, so a plain name is a routing key.
     init(_ text: String, acceptsV1: Bool, isTopic: Bool = false) throws(AMQP10Error) {
         func invalid(_ reason: String) -> AMQP10Error {
             AMQP10Error(.invalidField, "invalid address '\(text.prefix(120))': \(reason)")
@@ -88,7 +97,20 @@ enum Address {
         }
     }
 
+    /// The exchange and the binding key to which a source with this address subscribes; nil if it does not.
+    func topic(for source: Terminus) -> (exchange: String, key: String)? {
+        switch self {
+        case .oldExchange(let exchange, let key) where !exchange.isEmpty: (exchange, key ?? "")
+        case .exchange(let exchange, let key) where source.isTopic: (exchange, key)
+        default: nil
+        }
+    }
+
     static func text(ofQueue name: String) -> String { "/queues/" + name.percentEncoded }
+
+    static func text(ofExchange name: String = topicExchange, key: String) -> String {
+        "/exchanges/\(name.percentEncoded)/\(key.percentEncoded)"
+    }
 }
 
 extension String {

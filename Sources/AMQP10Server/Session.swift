@@ -169,6 +169,13 @@ final class Session: AdapterChannel {
         if pausedSince == nil { connection.sessionBecameIdle() }
     }
 
+    /// Runs a step that may pause the session again, and otherwise continues with the frames that were kept back.
+    func unpause(after step: () -> Void) {
+        pausedSince = nil
+        step()
+        if pausedSince == nil { unpause() }
+    }
+
     private func updateReading() {
         let isFull = deferredBytes > broker.configuration.deferredLimit
         guard isFull != holdsReading else { return }

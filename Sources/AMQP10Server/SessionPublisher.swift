@@ -12,6 +12,8 @@ final class SessionPublisher {
         let link: PublishingLink
         let first: IncomingDelivery
         let firstNumber: UInt64
+        /// See `PublishAddress.isTopic`.
+        let isForTopic: Bool
         var count: UInt64 = 1
         var confirmedCount: UInt64 = 0
 
@@ -61,7 +63,7 @@ final class SessionPublisher {
         if session.broker.planted(.acceptsEarly) {
             link.answer(delivery, count: 1, .accepted)
         } else {
-            track(number, delivery, on: link)
+            track(number, delivery, isForTopic: target.isTopic, on: link)
         }
         guard let continuation else { return }
         session.pause()
@@ -74,10 +76,10 @@ final class SessionPublisher {
         }
     }
 
-    private func track(_ number: UInt64, _ delivery: IncomingDelivery, on link: PublishingLink) {
+    private func track(_ number: UInt64, _ delivery: IncomingDelivery, isForTopic: Bool, on link: PublishingLink) {
         link.unconfirmed += 1
-        if !runs.isEmpty, runs[runs.count - 1].extend(number, delivery, on: link) { return }
-        runs.append(Run(link: link, first: delivery, firstNumber: number))
+        if !runs.isEmpty, runs[runs.count - 1].extend(number, delivery, isForTopic: isForTopic, on: link) { return }
+        runs.append(Run(link: link, first: delivery, firstNumber: number, isForTopic: isForTopic))
         guard runs.count >= nextCompaction else { return }
         // One queue without a leader must not keep the runs of all the others.
         var open = Ring<Run>()
@@ -116,7 +118,7 @@ final class SessionPublisher {
             var delivery = run.first
             delivery.id &+= UInt32(truncatingIfNeeded: first - run.firstNumber)
             run.link.unconfirmed -= Int(count)
-            run.link.answer(delivery, count: UInt32(count), DeliveryState(answer.outcome))
+            run.link.answer(delivery, count: UInt32(count), DeliveryState(answer.outcome, isForTopic: run.isForTopic))
             run.link.updateCredit()
             low += 1
         }
@@ -137,9 +139,11 @@ final class SessionPublisher {
 
 extension SessionPublisher.Run {
     /// Adds the next message, if it continues the run.
-    fileprivate mutating func extend(_ number: UInt64, _ delivery: IncomingDelivery, on link: PublishingLink) -> Bool {
+    fileprivate mutating func extend(
+        _ number: UInt64, _ delivery: IncomingDelivery, isForTopic: Bool, on link: PublishingLink
+    ) -> Bool {
         guard self.link === link, number == end, delivery.id == first.id &+ UInt32(truncatingIfNeeded: count),
-            delivery.isSettled == first.isSettled
+            delivery.isSettled == first.isSettled, isForTopic == self.isForTopic
         else { return false }
         count += 1
         return true
@@ -147,10 +151,10 @@ extension SessionPublisher.Run {
 }
 
 extension DeliveryState {
-    fileprivate init(_ outcome: PublishOutcome) {
+    fileprivate init(_ outcome: PublishOutcome, isForTopic: Bool) {
         switch outcome {
         case .stored: self = .accepted
-        case .unroutable: self = .released
+        case .unroutable: self = isForTopic ? .accepted : .released
         case .refused(let reason):
             let info = [AMQP10Value.Pair(.symbol("reason"), .symbol(reason == .queueFull ? "maxlen" : "unavailable"))]
             let condition: AMQP10Error.Condition =

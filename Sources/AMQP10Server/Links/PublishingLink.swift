@@ -10,10 +10,11 @@ final class PublishingLink: IncomingLink {
 
     /// Nil for the anonymous relay.
     private var route: (exchange: String, key: String?)?
-    /// The address of the relay's previous message, so that a run of messages is parsed once.
-    private var recent: (to: Bytes, route: (exchange: String, key: String?))?
     /// Whether the link was attached to a replicated queue. A transaction must not move messages to it once it is gone.
     private(set) var hadReplicatedQueue = false
+    /// Whether the link's own address is a JMS topic.
+    private var isTopic = false
+    private lazy var relay = RelayAddresses()
 
     override var window: Int { session.connection.gateway.isPublishingSuspended ? 0 : PublishingLink.creditWindow }
 
@@ -21,10 +22,14 @@ final class PublishingLink: IncomingLink {
         guard case .node(var target)? = request.target else {
             throw AMQP10Error(.invalidField, "the link has no target")
         }
+        isTopic = target.isTopic
+        if target.isDynamic && target.capabilities.contains(Terminus.temporaryTopic) {
+            // A topic is only a routing key, so there is nothing to create or to delete.
+            target.address = Address.text(key: session.broker.uniqueName("temporary-topic."))
+            route = try parse(target)?.route
+            return accept(.node(target))
+        }
         guard !target.isDynamic else {
-            guard !target.capabilities.contains("temporary-topic") else {
-                throw AMQP10Error(.notImplemented, "temporary topics are not supported")
-            }
             return declareOwnQueue { [self] name in
                 (route, target.address) = (("", name), Address.text(ofQueue: name))
                 accept(.node(target))
@@ -49,6 +54,9 @@ final class PublishingLink: IncomingLink {
                 try ArrivedMessage(message, now: session.broker.node.wallTime)
             }
             let address = try address(of: arrived)
+            if route == nil, arrived.jmsDestination != nil, try relay.lacksQueue(in: session) {
+                return awaitQueue(for: Bytes(copying: message), delivery, transaction: transaction)
+            }
             if let transaction { try session.transactions.check(transaction) }
             do throws(Refusal) {
                 try session.publishing.publish(
@@ -71,30 +79,31 @@ final class PublishingLink: IncomingLink {
         }
     }
 
+    /// Finds or declares the queue of a JMS message to the relay, as a link to that queue would have done when it was
+    /// attached. The session's later frames wait, so that messages stay in order and precede their commit.
+    private func awaitQueue(for message: Bytes, _ delivery: IncomingDelivery, transaction: Bytes?) {
+        session.pause()
+        relay.prepareQueue(in: session) { [self] result in
+            session.unpause(after: {
+                relay.preparation = result
+                message.withUnsafeBytes { receive(message: $0, delivery, transaction: transaction) }
+                relay.preparation = nil
+            })
+        }
+    }
+
     @inline(__always)
     private func address(of message: ArrivedMessage) throws(AMQP10Error) -> PublishAddress {
-        let (exchange, key) = if let route { route } else { try relayRoute(to: message.to) }
-        if let key { return PublishAddress(exchange: exchange, key: key) }
-        guard let subject = message.subject else { return PublishAddress(exchange: exchange, key: "") }
+        let (exchange, key) = if let route { route } else { try relay.route(of: message, in: session) }
+        let isTopic = route == nil ? message.isForJMSTopic : isTopic
+        if let key { return PublishAddress(exchange: exchange, key: key, isTopic: isTopic) }
+        guard let subject = message.subject else {
+            return PublishAddress(exchange: exchange, key: "", isTopic: isTopic)
+        }
         guard subject.count <= 255, let key = String(validating: subject, as: UTF8.self) else {
             throw AMQP10Error(
                 .invalidField, "a subject that serves as the routing key must be at most 255 bytes of UTF-8")
         }
-        return PublishAddress(exchange: exchange, key: key)
-    }
-
-    private func relayRoute(to: UnsafeRawBufferPointer?) throws(AMQP10Error) -> (exchange: String, key: String?) {
-        guard let to, !to.isEmpty else {
-            throw AMQP10Error(.preconditionFailed, "the link has no address, so a message needs the property 'to'")
-        }
-        if let recent, recent.to.withUnsafeBytes({ $0.elementsEqual(to) }) { return recent.route }
-        do {
-            let acceptsV1 = session.broker.configuration.amqp10.acceptsV1Addresses
-            let route = try Address(String(decoding: to, as: UTF8.self), acceptsV1: acceptsV1).route
-            recent = (Bytes(copying: to), route)
-            return route
-        } catch {
-            throw AMQP10Error(.preconditionFailed, error.description ?? error.condition)
-        }
+        return PublishAddress(exchange: exchange, key: key, isTopic: isTopic)
     }
 }

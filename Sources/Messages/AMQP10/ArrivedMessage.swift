@@ -14,6 +14,10 @@ package struct ArrivedMessage {
     package private(set) var to: UnsafeRawBufferPointer?
     /// The property `subject`, which some version 1 addresses use as the routing key.
     package private(set) var subject: UnsafeRawBufferPointer?
+    /// The annotation `x-opt-jms-dest`, which says what `to` names: 0 for a queue, 1 for a topic, and 2 and 3 for their
+    /// temporary kinds.
+    package private(set) var jmsDestination: UInt8?
+    package var isForJMSTopic: Bool { jmsDestination == 1 || jmsDestination == 3 }
     /// The annotations `x-exchange` and `x-routing-key`, if they fit into an envelope.
     private(set) var exchange: UnsafeRawBufferPointer?
     private(set) var routingKey: UnsafeRawBufferPointer?
@@ -91,6 +95,7 @@ package struct ArrivedMessage {
         case "x-exchange" where isAnnotation: return exchange = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
         case "x-routing-key" where isAnnotation:
             return routingKey = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
+        case "x-opt-jms-dest" where isAnnotation: return jmsDestination = value.integer.map { UInt8(clamping: $0) }
         case "x-cc" where isAnnotation:
             header = FieldTable.Field("CC", try decode())
             guard case .array = header.value else { throw .invalid("x-cc: not a list") }
