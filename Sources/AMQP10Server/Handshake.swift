@@ -194,7 +194,7 @@ struct Handshake {
         let (node, topology) = (gateway.broker.node, gateway.broker.node.topology)
         let cluster = topology.announcedName(configured: configuration.clusterName)
         var open = Performative.Open(containerID: cluster)
-        open.extensions.offered = ["LINK_PAIR_V1_0", "ANONYMOUS-RELAY", "DELAYED_DELIVERY"]
+        open.extensions.offered = ["LINK_PAIR_V1_0", "ANONYMOUS-RELAY", "DELAYED_DELIVERY", "SHARED-SUBS"]
         // RabbitMQ's Python client refuses any other product.
         let properties = [
             ("product", "RabbitMQ"), ("version", BrokerConfiguration.version), ("platform", "Swift"),

@@ -241,8 +241,7 @@ def test_messages_that_a_filter_skips_use_no_credit(proton_connect, wire_session
 
 
 @pytest.mark.parametrize("queue_type, wanted", [
-    ("quorum", {**FROM_FIRST, "rabbitmq:stream-filter": "asia", "amqp:sql-filter": "size > 100",
-                "amqp:properties-filter": symbols({"subject": "no"}), "amqp:application-properties-filter": {"a": 1}}),
+    ("quorum", {**FROM_FIRST, "rabbitmq:stream-filter": "asia", "rabbitmq:stream-match-unfiltered": False}),
     ("stream", {"example:unknown": "anything"}),
 ], ids=["queue", "unknown"])
 def test_a_filter_that_is_not_in_force_is_absent_from_the_answer(wire_session, new_queue, queue_type, wanted):
@@ -251,6 +250,14 @@ def test_a_filter_that_is_not_in_force_is_absent_from_the_answer(wire_session, n
     assert not receiver.attached.source.filter
     wire_session.sender(queue.address).publish(ORDERS[0])
     assert receiver.receive().body == b"0"
+
+
+@pytest.mark.parametrize("wanted", [
+    {"amqp:sql-filter": "size > 100"}, {"amqp:properties-filter": symbols({"subject": "no"})},
+    {"amqp:application-properties-filter": {"a": 1}}], ids=["sql", "properties", "application"])
+def test_a_queue_refuses_a_filter_that_would_exclude_messages(wire_session, new_queue, wanted):
+    receiver = wire_session.receiver(new_queue().address, filter=filter_set(wanted))
+    assert not receiver.attached.source and receiver.failure() == "amqp:not-implemented"
 
 
 @pytest.mark.parametrize("wanted", [

@@ -10,6 +10,7 @@ final class BrowsingLink: BufferedLink {
     private static let pageLimit = (count: 32, bytes: 1 << 20)
 
     private var queue = ""
+    private var selector: MessageSelector?
     private var shownCount = 0
     /// The size of the largest message so far. The sizes of the next ones are not known beforehand.
     private var largest: Int?
@@ -17,9 +18,13 @@ final class BrowsingLink: BufferedLink {
     private var isThrottled = false
 
     override func start() throws(AMQP10Error) {
+        let filters = try takeFilters()
+        try filters.refuseNoLocal()
+        try filters.refuseMessageFilter()
+        selector = filters.selector
         guard let source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }
         var inForce = SourceTerminus(source.terminus)
-        inForce.distributionMode = "copy"
+        (inForce.distributionMode, inForce.filters) = ("copy", filters.jmsFilters)
         let check = { [self, inForce] in
             require({ $0.browse(queue, skipping: 0, count: 0, $1) }) { [self] _ in accept(inForce, isSettled: true) }
         }
@@ -57,12 +62,16 @@ final class BrowsingLink: BufferedLink {
         }
     }
 
-    /// - Returns: false if the message has to be asked for again. One that the client cannot read is skipped.
+    /// - Returns: false if the message has to be asked for again. One that the client cannot read, or that its
+    ///   selector excludes, is skipped.
     private func show(_ seen: SeenMessage) -> Bool {
         var message = ByteWriter(capacity: seen.message.count + 256)
         seen.message.withUnsafeBytes {
             try? MessageView($0).appendAMQP10(
-                isFirstDelivery: !seen.history.redelivered, failures: seen.history.deliveryCount, to: &message)
+                isFirstDelivery: !seen.history.redelivered, failures: seen.history.unsuccessfulCount, to: &message)
+        }
+        if let selector, message.withUnsafeBytes({ selector.matches(SelectorFields(sections: $0)) }) == false {
+            return true
         }
         let fits = request.maximumMessageSize == 0 || message.count <= request.maximumMessageSize
         return message.isEmpty || !fits || enqueue(message.take())

@@ -7,47 +7,55 @@ import QuorumQueue
 import Topology
 
 /// A link on which the client consumes from a queue or a stream.
-final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
+class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     private static let outcomes = ["accepted", "rejected", "released", "modified"].map { "amqp:\($0):list" }
 
-    private(set) var subscription: Subscription?
+    final private(set) var subscription: Subscription?
     private var isSettled: Bool { request.senderSettleMode == .settled }
 
     // MARK: Attaching
 
     override func start() throws(AMQP10Error) {
+        let filters = try takeFilters()
+        try filters.refuseSelector()
+        try filters.refuseNoLocal()
         guard var source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }
-        let filters = try SourceFilters(source.filters)
         guard !source.terminus.isDynamic else {
             return declareOwnQueue { [self] name in
                 source.terminus.address = Address.text(ofQueue: name)
-                subscribe(to: name, source, filters)
+                consume(name, source, filters)
             }
         }
         switch try parse(source.terminus) {
-        case .queue(let name)?: subscribe(to: name, source, filters)
-        case .declaredQueue(let name)?: declareIfMissing(name) { [self] in subscribe(to: name, source, filters) }
-        case .oldExchange(let exchange, let key)? where !exchange.isEmpty:
-            guard source.terminus.durability == 0 || source.terminus.expiryPolicy != "never" else {
-                throw AMQP10Error(
-                    .notImplemented, "durable subscriptions are not supported; bind a durable queue instead")
-            }
-            declareOwnQueue { [self] name in
-                let binding = Binding(vhost: "", source: exchange, destination: .queue(name), routingKey: key ?? "")
-                require({ $0.bind(binding, $1) }) { [self] in subscribe(to: name, source, filters) }
-            }
+        case .queue(let name)?: consume(name, source, filters)
+        case .declaredQueue(let name)?: declareIfMissing(name) { [self] in consume(name, source, filters) }
         default: throw AMQP10Error(.invalidField, "the address of a source must name a queue, as in '/queues/NAME'")
         }
     }
 
-    private func subscribe(to queue: String, _ source: SourceTerminus, _ filters: SourceFilters) {
+    private func consume(_ queue: String, _ source: SourceTerminus, _ filters: SourceFilters) {
+        subscribe(to: queue, filters) { [self] refusal in
+            if let refusal { return fail(AMQP10Error(refusal)) }
+            guard subscription?.readsLog == true || source.distributionMode != "copy" else {
+                return fail(AMQP10Error(.notImplemented, "a queue without a history cannot be browsed from an offset"))
+            }
+            accept(source.terminus, filters, keepsMessages: false)
+        }
+    }
+
+    /// Becomes a consumer of a queue. It gets no messages before `accept`.
+    final func subscribe(
+        to queue: String, _ filters: SourceFilters, isExclusive: Bool = false, _ done: @escaping (Refusal?) -> Void
+    ) {
         let table = session.channel.subscriptions
         // Operators see the link's name as the consumer tag, where that is possible.
         let isUsable = request.name.utf8.count <= 255 && table[request.name] == nil
         var options = SubscriptionOptions(
             tag: isUsable ? request.name : "", acknowledgement: isSettled ? .automatic : .individual)
         (options.usesCredit, options.readsAMQP10, options.supportsCancellation) = (true, true, true)
-        (options.arguments, options.filter) = (filters.arguments, filters.messageFilter)
+        (options.arguments, options.filter, options.isExclusive) = (
+            filters.arguments, filters.messageFilter, isExclusive
+        )
         for (property, argument) in [
             ("rabbitmq:priority", "x-priority"), ("rabbitmq:consumer-timeout", "x-consumer-timeout"),
         ] {
@@ -66,19 +74,28 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
                 answer(result)
             }
         }
-        require(subscribe) { [self] subscription in
-            self.subscription = subscription
-            guard subscription.readsLog || source.distributionMode != "copy" else {
-                return fail(AMQP10Error(.notImplemented, "a queue without a history cannot be browsed from an offset"))
+        perform(subscribe) { [self] result in
+            switch result {
+            case .success(let subscription):
+                self.subscription = subscription
+                subscription.credit?.observer = self
+                subscription.credit?.gate = session.outbox.gate
+                done(nil)
+            case .failure(let refusal): done(refusal)
             }
-            subscription.credit?.observer = self
-            subscription.credit?.gate = session.outbox.gate
-            var inForce = SourceTerminus(source.terminus)
-            (inForce.defaultOutcome, inForce.outcomes) = (.released, ConsumingLink.outcomes)
-            inForce.distributionMode = subscription.readsLog ? "copy" : "move"
-            if subscription.readsLog { inForce.filters = filters.recognized }
-            accept(inForce, isSettled: isSettled, properties: subscription.streamStart?.linkProperties ?? [])
         }
+    }
+
+    /// Attaches the link, after `subscribe` has succeeded.
+    ///
+    /// - Parameter keepsMessages: other subscribers of the address get the link's messages too.
+    final func accept(_ terminus: Terminus, _ filters: SourceFilters, keepsMessages: Bool) {
+        let readsLog = subscription?.readsLog == true
+        var inForce = SourceTerminus(terminus)
+        (inForce.defaultOutcome, inForce.outcomes) = (.released, ConsumingLink.outcomes)
+        inForce.distributionMode = readsLog || keepsMessages ? "copy" : "move"
+        inForce.filters = filters.jmsFilters + (readsLog ? filters.streamFilters : [])
+        accept(inForce, isSettled: isSettled, properties: subscription?.streamStart?.linkProperties ?? [])
     }
 
     override func didEnd() {
@@ -111,9 +128,9 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
 
     // MARK: Delivering
 
-    func deliver(_ run: inout DeliveryRun) {
+    final func deliver(_ run: inout DeliveryRun) {
         let writer = session.connection.writer
-        let (isFirst, failures, isSettled) = (!run.history.redelivered, run.history.deliveryCount, isSettled)
+        let (isFirst, failures, isSettled) = (!run.history.redelivered, run.history.unsuccessfulCount, isSettled)
         let sizeLimit = request.maximumMessageSize == 0 ? Int.max : Int(clamping: request.maximumMessageSize)
         while true {
             let tag = run.nextStored(sizeLimit: sizeLimit) { message in
@@ -123,37 +140,6 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
             }
             guard let tag else { return }
             writer.scratch.withUnsafeBytes { send($0, tag: tag, isSettled: isSettled) }
-        }
-    }
-}
-
-/// The filters of a source that the server understands. Only streams apply them.
-struct SourceFilters {
-    private(set) var arguments = FieldTable()
-    private(set) var messageFilter = MessageFilter()
-    /// The filters behind `arguments` and `messageFilter`, as the client sent them.
-    private(set) var recognized: [AMQP10Value.Pair] = []
-
-    var hasOffset: Bool { arguments["x-stream-offset"] != nil }
-
-    init(_ filters: [AMQP10Value.Pair]) throws(AMQP10Error) {
-        for filter in filters {
-            var (name, value) = (filter.key.text, filter.value)
-            if case .described(let descriptor, let inner) = value { (name, value) = (descriptor.text ?? name, inner) }
-            switch name {
-            case "rabbitmq:stream-offset-spec":
-                arguments["x-stream-offset"] = FieldValue(amqp10: value)
-                if case .timestamp(let time) = value {
-                    arguments["x-stream-offset"] = .table(["milliseconds": .int64(time)])
-                }
-            case "rabbitmq:stream-filter": arguments["x-stream-filter"] = FieldValue(amqp10: value)
-            case "rabbitmq:stream-match-unfiltered": arguments["x-stream-match-unfiltered"] = FieldValue(amqp10: value)
-            default:
-                do { guard try messageFilter.add(filter.value) else { continue } } catch {
-                    throw AMQP10Error(.invalidField, error.text)
-                }
-            }
-            recognized.append(filter)
         }
     }
 }

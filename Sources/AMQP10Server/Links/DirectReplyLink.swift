@@ -17,6 +17,10 @@ final class DirectReplyLink: BufferedLink {
         guard var terminus = request.source?.terminus, terminus.isDynamic else {
             throw AMQP10Error(.invalidField, "a source for direct replies must be dynamic")
         }
+        let filters = try takeFilters()
+        try filters.refuseSelector()
+        try filters.refuseNoLocal()
+        try filters.refuseMessageFilter()
         name = session.channel.takeReplies()
         terminus.address = Address.text(ofQueue: name)
         accept(SourceTerminus(terminus), isSettled: true)

@@ -1,3 +1,4 @@
+import AMQP
 import AMQP10
 import Gateway
 import Logging
@@ -39,6 +40,7 @@ class Link {
             case _ where source?.terminus.address == Address.management: ManagementResponseLink.self
             case _ where source?.terminus.capabilities.contains(DirectReplyLink.capability) == true:
                 DirectReplyLink.self
+            case _ where TopicLink.handles(source?.terminus): TopicLink.self
             case _ where source?.distributionMode == "copy" && !namesLog(source, in: session): BrowsingLink.self
             default: ConsumingLink.self
             }
@@ -63,6 +65,9 @@ class Link {
 
     /// Releases what the link holds. If the session has ended too, its channel is about to end.
     func didEnd() {}
+
+    /// The client has closed the attached link, as opposed to only detaching it. `done` sends the answer.
+    func didClose(_ done: @escaping (AMQP10Error?) -> Void) { done(nil) }
 
     /// The pending operation has taken too long, and its answer will be ignored.
     func operationTimedOut(_ refusal: Refusal) { fail(AMQP10Error(refusal)) }
@@ -109,9 +114,10 @@ class Link {
     }
 
     /// Declares an exclusive queue that is deleted with the link, and passes its name on.
-    func declareOwnQueue(then next: @escaping (String) -> Void) {
+    func declareOwnQueue(arguments: FieldTable = [:], then next: @escaping (String) -> Void) {
+        let queue = QueueRequest("", durable: false, exclusive: true, arguments: arguments)
         let declare = { [self] (_: Operations, answer: @escaping Operations.Answer<DeclaredQueue>) in
-            connectionOperations.declare(QueueRequest("", durable: false, exclusive: true)) { [self] result in
+            connectionOperations.declare(queue) { [self] result in
                 ownQueue = try? result.get().record.name
                 // The link or its session may have ended in the meantime.
                 if hasEnded { deleteOwnQueue() }
@@ -147,7 +153,18 @@ class Link {
         guard let text = terminus.address, !text.isEmpty else { return nil }
         return try Address(
             text, acceptsV1: session.broker.configuration.amqp10.acceptsV1Addresses,
-            isTopic: terminus.capabilities.contains("topic"))
+            isTopic: terminus.isTopic)
+    }
+
+    /// Parses the source's filters. Their decoded form can be twenty times as large as the frame, so it is dropped.
+    func takeFilters() throws(AMQP10Error) -> SourceFilters {
+        defer { request.source?.filters = [] }
+        let filters = try SourceFilters(request.source?.filters ?? [])
+        if let name = filters.unknownName {
+            session.connection.gateway.log(
+                "link '\(request.name.prefix(120))': the unknown filter '\(name)' is not in force", level: .warning)
+        }
+        return filters
     }
 
     // MARK: Attaching and detaching
@@ -188,10 +205,12 @@ class Link {
 
     /// - Parameter error: nil to answer the client's `detach`.
     func detach(isClosed: Bool, _ error: AMQP10Error?) {
+        let isClosedByClient = isAttached && isClosed && error == nil
         guard isAttached || answer(refusal) else { return }
         session.remove(self, awaitsClient: error != nil)
         end(deletesOwnQueue: true)
-        session.send(.detach(handle: handle, isClosed: isClosed, error))
+        guard isClosedByClient else { return session.send(.detach(handle: handle, isClosed: isClosed, error)) }
+        didClose { [self] in session.send(.detach(handle: handle, isClosed: true, $0)) }
     }
 
     func end(deletesOwnQueue: Bool) {
