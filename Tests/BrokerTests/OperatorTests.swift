@@ -189,6 +189,10 @@ import Topology
         #expect(refusal(String(repeating: "q", count: 256)) == "a queue name must be 1 to 255 bytes long")
         #expect(refusal("q", ["x-queue-type": "ring"])?.hasSuffix("invalid value 'ring'") == true)
         #expect(refusal("q", ["x-queue-type": "stream"])?.hasPrefix("upgrade all nodes first") == true)
+        for filter: FieldTable in [["x-subscription-selector": "n = 1"], ["x-subscription-no-local": "client"]] {
+            #expect(refusal("q", filter)?.hasPrefix("upgrade all nodes first: 'topic_selectors'") == true)
+        }
+        #expect(refusal("q", ["x-subscription-selector": "n ="])?.hasPrefix("invalid arg 'x-subscription-sel") == true)
         #expect(refusal("q", ["x-max-length": "5"])?.hasPrefix("invalid arg 'x-max-length'") == true)
     }
 }

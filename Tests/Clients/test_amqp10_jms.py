@@ -224,6 +224,15 @@ def test_selectors_apply_to_the_messages_of_every_protocol(jms, connect, new_que
     assert subscriber.receive().body == b"wanted"
 
 
+def test_a_selector_applies_to_the_history_of_an_exchange(jms, management, name, request):
+    client, topic = jms(), f"/exchanges/{name}/key"
+    assert management().put(f"exchanges/%2F/{name}", {"type": "x-recent-history"}) == 201
+    request.addfinalizer(lambda: management().delete(f"exchanges/%2F/{name}"))
+    client.publish(topic, 1, 2, 3)
+    management().wait(lambda: len(take(client.consumer(topic))) == 3)
+    assert take(client.consumer(topic, selector="n <> 2")) == [b"1", b"3"]
+
+
 def test_no_local_excludes_the_messages_of_the_own_client(jms, name):
     client, other = jms(name), jms()
     subscriber = client.consumer(name, no_local=True)

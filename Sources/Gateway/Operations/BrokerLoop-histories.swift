@@ -1,4 +1,5 @@
 import AMQP
+import AMQP10
 import Messages
 import Primitives
 import Topology
@@ -47,7 +48,13 @@ extension BrokerLoop {
     private func ways(of message: Bytes, to destination: BindingDestination, vhost: String) -> [GroupID] {
         let topology = node.topology
         switch destination {
-        case .queue(let name): return topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
+        case .queue(let name):
+            var queues = topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
+            guard metadataWork.filters.concerns(queues, self) else { return queues }
+            _ = metadataWork.filters.apply(to: &queues, from: nil, logger: logger) {
+                SelectorFields(message.withUnsafeBytes { try? MessageView($0).routingProperties } ?? BasicProperties())
+            }
+            return queues
         case .exchange(let name):
             return message.withUnsafeBytes { bytes in
                 guard let envelope = try? MessageView(bytes), let properties = envelope.routingProperties else {
