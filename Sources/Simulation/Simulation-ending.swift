@@ -35,6 +35,7 @@ extension Simulation {
         reach("blocked dead letters delay no others", within: .seconds(30)) { FailingServices.delayedLetter(self) }
         isDraining = true
         reach("all queues drain, and every request is answered", within: .seconds(30)) { undrained }
+        transactions?.finish()
         if let streams {
             reach("the clients of streams finish", within: .seconds(30)) { streams.unfinishedWork }
             reach("retention applies", within: .seconds(15)) { streams.checker.excess }

@@ -46,7 +46,9 @@ package final class Simulation {
     /// The clients that move to another node when theirs dies.
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// Each is nil unless the run's options ask for it.
-    private var optional: (streams: StreamWorkload?, shovels: LinkWorkload?, mqtt: MQTTWorkload?)
+    private var optional:
+        (streams: StreamWorkload?, shovels: LinkWorkload?, mqtt: MQTTWorkload?, transactions: TransactionWorkload?)
+    var transactions: TransactionWorkload? { optional.transactions }
     var streams: StreamWorkload? { optional.streams }
     var shovels: LinkWorkload? { optional.shovels }
     var mqtt: MQTTWorkload? { optional.mqtt }
@@ -90,6 +92,8 @@ package final class Simulation {
         if options.hasStreams { optional.streams = StreamWorkload(self) }
         if options.hasShovels { optional.shovels = LinkWorkload(self) }
         if options.hasMQTT { optional.mqtt = MQTTWorkload(self) }
+        // A commit that was answered may be lost with most of the disks.
+        if options.hasTransactions && !plan.disks.losesEntries { optional.transactions = TransactionWorkload(self) }
         reconnectingClients = ReconnectingClient.clients(of: self)
         for _ in 0..<plan.nodes {
             volumes.append(Volume())
@@ -327,6 +331,7 @@ package final class Simulation {
         for client in reconnectingClients { client.start() }
         streams?.start()
         shovels?.start()
+        transactions?.start()
         mqtt?.start()
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
         IdleQueues(simulation: self).declare()

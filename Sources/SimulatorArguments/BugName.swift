@@ -26,7 +26,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "shovel-anchor-acknowledged", "shovel-forgets-position", "federation-unbinds-early", "puback-before-store",
         "packet-ids-forgotten", "pubrel-before-store",
         "deliveries-renumbered", "wills-lost-with-node", "suback-before-mesh", "claim-ignored", "link-credit-ignored",
-        "accepted-before-store", "drained-without-queue",
+        "accepted-before-store", "drained-without-queue", "committed-despite-refusal", "committed-after-timeout",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

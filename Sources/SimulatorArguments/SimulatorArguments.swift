@@ -53,6 +53,9 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(name: .customLong("amqp10"), help: "Let most clients speak AMQP 1.0, with changing credit and windows.")
     package var amqp10 = false
 
+    @Flag(help: "Add clients that move messages in AMQP 1.0 and STOMP transactions, with refusals and timeouts.")
+    package var transactions = false
+
     @Option(help: ArgumentHelp("Kill a queue's leader this many times, and inject no other fault.", valueName: "count"))
     package var killLeader = 0
 

@@ -42,6 +42,7 @@ final class Clientele {
         for user in users { user.nodeDied() }
         simulation.streams?.crashed(process)
         simulation.shovels?.crashed(process)
+        simulation.transactions?.crashed(process)
         simulation.mqtt?.crashed(process)
     }
 
@@ -116,6 +117,7 @@ final class Clientele {
         process.broker.oldestTopology.queues(vhost: "/").filter {
             $0.name != Clientele.passing && $0.type != .stream && !LinkRoute.isQueue($0.name)
                 && !LeasedQueues.contains($0)
+                && !TransactionWorkload.reserves($0.name, isDraining: simulation.isDraining)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
                 && (simulation.isDraining || !RetryCycle.contains($0.name) && !FailingServices.contains($0.name))
                 && (simulation.isDraining || $0.name != ScriptedQueue.name)

@@ -64,6 +64,8 @@ extension PlantedBug {
         case .claimIgnored: "one MQTT connection"
         case .linkCreditIgnored: "link credit"
         case .drainedWithoutQueue: "drains"
+        case .committedDespiteRefusal: "commits store every message"
+        case .committedAfterTimeout: "commits settle every delivery"
         }
     }
 

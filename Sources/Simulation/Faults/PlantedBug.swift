@@ -184,6 +184,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case acceptedBeforeStore = "accepted-before-store"
     /// A drain is answered without asking the queue.
     case drainedWithoutQueue = "drained-without-queue"
+    /// An AMQP 1.0 transaction commits although one of its messages was refused.
+    case committedDespiteRefusal = "committed-despite-refusal"
+    /// A transaction commits although a delivery that it accepts has timed out.
+    case committedAfterTimeout = "committed-after-timeout"
 }
 
 extension PlantedBug {
@@ -291,12 +295,17 @@ extension PlantedBug {
         case .linkCreditIgnored: .ignoresCredit
         case .acceptedBeforeStore: .acceptsEarly
         case .drainedWithoutQueue: .drainsEarly
+        case .committedDespiteRefusal: .commitsDespiteRefusal
+        case .committedAfterTimeout: .commitsRevokedDeliveries
         default: nil
         }
     }
 
     /// Whether only a STOMP client can reach the bug.
     var needsSTOMP: Bool { self == .receiptBeforeConfirm || self == .ackAcrossSubscriptions }
+
+    /// Whether only a `TransactionalMover` can reach the bug.
+    var needsTransactions: Bool { self == .committedDespiteRefusal || self == .committedAfterTimeout }
 
     /// Whether only an AMQP 1.0 client can reach the bug.
     var needsAMQP10: Bool { [.linkCreditIgnored, .acceptedBeforeStore, .drainedWithoutQueue].contains(self) }

@@ -33,6 +33,7 @@ final class SimulatedBroker {
         }
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 2_048
+        if process.simulation.transactions != nil { configuration.maxMessageSize = TransactionWorkload.maxMessageSize }
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
         if process.simulation.mqtt != nil { configuration.topicBridge = MQTTRouter.self }
         configuration.mqtt.maxSessionExpiry = .max

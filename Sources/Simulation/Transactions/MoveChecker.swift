@@ -1,0 +1,80 @@
+import Primitives
+import QuorumQueue
+
+/// The invariants of transactions that replace jobs with results. It compares what movers were told with the committed
+/// logs of the queues.
+final class MoveChecker {
+    /// One transaction. Messages are named by the checker's numbers.
+    final class Move {
+        let jobs: [UInt64]
+        /// Everything that was sent in it, including what the broker had to refuse.
+        fileprivate(set) var results: [UInt64] = []
+        var isCommitRequested = false
+        fileprivate var outcome: TransactionOutcome?
+
+        fileprivate init(jobs: [UInt64]) { self.jobs = jobs }
+    }
+
+    private unowned let simulation: Simulation
+    private var moves: [Move] = []
+    /// The jobs of the transactions that were reported as committed.
+    private var committedJobs: Set<UInt64> = []
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    private var checker: Checker { simulation.checker }
+
+    func begin(jobs: [UInt64]) -> Move {
+        let move = Move(jobs: jobs)
+        moves.append(move)
+        return move
+    }
+
+    func newResult(of move: Move, in group: GroupID) -> MessageStamp {
+        let stamp = checker.newMessage(checker.newPublisher(of: group), PublishOptions())
+        move.results.append(stamp.message)
+        return stamp
+    }
+
+    /// After a successful commit, every message and every acknowledgement of the transaction has taken effect.
+    func ended(_ move: Move, _ outcome: TransactionOutcome) {
+        move.outcome = outcome
+        simulation.trace.tell("the move of \(move.jobs) to \(move.results) is \(outcome)")
+        if outcome == .failed { simulation.coverage.add(.moveRefusedByQueue) }
+        guard outcome == .committed else { return }
+        if let result = move.results.first(where: { !isStored($0) }) {
+            fail("commits store every message", "jobs \(move.jobs) were committed without their result \(result)")
+        }
+        for job in move.jobs where !isSettled(job) || !committedJobs.insert(job).inserted {
+            fail("commits settle every delivery", "a commit succeeded, but it has not removed job \(job)")
+        }
+        for result in move.results { checker.confirmed(result) }
+    }
+
+    /// Whatever the movers were told, a job is gone only if all results of one of its transactions are stored.
+    func account() {
+        let complete = moves.filter { $0.isCommitRequested && $0.outcome != .rolledBack }
+            .filter { $0.results.allSatisfy(isStored) }
+        let replaced = Set(complete.flatMap(\.jobs))
+        for move in moves {
+            if let job = move.jobs.first(where: { isSettled($0) && !replaced.contains($0) }) {
+                fail("transactions", "job \(job) was removed, but its results are not stored")
+            }
+            if !move.isCommitRequested || move.outcome == .rolledBack, let result = move.results.first(where: isStored)
+            {
+                fail("transactions", "result \(result) was stored, but its transaction was rolled back")
+            }
+        }
+    }
+
+    private func fail(_ invariant: String, _ detail: String) { simulation.fail(invariant, detail) }
+
+    /// The outer optional is nil if the message is not in its queue's log, and the inner one while the queue has it.
+    private func fate(of message: UInt64) -> QueueModel.Fate?? {
+        checker.models[checker.published[Int(message) - 1].group]?.fates[message]
+    }
+
+    private func isStored(_ message: UInt64) -> Bool { fate(of: message).map { $0 != .refused } ?? false }
+
+    private func isSettled(_ message: UInt64) -> Bool { fate(of: message).map { $0 == .settled } ?? false }
+}

@@ -1,0 +1,47 @@
+import Gateway
+import Primitives
+
+/// The connection of a `TransactionalMover`. It consumes the job queue, and has one transaction at a time.
+protocol MoverConnection: AnyObject {
+    var socket: SimulatedSocket { get }
+    var gateway: GatewayConnection { get }
+    /// Receives what the broker sends.
+    var onEvent: (MoverEvent) -> Void { get set }
+    /// Whether the broker has detached a link. The open transaction can still be ended.
+    var isImpaired: Bool { get }
+    /// Whether the accepted jobs are still the client's after a rollback.
+    var keepsJobsAfterRollback: Bool { get }
+
+    /// Asks for this many more jobs, where the protocol needs that.
+    func request(jobs: Int)
+    func begin()
+    /// Sends a message in the transaction, without waiting for an answer.
+    func send(_ body: Bytes, to queue: String, flaw: ResultFlaw?)
+    /// Acknowledges a job in the transaction.
+    func accept(_ delivery: String)
+    func end(commits: Bool)
+}
+
+/// What the broker tells a mover.
+enum MoverEvent {
+    case delivered(delivery: String, isRedelivered: Bool, body: Bytes)
+    case begun
+    case ended(TransactionOutcome)
+    /// The broker has ended a session or the connection.
+    case closed
+}
+
+/// The broker's answer to the end of a transaction.
+enum TransactionOutcome {
+    case committed
+    /// Nothing has taken effect.
+    case rolledBack
+    /// Some messages may have been stored.
+    case failed
+}
+
+/// Why the broker must refuse a message.
+enum ResultFlaw {
+    case oversized
+    case invalidAddress
+}
