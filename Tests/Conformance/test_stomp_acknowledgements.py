@@ -160,7 +160,8 @@ def test_an_ack_in_a_transaction(stomp, filled, remaining, ending, left):
     assert remaining(name, len(left)) == left
 
 
-def test_a_transaction_skips_an_ack_that_an_earlier_one_covers(stomp, filled, remaining):
+@differs("A transaction can acknowledge a message that an earlier ACK covers", rabbitmq=["ERROR"], warren=[])
+def test_a_transaction_skips_an_ack_that_an_earlier_one_covers(stomp, filled, remaining, expected):
     name = filled()
     client = stomp().subscribe(f"/amq/queue/{name}", ack="client")
     first, second, _ = client.messages(3)
@@ -168,7 +169,8 @@ def test_a_transaction_skips_an_ack_that_an_earlier_one_covers(stomp, filled, re
     for message in (second, first):
         client.send("ACK", id=message["ack"], transaction="t")
     client.request("COMMIT", transaction="t")
-    client.disconnect()
+    assert [frame.command for frame in client.rest()] == expected
+    client.close()
     assert remaining(name, 1) == [b"3"]
 
 
