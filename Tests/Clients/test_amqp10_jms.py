@@ -380,3 +380,15 @@ def test_the_delivery_count_shows_every_delivery_that_may_have_been_processed(jm
     successor = jms(node=2).consumer(queue.address, QUEUE)
     successor.grant(5)
     assert [successor.receive().message.delivery_count for _ in range(5)] == [count] * 5
+
+
+def test_the_delivery_count_shows_the_deliveries_of_a_node_that_has_failed(node, wire_connect):
+    server = node()
+    client = Client(wire_connect(port=server.amqp), "client", "guest")
+    consumer = client.consumer("topic", durable="d")
+    client.publish("topic", *range(5))
+    assert len(consumer.drain()) == 5
+    server.stop()
+    successor = Client(wire_connect(port=node().amqp), "client", "guest").consumer("topic", durable="d")
+    successor.grant(5)
+    assert [successor.receive().message.delivery_count for _ in range(5)] == [1] * 5
