@@ -45,6 +45,7 @@ extension ServerConfiguration {
             guard let limit = Int(value), (0...100_000).contains(limit) else { return "a number from 0 to 100000" }
             configuration.broker.mqtt.maxSubscriptions = limit
             configuration.broker.mqtt.maxFilterMemory = max(limit, 64) * (2 << 10)
+            configuration.broker.mqtt.maxFilterLength = configuration.broker.mqtt.maxFilterMemory
             return nil
         },
         "mqtt.max_queued_messages": number(\.broker.mqtt.maxQueuedMessages, 1...noLimit.value, unlimited: noLimit),

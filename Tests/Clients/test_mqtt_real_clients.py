@@ -113,12 +113,6 @@ def test_a_client_subscribes_to_ten_thousand_topics(site, is_persistent):
         assert publisher.publish(topic) == 0 and client.take().topic == topic
 
 
-def test_the_filters_of_a_session_are_bounded_in_bytes(site):
-    client = site.connect()
-    codes = client.try_subscribe(*(f"{number}{'/a' * 255}" for number in range(600)))
-    assert codes == sorted(codes) and 450 < codes.count(1) <= 512 and codes[-1] == 0x97
-
-
 def test_only_mqtt_31_may_repeat_packets_with_the_dup_flag(site):
     client = site.connect(0, "old", version=V31)
     client.write(packet(SUBSCRIBE, struct.pack(">H", 1) + string("t") + b"\1", flags=10))

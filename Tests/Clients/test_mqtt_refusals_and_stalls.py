@@ -130,8 +130,15 @@ def test_pings_do_not_let_deliveries_into_a_full_socket(own_site):
 
 
 def test_deep_filters_count_against_the_limit_of_a_session(site):
-    codes = site.connect().try_subscribe(*[f"{number}" + "/a" * 255 for number in range(200)])
-    assert codes == [1] * codes.count(1) + [0x97] * codes.count(0x97) and 10 < codes.count(1) < 100
+    codes = site.connect().try_subscribe(*[f"{number}" + "/a" * 255 for number in range(600)])
+    # Each takes 32.5 KiB of the session's 16 MiB.
+    assert codes == [1] * 504 + [0x97] * 96
+
+
+def test_long_filters_count_against_the_limit_of_a_session(own_site):
+    client = own_site().connect()
+    codes = [client.try_subscribe(f"{number:02}".ljust(64_000, "a"))[0] for number in range(34)]
+    assert codes == [1] * 32 + [0x97] * 2
 
 
 @pytest.mark.parametrize("options", [{}, {"clean": False}, {"clean": False, "session_expiry": 1}])

@@ -34,6 +34,8 @@ package struct MQTTOptions: Sendable {
     /// The subscriptions of one session, and the estimated memory of their filters in bytes.
     package var maxSubscriptions = 100_000
     package var maxFilterMemory = 16 << 20
+    /// The length of all of those filters, which are checked and sent in one turn when the session is resumed.
+    package var maxFilterLength = 2 << 20
     /// The messages that may wait for one session, and for all sessions of a virtual host.
     package var maxQueuedMessages = 1_000_000
     package var maxTotalQueuedMessages = 5_000_000

@@ -32,6 +32,7 @@ final class MQTTSession {
     private(set) var subscriptions: [Bytes: MQTTSubscription] = [:]
     /// The estimated memory of the filters, on each gateway of the cluster.
     private(set) var filterMemory = 0
+    private(set) var filterLength = 0
     /// The topic of its will, in a message without a payload.
     private let will: MQTTMessage?
     /// Whether the CONNECT packet had a session expiry interval.
@@ -149,6 +150,7 @@ final class MQTTSession {
     func set(_ subscription: MQTTSubscription?, for filter: Bytes) {
         let change = (subscription == nil ? 0 : 1) - (subscriptions[filter] == nil ? 0 : 1)
         filterMemory += change * MQTTSession.memory(of: filter)
+        filterLength += change * filter.count
         subscriptions[filter] = subscription
         if !Topic.isShared(filter) { host.set(subscription, for: filter, of: self) }
     }

@@ -79,8 +79,8 @@ final class SubscriptionChange {
             return "the client has \(options.maxSubscriptions) subscriptions"
         }
         let memory = session.filterMemory + MQTTSession.memory(of: filter)
-        guard memory <= options.maxFilterMemory else {
-            return "the client's filters would take more than \(options.maxFilterMemory) bytes of memory"
+        guard memory <= options.maxFilterMemory, session.filterLength + filter.count <= options.maxFilterLength else {
+            return "the client's filters are too long or have too many levels"
         }
         return memory > SubscriptionChange.frugalMemory && host.broker.isShortOfMemory
             ? "the node is short of memory" : nil
