@@ -114,6 +114,24 @@ import Testing
         #expect(try truth("v LIKE '%\(String(repeating: "a", count: 1_500))b'", longer) == nil)
     }
 
+    @Test func thePatternsOfAnExpressionShareTheirSteps() throws {
+        let fields = map(["v": .string(String(repeating: "a", count: 250_000) + "needle")])
+        let others = String(repeating: " OR v LIKE 'x'", count: 45)
+        #expect(try truth("v LIKE '%ab'" + others, fields) == nil)
+        #expect(try truth("v LIKE '%ab'", fields) == false)
+        let longer = map(["v": .string(String(repeating: "é", count: 500_000) + "needle")])
+        #expect(try truth("v LIKE '%needle'" + others, longer) == true)
+    }
+
+    @Test func longValuesAreSearchedAndComparedAtEveryPosition() throws {
+        let plain = String(repeating: "a", count: 40)
+        for position in 0..<40 {
+            let marked = plain.prefix(position) + "b" + plain.dropFirst(position + 1)
+            let fields = map(["v": .string(String(marked)), "w": .string(plain)])
+            #expect(try truth("v LIKE '%b%' AND v NOT LIKE '%c%' AND v > w AND w < v AND v = v", fields) == true)
+        }
+    }
+
     @Test func likeAgreesWithItsDefinition() throws {
         func like(_ text: ArraySlice<Character>, _ pattern: ArraySlice<Character>) -> Bool {
             guard let first = pattern.first else { return text.isEmpty }

@@ -89,6 +89,29 @@ import Testing
         #expect(throws: Never.self) { try store(body + body + [(.footer, map([:]))]) }
     }
 
+    @Test func deliveryAnnotationsMayComeLast() throws {
+        let (hop, footer): (Sections, Sections) = ([(.deliveryAnnotations, map(["x": .int(1)]))], [(.footer, map([:]))])
+        for sections in [body, body + footer, [(.properties, .list([]))]] {
+            #expect(try deliver(store(sections + hop)) == deliver(store(sections)))
+        }
+        #expect(throws: DecodingFailure.self) { try store(body + hop + body) }
+    }
+
+    @Test func tooManyPropertiesAreRecognizedWithoutAConversion() throws {
+        func sizes(_ names: [String]) throws -> (least: Int?, converted: Int) {
+            let properties = AMQP10Value.map(names.map { .init(.string($0), .null) })
+            return try store([(.applicationProperties, properties)] + body).withUnsafeBytes {
+                let envelope = try MessageView($0)
+                let headers = MessageConversion.amqp091Properties(of: envelope).encoded()
+                return (MessageConversion.headerSize(of: envelope, exceeding: 500), headers.count)
+            }
+        }
+        let many = try sizes((0..<200).map { "p\($0)" })
+        #expect((501...many.converted).contains(try #require(many.least)))
+        // Repeated names become one header, and the attached originals can be left out.
+        #expect(try sizes(Array(repeating: "name", count: 200)).least == nil)
+    }
+
     @Test func aDeliveryHasANewHeaderAndTheSameBareMessage() throws {
         let bare: Sections = [(.properties, .list([.ulong(5)])), (.value, .string("v")), (.footer, map(["f": .null]))]
         let head: Sections = [

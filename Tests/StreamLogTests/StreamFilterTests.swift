@@ -22,6 +22,12 @@ import Testing
         #expect(filter.count == size && matches.starts(with: 0..<10) && matches.count < 60)
     }
 
+    @Test func anEmptyValueCountsAsNone() {
+        let filter = chunkFilter(["", "red"])
+        #expect(wants("blue", unfiltered: true).mayMatch(filter) && !wants("blue").mayMatch(filter))
+        #expect(wants("").mayMatch(filter))
+    }
+
     @Test func entriesWithoutAValueMatchOnlyOnRequest() {
         #expect(chunkFilter([nil]).isEmpty)
         for filter in [chunkFilter([nil]), chunkFilter([nil, "red"]), chunkFilter(["red", nil])] {
