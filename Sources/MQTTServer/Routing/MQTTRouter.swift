@@ -66,10 +66,10 @@ package final class MQTTRouter: TopicBridge {
     func observe(stamp: UInt64) { lastStamp = max(lastStamp, min(stamp, 1 << 60)) }
 
     /// Whether this node reaches enough others to be sure that a client identifier is not in use elsewhere.
-    var hasMajority: Bool {
-        let members = broker.node.members
-        return 2 * members.count { broker.node.isUp($0) } > members.count
-    }
+    var hasMajority: Bool { broker.node.topology.hasMajority(of: broker.node.members, isUp: broker.node.isUp) }
+
+    /// The nodes that may have clients. Those that `warren recover` has removed from the quorum have none.
+    var voters: [NodeID] { broker.node.topology.voters(among: broker.node.members) }
 
     /// Whether the last tick is so long ago that other gateways may have gone on without this one.
     var hasPaused: Bool {
@@ -265,11 +265,10 @@ package final class MQTTRouter: TopicBridge {
         guard !hosts.isEmpty else { return }
         queues.tick(now: now)
         let missedNode = missesNode
-        missesNode =
-            mesh.peers.contains { !$0.isReachable }
-            || broker.node.members.contains {
-                $0 != broker.gateway.node && !(broker.node.isUp($0) && broker.node.isLinked($0))
-            }
+        missesNode = voters.contains { node in
+            mesh.peers.contains { $0.gateway.node == node && !$0.isReachable }
+                || node != broker.gateway.node && !(broker.node.isUp(node) && broker.node.isLinked(node))
+        }
         minoritySince = hasMajority ? nil : minoritySince ?? now
         let isCutOff = minoritySince.map { now - $0 >= MQTTRouter.minorityLimit } ?? false
         for host in hostsInOrder {

@@ -10,10 +10,7 @@ extension NodeBroker {
     }
 
     /// Whether this node reaches a majority of the nodes that vote, counting itself.
-    var isInMajority: Bool {
-        let voters = topology.voters(among: clusterMembers)
-        return voters.count { isUp($0) } > voters.count / 2
-    }
+    var isInMajority: Bool { topology.hasMajority(of: clusterMembers, isUp: isUp) }
 
     /// Whether a node is reachable and still has the data directory that holds its replica of the queue.
     func isOnline(_ node: NodeID, for queue: QueueRecord) -> Bool {
@@ -23,13 +20,5 @@ extension NodeBroker {
     /// Whether this node knows a leader of the queue's group, and that leader is online.
     func hasOnlineLeader(_ queue: QueueRecord) -> Bool {
         leader(of: queue.group).node.map { isOnline($0, for: queue) } ?? false
-    }
-}
-
-extension Topology {
-    /// Leaves out the nodes that `warren recover` removed from the quorum, unless that leaves none.
-    func voters(among members: [NodeID]) -> [NodeID] {
-        let remaining = members.filter { store(of: $0)?.isAwaited != true }
-        return remaining.isEmpty ? members : remaining
     }
 }

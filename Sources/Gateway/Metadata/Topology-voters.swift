@@ -1,0 +1,16 @@
+package import Primitives
+package import Topology
+
+extension Topology {
+    /// Leaves out the nodes that `warren recover` removed from the quorum, unless that leaves none.
+    package func voters(among members: [NodeID]) -> [NodeID] {
+        let remaining = members.filter { store(of: $0)?.isAwaited != true }
+        return remaining.isEmpty ? members : remaining
+    }
+
+    /// Whether more than half of the voters among `members` are up.
+    package func hasMajority(of members: [NodeID], isUp: (NodeID) -> Bool) -> Bool {
+        let voters = voters(among: members)
+        return voters.count(where: isUp) > voters.count / 2
+    }
+}
