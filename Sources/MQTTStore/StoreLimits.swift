@@ -56,4 +56,10 @@ package enum MQTTBug: Sendable {
     case subscribesLocally
     /// A node does not close its connection when another node claims the client identifier.
     case ignoresClaims
+    /// CONNACK is sent before the will of the client's previous connection has been forwarded.
+    case acceptsBeforeWill
+    /// A subscriber reads the retained messages without waiting for those that other nodes are storing.
+    case readsRetainedEarly
+    /// Clean subscribers stay connected although messages for them may have been lost between nodes.
+    case hidesGaps
 }

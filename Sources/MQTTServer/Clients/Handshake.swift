@@ -181,7 +181,7 @@ final class Handshake {
                 if case .superseded = outcome {
                     session.refusedByStore(outcome)
                 } else {
-                    accept(session, isPresent: false)
+                    acceptAfterWills(session, isPresent: false)
                 }
             }
         }
@@ -189,9 +189,11 @@ final class Handshake {
 
     private func openStoredSession(_ session: MQTTSession) {
         session.openInStore(request) { [self] isPresent in
-            guard isPresent && !session.subscriptions.isEmpty else { return accept(session, isPresent: isPresent) }
+            guard isPresent && !session.subscriptions.isEmpty else {
+                return acceptAfterWills(session, isPresent: isPresent)
+            }
             checkSubscriptions(of: session) { [self] in
-                session.host.router.mesh.whenKnown { [self] in accept(session, isPresent: true) }
+                session.host.router.mesh.whenKnown { [self] in acceptAfterWills(session, isPresent: true) }
             }
         }
     }
@@ -200,6 +202,12 @@ final class Handshake {
     private func checkSubscriptions(of session: MQTTSession, then next: @escaping () -> Void) {
         guard !ownsStoredSession else { return RevokedSubscriptions(session).remove(then: next) }
         require({ () throws(Refusal) in try session.checkAllPermissions() }, then: next)
+    }
+
+    /// The client's first message must not overtake the will of its previous connection.
+    private func acceptAfterWills(_ session: MQTTSession, isPresent: Bool) {
+        guard !isIDAssigned else { return accept(session, isPresent: isPresent) }
+        session.host.wills.whenForwarded(for: session) { [self] in accept(session, isPresent: isPresent) }
     }
 
     private func accept(_ session: MQTTSession, isPresent: Bool) {

@@ -15,7 +15,7 @@ final class VirtualHostRouter {
     private let nameBytes: Bytes
     var interests = InterestTable()
     private(set) lazy var store = StoreClient(self, broker)
-    private lazy var wills = WillForwarder(self)
+    private(set) lazy var wills = WillForwarder(self)
     /// By client identifier.
     private(set) var sessions: [Bytes: MQTTSession] = [:]
     /// The sessions that the store has been asked for, by connection.

@@ -2,10 +2,14 @@ import Gateway
 import MQTT
 import MQTTStore
 import Primitives
+import Topology
 
 /// Forwards the wills that a store has published to the subscribers that the store does not serve: clean sessions and
 /// queues. The main event loop of the store's leader does this, and the store keeps each will until it is done.
 final class WillForwarder {
+    /// The longest time between two questions whether a will has been forwarded.
+    private static let longestPause = Interval.milliseconds(250)
+
     private unowned let host: VirtualHostRouter
     private var waiting: [(delivery: StoreDelivery, message: MQTTMessage)] = []
     /// The last will that has arrived. A leader sends the unfinished ones again after each attachment.
@@ -13,6 +17,21 @@ final class WillForwarder {
     private var isPreparing = false
 
     init(_ host: VirtualHostRouter) { self.host = host }
+
+    /// Calls `done` once the wills of the client's earlier connections have been forwarded, by whichever gateway. It is
+    /// not called if the connection closes first.
+    func whenForwarded(for session: MQTTSession, pause: Interval = .milliseconds(2), _ done: @escaping () -> Void) {
+        guard !session.connection.isClosed else { return }
+        guard host.broker.node.topology.isEnabled(.mqttStore2), !host.router.planted(.acceptsBeforeWill) else {
+            return done()
+        }
+        session.host.store.ask(.hasPendingWill(clientID: session.clientID)) { [self] answer in
+            guard answer == .hasPendingWill(true) else { return done() }
+            host.broker.node.schedule(after: pause) { [self] in
+                whenForwarded(for: session, pause: min(pause + pause, WillForwarder.longestPause), done)
+            }
+        }
+    }
 
     func take(_ delivery: StoreDelivery, _ message: MQTTMessage) {
         guard let store = host.store.group else { return }

@@ -19,6 +19,7 @@ package struct StoreMachine: Sendable {
     package internal(set) var faults: UInt64 = 0
     var restoration = Restoration()
     var sweep = ExpirySweep()
+    private var pendingWills = PendingWills()
     package var planted = BugSwitch<MQTTBug>()
 
     package init() {}
@@ -151,6 +152,7 @@ package struct StoreMachine: Sendable {
             let isWill = connection == StoreCommand.noConnection
             guard let session = isWill ? StoredSession.wills : session(of: connection, on: gateway) else { break }
             queues.advance(number, of: session, to: .done)
+            if isWill { pendingWills.remove(number) }
         case .discard(let clientID, let stamp): return discard(clientID, stamp: stamp)
         case .clearRetained(let filter): return clearRetained(filter, below: nil, limit: .max)
         case .clearRetainedPart(let filter, let bound):
@@ -290,7 +292,17 @@ package struct StoreMachine: Sendable {
             let message = queues.messages.restart(will.message, at: time)
         else { return }
         _ = distribute(message, topic: will.topic, isEmpty: will.isEmpty, from: number, isAtomic: false, isWill: true)
+        if let delivery = queues.sessions.read(StoredSession.wills, { $0.queue.next }),
+            let clientID = queues.sessions.read(number, { $0.clientID })
+        {
+            pendingWills.add(delivery, of: clientID)
+        }
         queues.append(QueuedMessage(message), length: message.length, to: StoredSession.wills)
+    }
+
+    /// Whether a will of this client may still be on its way to clean sessions and queues.
+    func hasPendingWill(of clientID: Bytes) -> Bool {
+        pendingWills.mayContain(clientID, total: queues.sessions.read(StoredSession.wills) { $0.queue.unfinished } ?? 0)
     }
 
     // MARK: Subscribing

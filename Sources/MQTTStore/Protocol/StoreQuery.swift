@@ -3,7 +3,10 @@ package import Primitives
 
 /// A read of the store, which adds nothing to its log.
 package enum StoreQuery: Hashable, Sendable {
+    /// Whether the client has a session, or has left a will that has not been forwarded.
     case hasSession(clientID: Bytes)
+    /// Whether a will of the client has been published and not yet forwarded. It needs `ClusterFeature.mqttStore2`.
+    case hasPendingWill(clientID: Bytes)
     /// The retained messages that match each of the filters. Without filters, all of them.
     case retained([Bytes])
     /// The messages with these IDs, as far as they fit into one answer.
@@ -16,7 +19,7 @@ package enum StoreQuery: Hashable, Sendable {
     /// The bytes that it holds besides a fixed part.
     package var size: Int {
         switch self {
-        case .hasSession(let clientID): clientID.count
+        case .hasSession(let clientID), .hasPendingWill(let clientID): clientID.count
         case .retained(let filters): filters.reduce(0) { $0 + 32 + $1.count }
         case .messages(let ids): 8 * ids.count
         case .summary, .sessions, .export: 0
@@ -27,6 +30,9 @@ package enum StoreQuery: Hashable, Sendable {
         switch self {
         case .hasSession(let clientID):
             writer.write(UInt8(1))
+            writer.put(clientID)
+        case .hasPendingWill(let clientID):
+            writer.write(UInt8(16))
             writer.put(clientID)
         case .retained(let filters):
             writer.write(UInt8(2))
@@ -52,6 +58,7 @@ package enum StoreQuery: Hashable, Sendable {
         case 4: self = .summary
         case 5: self = .sessions(try SessionSelection(decoding: &reader))
         case 6: self = .export(try ExportCursor(decoding: &reader))
+        case 16: self = .hasPendingWill(clientID: try reader.name())
         default: throw .invalid("MQTT store query")
         }
     }
@@ -129,6 +136,7 @@ package enum StoreAnswer: Hashable, Sendable {
     /// The virtual host has no store, or it has been deleted.
     case noStore
     case hasSession(Bool)
+    case hasPendingWill(Bool)
     /// The matches are ordered by message, oldest first. The page has those of their messages that were in memory.
     case retained([RetainedMatch], MessagePage)
     /// The filters match more retained messages than a subscriber may receive at once, or take too long to search.
@@ -144,6 +152,7 @@ package enum StoreAnswer: Hashable, Sendable {
         switch self {
         case .noStore: writer.write(UInt8(0))
         case .hasSession(let exists): writer.write([1, exists ? 1 : 0])
+        case .hasPendingWill(let exists): writer.write([16, exists ? 1 : 0])
         case .retained(let matches, let page):
             writer.write(UInt8(2))
             writer.put(matches) {
@@ -191,6 +200,7 @@ package enum StoreAnswer: Hashable, Sendable {
         case 7:
             self = .export(
                 try reader.readSlice(of: source), next: try reader.flag() ? ExportCursor(decoding: &reader) : nil)
+        case 16: self = .hasPendingWill(try reader.flag())
         default: throw .invalid("MQTT store answer")
         }
     }

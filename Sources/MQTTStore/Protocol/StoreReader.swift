@@ -28,7 +28,9 @@ package struct StoreReader {
     /// Returns nil if entries have to be read first.
     package mutating func answer(_ query: StoreQuery) -> StoreAnswer? {
         switch query {
-        case .hasSession(let clientID): return .hasSession(machine.queues.sessions.clients[clientID] != nil)
+        case .hasSession(let clientID):
+            return .hasSession(machine.queues.sessions.clients[clientID] != nil || machine.hasPendingWill(of: clientID))
+        case .hasPendingWill(let clientID): return .hasPendingWill(machine.hasPendingWill(of: clientID))
         case .retained(let filters): return retained(filters)
         case .messages(let ids):
             let page = page(of: ids)
