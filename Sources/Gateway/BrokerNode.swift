@@ -46,7 +46,7 @@ package protocol BrokerNode: AnyObject {
     func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure)
     /// Whether the node is up as far as this one knows; true for itself.
     func isUp(_ node: NodeID) -> Bool
-    /// Whether the process of another node is known to have ended. Only the main event loop learns that.
+    /// Whether the process of another node is known to have ended.
     func hasEnded(_ node: NodeID) -> Bool
     /// Whether a link to another node stands, so that `NodeNews.linkReset` is yet to come.
     func isLinked(_ node: NodeID) -> Bool

@@ -201,10 +201,10 @@ def test_a_will_is_published_when_its_node_is_lost(keep, fault, is_leader):
     try:
         run("Cluster/node", victim, fault)
         assert watcher.take().topic == "will/victim"
+        watcher.publish("will/end")
+        assert watcher.take().topic == "will/end"
     finally:
         run("Cluster/node", victim, "kill", check=False)
-    watcher.publish("will/end")
-    assert watcher.take().topic == "will/end"
 
 
 def test_a_node_in_a_minority_sends_its_clients_away(keep):

@@ -4,6 +4,7 @@ import os
 import pathlib
 import shutil
 import subprocess
+import sys
 
 from conftest import ROOT, ask, connect, exchange, run, wait_for
 from test_chaos import PERSISTENT, drain, judge, leader
@@ -11,6 +12,9 @@ from test_disks import log_of
 from test_failover import needs_root
 from test_members import fill, have_three_voters, members, warren
 from test_rejoin import after, directory
+
+sys.path.append(str(ROOT / "Tests/Clients"))
+from protocols import PROTOCOLS  # noqa: E402
 
 QUEUES = [f"left-{number}" for number in range(5)]
 
@@ -96,6 +100,26 @@ def test_the_last_node_goes_on(alone):
     for queue in QUEUES:
         wait_for(lambda: leader(queue) != 3, what=f"another leader of {queue}")
         judge(there[queue], drain(queue, 1))
+
+
+def test_the_last_node_serves_every_protocol(alone):
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 3)), what="all features")
+    for node in (1, 2, 3):
+        run("Cluster/node", node, "kill")
+    recover("--lost", 1, "--lost", 2, "--unsafe", "--yes")
+    run("Cluster/node", 3, "start")
+    wait_for(lambda: ask("warren/health", 3)["in_majority"], what="a majority of one")
+    for protocol in PROTOCOLS:
+        client = protocol.open(protocol.local_port(3))
+        try:
+            client.log_in()
+            client.declare(protocol.name)
+            client.send(protocol.name, b"after the recovery")
+            client.await_confirms()
+            client.subscribe(protocol.name)
+            assert client.receive().body == b"after the recovery", protocol.name
+        finally:
+            client.stream.close()
 
 
 def test_no_survivor_goes_on_without_the_others(alone):

@@ -145,4 +145,19 @@ import Testing
         #expect(store.machine.faults == 4)
         #expect(store.queued("a") == "x" && store.summary.connected == 1)
     }
+
+    @Test func aWillIsPendingForItsOwnClientUntilItIsForwarded() {
+        let store = TestStore()
+        func isPending(_ client: String) -> Bool {
+            store.answer(.hasPendingWill(clientID: Bytes(client))) == .hasPendingWill(true)
+        }
+        store.connect("lamp", 1, expiry: 0, will: Will(message("lamp", "Offline")))
+        #expect(!isPending("lamp"))
+        store.disconnect(1, will: true)
+        #expect(isPending("lamp") && !isPending("fan"))
+        #expect(store.answer(.hasSession(clientID: Bytes("lamp"))) == .hasSession(true))
+        store.send(.acknowledge(connection: StoreCommand.noConnection, number: 1))
+        #expect(!isPending("lamp"))
+        #expect(store.answer(.hasSession(clientID: Bytes("lamp"))) == .hasSession(false))
+    }
 }

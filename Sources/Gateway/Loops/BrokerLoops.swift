@@ -21,6 +21,8 @@ package final class BrokerLoops {
     private var answers = Ring<(after: UInt64, answer: () -> Void)>()
     /// Whose commands take the room on the peer links first: in turn, so that nobody takes all of it.
     private var areOthersFirst = false
+    /// The nodes that are down, and whose processes are not known to have ended.
+    private var suspects: [NodeID] = []
 
     /// Called on the main loop, before the node learns anything.
     ///
@@ -97,6 +99,7 @@ package final class BrokerLoops {
         case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .linkReset:
             main.take(news)
             tell(.node(news))
+            followSuspects(news)
         case .topologyStepped(let steps):
             guard !links.isEmpty else { return }
             toldSteps += 1
@@ -105,6 +108,17 @@ package final class BrokerLoops {
         case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataInquiry, .deadLettersWait, .linkDrained,
             .logSpaceChanged:
             main.take(news)
+        }
+    }
+
+    private func followSuspects(_ news: NodeNews) {
+        switch news {
+        case .nodeDown(let node): if !suspects.contains(node) { suspects.append(node) }
+        case .nodeUp(let node): suspects.removeAll { $0 == node }
+        case .tick where !suspects.isEmpty:
+            for node in suspects where main.node.hasEnded(node) { tell(.nodeEnded(node)) }
+            suspects.removeAll(where: main.node.hasEnded)
+        default: break
         }
     }
 

@@ -35,6 +35,7 @@ final class ClientLoop {
     /// Questions about the metadata, by number.
     private var uncertain: [UInt64: (Bool) -> Void] = [:]
     private var nodesUp: Set<NodeID> = []
+    private var endedNodes: Set<NodeID> = []
     private var linkAges: [NodeID: LinkAge] = [:]
     /// Bytes, by the node that they are for, that the main loop has not said to be gone.
     private var waiting: [NodeID: Int] = [:]
@@ -108,12 +109,15 @@ final class ClientLoop {
             if before >= ClientLoop.window { broker.take(.linkDrained(node)) }
         case .alarm(let reason): broker.setAlarm(reason)
         case .lease(let status): broker.lease.update(status)
+        case .nodeEnded(let node): endedNodes.insert(node)
         }
     }
 
     private func noteLinks(_ news: NodeNews) {
         switch news {
-        case .nodeUp(let node): nodesUp.insert(node)
+        case .nodeUp(let node):
+            nodesUp.insert(node)
+            endedNodes.remove(node)
         case .nodeDown(let node):
             nodesUp.remove(node)
             linkAges[node, default: 0] += 1
@@ -182,6 +186,8 @@ extension ClientLoop: BrokerNode {
     }
 
     func isUp(_ node: NodeID) -> Bool { node == nodeID || nodesUp.contains(node) }
+
+    func hasEnded(_ node: NodeID) -> Bool { endedNodes.contains(node) }
 
     func setNeedsFlush() {
         guard !isFlushScheduled else { return }

@@ -19,6 +19,8 @@ enum LoopNews: Sendable {
     case alarm(String?)
     /// The node's lease. It follows the topology that its grants require.
     case lease(LeaseStatus)
+    /// The process of a node that is down is known to have ended.
+    case nodeEnded(NodeID)
 }
 
 /// What a client loop wants of the node's main loop.

@@ -6,8 +6,8 @@ import Primitives
 
 /// Executes one SUBSCRIBE or UNSUBSCRIBE packet.
 ///
-/// A SUBACK packet means that a message which is published afterwards, on any node, reaches the client. For a
-/// clean session, that holds only for the nodes that are reachable.
+/// A SUBACK packet means that a message which is published afterwards, on any node, reaches the client. A clean
+/// session is disconnected if it may have missed one.
 final class SubscriptionChange {
     private struct Accepted {
         /// The position of its filter in the packet.
@@ -70,7 +70,10 @@ final class SubscriptionChange {
         connection.begin(limit: host.broker.configuration.operationTimeout)
         session.pauseDeliveries()
         guard !host.router.planted(.subscribesLocally) else { return updateStore() }
-        host.router.mesh.whenKnown { [self] in updateStore() }
+        let reading = accepted.first {
+            !$0.subscription.isShared && $0.subscription.options.wantsRetained(isNew: $0.replaced == nil)
+        }
+        SubscriptionAnnouncement(for: session, retainedFilter: reading?.subscription.filter, done: updateStore).start()
     }
 
     private func lackOfRoom(for filter: Bytes) -> String? {

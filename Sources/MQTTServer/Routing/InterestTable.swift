@@ -50,6 +50,8 @@ struct InterestTable {
 
     private var filters = TopicMap<Parties>()
     private var slots: [Int] = []
+    /// The subscriptions of this gateway's clients that want all messages.
+    private(set) var wantingAll = 0
 
     var isEmpty: Bool { filters.count == 0 }
 
@@ -59,6 +61,8 @@ struct InterestTable {
             filters[slot: slot].flatMap { $0.local.isEmpty ? nil : (filters.key(at: slot), $0.localInterest) }
         }
     }
+
+    func localInterest(in filter: Bytes) -> Interest { filters[filter]?.localInterest ?? [] }
 
     mutating func targets(of topic: UnsafeRawBufferPointer, isKept: Bool) -> MessageTargets {
         var targets = MessageTargets()
@@ -83,8 +87,12 @@ struct InterestTable {
     ///
     /// - Returns: the interest of this gateway's clients in the filter, if it has changed.
     mutating func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: MQTTSession) -> Interest? {
-        filters.update(filter) { value in
+        var total = wantingAll
+        defer { wantingAll = total }
+        return filters.update(filter) { value in
             InterestTable.change(&value) { parties in
+                total -= parties.wantingAll
+                defer { total += parties.wantingAll }
                 let before = parties.localInterest
                 let position = parties.local.partitioningIndex { $0.session.id >= session.id }
                 if position < parties.local.count && parties.local[position].session === session {

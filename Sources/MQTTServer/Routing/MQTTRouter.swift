@@ -16,6 +16,8 @@ package final class MQTTRouter: TopicBridge {
     /// How long a node keeps its clients without a majority. The stores publish their wills after the same time.
     private static let minorityLimit = Interval.seconds(3)
     private static let tickInterval = Interval.milliseconds(50)
+    /// How long the gateways of other nodes may take to find a process that has just started.
+    private static let discoveryTime = Interval.seconds(10)
 
     unowned let broker: BrokerLoop
     private(set) lazy var mesh = Mesh(self, broker)
@@ -25,6 +27,8 @@ package final class MQTTRouter: TopicBridge {
     /// Whether a node was unreachable at the last tick. It may still reach the stores and add subscriptions, which it
     /// cannot announce to this gateway.
     private(set) var missesNode = false
+    /// Whether this gateway may have acknowledged a message to a publisher.
+    var hasRouted = false
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<MQTTBug>()
     private var hosts: [Bytes: VirtualHostRouter] = [:]
@@ -44,11 +48,16 @@ package final class MQTTRouter: TopicBridge {
     private var lastAwake: WallTime
     /// When this gateway was last paused or in a minority.
     private var lastIsolation: MetadataAge?
+    /// Until then, other gateways may not have been heard again after a pause or a short time in a minority.
+    private var reconnectingUntil = Instant.zero
+    /// Nil once the gateways of other nodes have had time to announce their subscriptions.
+    private var discoveryEnd: Instant?
 
     package init(_ broker: BrokerLoop) {
         self.broker = broker
         (turns, lastAwake) = (Turns(broker), broker.node.wallTime)
         queues = PooledPublisher(broker)
+        discoveryEnd = broker.node.instant + MQTTRouter.discoveryTime
     }
 
     /// A number for an epoch or a query, which is higher than all earlier ones.
@@ -76,6 +85,11 @@ package final class MQTTRouter: TopicBridge {
         let (now, before) = (broker.node.wallTime.milliseconds, lastAwake.milliseconds)
         return max(now, before) - min(now, before) > FilterFreshness.pauseLimit
     }
+
+    /// Whether this node has just been paused, or has been in a minority for so short a time that it keeps its clients.
+    var isBrieflyIsolated: Bool { hasPaused || broker.now < reconnectingUntil || !hasMajority && !isCutOff }
+
+    private var isCutOff: Bool { minoritySince.map { broker.now >= $0 + MQTTRouter.minorityLimit } ?? false }
 
     /// Whether a store may have been created that this node has not heard of.
     var mayLackStores: Bool { hasPaused || lastIsolation.map { !broker.isMetadataCurrent(for: $0) } ?? false }
@@ -147,11 +161,13 @@ package final class MQTTRouter: TopicBridge {
 
     // MARK: Messages of other protocols
 
-    package func isActive(in vhost: String) -> Bool { existingHost(vhost) != nil }
+    /// A new process also asks for its first message, because subscribers that it does not know yet may miss it.
+    package func isActive(in vhost: String) -> Bool { existingHost(vhost) != nil || discoveryEnd != nil && !hasRouted }
 
     package func subscribers(
         for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String
     ) -> BridgeSubscribers {
+        hasRouted = true
         guard let host = existingHost(vhost), let topic = MQTTConversion.topic(forRoutingKey: key, headers: headers)
         else { return .absent }
         let targets = topic.withUnsafeBytes { host.targets(of: $0, isKept: true) }
@@ -258,6 +274,9 @@ package final class MQTTRouter: TopicBridge {
         // A process that was paused has not heard its peers, and must first get the chance to.
         if now - lastTick > .seconds(1) { minoritySince = nil }
         let isIsolated = hasPaused || (!hosts.isEmpty && !hasMajority)
+        if hasPaused || (isIsolated && !isCutOff) { reconnectingUntil = now + MeshLease.duration }
+        if isIsolated { mesh.processes.noteIsolation() }
+        if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         (lastTick, lastAwake) = (now, broker.node.wallTime)
         if isIsolated { lastIsolation = broker.metadataAge }
         if !hasFollowedStores { followAllStores() }
@@ -270,7 +289,6 @@ package final class MQTTRouter: TopicBridge {
                 || node != broker.gateway.node && !(broker.node.isUp(node) && broker.node.isLinked(node))
         }
         minoritySince = hasMajority ? nil : minoritySince ?? now
-        let isCutOff = minoritySince.map { now - $0 >= MQTTRouter.minorityLimit } ?? false
         for host in hostsInOrder {
             if isIsolated || (missedNode && !missesNode) { host.store.doubtFilters() }
             host.store.tick()

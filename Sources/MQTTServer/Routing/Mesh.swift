@@ -17,16 +17,23 @@ final class Mesh {
     /// A gateway that acknowledges nothing for this long counts as unreachable, although its node is up.
     private static let stallLimit = Interval.seconds(3)
     private static let probeInterval = Interval.milliseconds(100)
+    /// The same for a gateway that has been unreachable for `stallLimit`, and whose node is down.
+    private static let searchInterval = Interval.milliseconds(500)
+    /// How long a frame shows that its sender is running, if its node counts as down.
+    private static let silenceLimit = Interval.seconds(1)
     /// The longest delay of an acknowledgement; see `MeshPeer.Hold`.
-    private static let holdLimit = Interval.seconds(1)
+    static let holdLimit = Interval.seconds(1)
 
     private unowned let router: MQTTRouter
     private unowned let broker: BrokerLoop
     private(set) var isActive = false
     /// Ascending by gateway.
     private(set) var peers: [MeshPeer] = []
-    /// The process that each node was last heard as.
-    private var processes: [NodeID: Incarnation] = [:]
+    let processes: MeshProcesses
+    private let relay: MeshRelay
+    /// The subscriptions of this gateway's clients that get all of their messages through the mesh.
+    private var subscriptions = 0
+    private var nextRenewal = Instant.zero
     private var lastBarrier: UInt64 = 0
     private var isBarrierOpen = false
     private var waiters = Ring<(barrier: UInt64, done: () -> Void)>()
@@ -34,7 +41,10 @@ final class Mesh {
     /// When a gateway last became unreachable.
     private var lastLoss: Instant?
 
-    init(_ router: MQTTRouter, _ broker: BrokerLoop) { (self.router, self.broker) = (router, broker) }
+    init(_ router: MQTTRouter, _ broker: BrokerLoop) {
+        (self.router, self.broker) = (router, broker)
+        (processes, relay) = (MeshProcesses(router, broker), MeshRelay(broker))
+    }
 
     var isCongested: Bool { peers.contains { $0.isReachable && $0.unacknowledgedBytes > Mesh.window } }
 
@@ -44,7 +54,7 @@ final class Mesh {
     func activate() {
         guard !isActive else { return }
         isActive = true
-        processes[broker.gateway.node] = broker.node.incarnation
+        _ = processes.heard(broker.node.incarnation, of: broker.gateway.node)
         addPeers(of: broker.gateway.node, loops: UInt16(clamping: broker.configuration.eventLoops))
         followMembers()
     }
@@ -77,6 +87,13 @@ final class Mesh {
         }
     }
 
+    /// Notes the gateways that the barrier of a new subscription has just skipped.
+    func noteSkippedNodes(for session: MQTTSession) {
+        for peer in peers where !peer.isReachable && router.voters.contains(peer.gateway.node) {
+            processes.skipped(peer.gateway.node, for: session)
+        }
+    }
+
     /// A store has applied commands, which acknowledgements may have waited for.
     func reviewHolds() {
         if peers.contains(where: { !$0.holds.isEmpty }) { markDirty() }
@@ -91,10 +108,14 @@ final class Mesh {
     func flush() {
         guard isDirty else { return }
         (isDirty, isBarrierOpen) = (false, false)
+        renewLeases()
         var confirmed = lastBarrier
         for peer in peers {
             peer.seal(barrier: lastBarrier, now: broker.now)
-            if !peer.isReachable && peer.unacknowledgedBytes > Mesh.retention { peer.suspend() }
+            // A message whose publisher no longer waits could be overtaken by later ones, through other gateways.
+            if !peer.isReachable && (peer.hasReliableMessages || peer.unacknowledgedBytes > Mesh.retention) {
+                peer.suspend()
+            }
             if peer.isReachable { confirmed = min(confirmed, peer.isSynchronized ? peer.confirmedBarrier : 0) }
             while let hold = peer.holds.first, hold.store.hasApplied(hold.sequence) || hold.deadline <= broker.now {
                 peer.holds.popFirst()
@@ -122,28 +143,68 @@ final class Mesh {
         MeshHeader(
             kind: kind, senderLoop: broker.gateway.shard, senderProcess: broker.node.incarnation,
             loops: UInt16(clamping: broker.configuration.eventLoops), receiverLoop: peer.gateway.shard,
-            receiverProcess: processes[peer.gateway.node] ?? Incarnation(0), acknowledged: peer.acknowledged,
-            position: MeshHeader.Position(epoch: peer.sent.epoch, number: number)
+            receiverProcess: processes.incarnation(of: peer.gateway.node) ?? Incarnation(0),
+            acknowledged: peer.acknowledged, position: MeshHeader.Position(epoch: peer.sent.epoch, number: number)
         ).encode(into: &frame)
         frame.write(records)
-        broker.node.sendToGateway(peer.gateway, frame.take())
+        relay.send(frame.take(), to: peer.gateway, searches: kind == .probe)
+    }
+
+    // MARK: Leases
+
+    func countSubscriptions(_ change: Int) {
+        if subscriptions == 0 && change > 0 {
+            for peer in peers { peer.lease.neededSince = broker.node.instant }
+            nextRenewal = .zero
+        }
+        subscriptions += change
+    }
+
+    private var isRenewalDue: Bool { subscriptions > 0 && broker.now >= nextRenewal }
+
+    private func renewLeases() {
+        guard isRenewalDue else { return }
+        let now = broker.node.instant
+        nextRenewal = broker.now + MeshLease.renewalInterval
+        for peer in peers where peer.gateway.node != broker.gateway.node && isResponsive(peer) {
+            if relay.isEnabled {
+                transmit(.leaseRequest, to: peer, number: now.nanoseconds)
+            } else {
+                // Older releases promise nothing, but rarely skip a gateway that hears them.
+                peer.lease.receiveGrant(requestedAt: now)
+            }
+        }
+    }
+
+    private func grantLease(to peer: MeshPeer, request: UInt64) {
+        guard isResponsive(peer), peer.isSynchronized, !peer.isOwedReport else { return }
+        peer.lease.grant(now: broker.node.instant)
+        transmit(.leaseGrant, to: peer, number: request)
     }
 
     // MARK: Receiving
 
-    /// - Parameter frame: a payload without its first byte.
-    func receive(_ frame: Bytes, from node: NodeID) throws(DecodingFailure) {
+    /// - Parameter payload: a payload without its first byte.
+    func receive(_ payload: Bytes, from neighbour: NodeID) throws(DecodingFailure) {
+        guard let arrival = try relay.receive(payload, from: neighbour) else { return }
+        let (frame, node) = (arrival.frame, arrival.sender)
         let (header, start) = try frame.decode { reader throws(DecodingFailure) in
             (try MeshHeader(decoding: &reader), reader.offset)
         }
         activate()
-        if let known = processes.updateValue(header.senderProcess, forKey: node), known != header.senderProcess {
-            removePeers(of: node)
+        switch processes.heard(header.senderProcess, of: node) {
+        case .current: break
+        case .successor: removePeers(of: node)
+        case .outdated: return
         }
         addPeers(of: node, loops: header.loops)
         let sender = GatewayID(node: node, shard: header.senderLoop)
         guard let peer = peers.first(where: { $0.gateway == sender }) else { return }
         markDirty()
+        if !broker.node.isUp(node) {
+            if !peer.isReachable && !isHeard(peer) { peer.lastProgress = broker.now }
+            peer.heardWhileDownAt = broker.now
+        }
         if peer.isSuspended { beginStream(to: peer) }
         defer { review(peer) }
         // The frame is for an earlier process of this node. The sender learns of this one from any answer.
@@ -154,6 +215,9 @@ final class Mesh {
         switch header.kind {
         case .acknowledgement: break
         case .resend: peer.transmitted = 0
+        case .leaseRequest: grantLease(to: peer, request: header.position.number)
+        case .leaseGrant:
+            peer.lease.receiveGrant(requestedAt: min(Instant(nanoseconds: header.position.number), broker.node.instant))
         case .probe: peer.dueFrame = peer.received < header.position ? .resend : peer.dueFrame ?? .acknowledgement
         case .batch:
             if header.position.epoch > peer.received.epoch && header.position.number == 1 {
@@ -193,23 +257,30 @@ final class Mesh {
     private func take(_ record: MeshRecord, from peer: MeshPeer, batch: UInt64) {
         func hold(for store: StoreClient, _ sequence: UInt64) {
             guard !store.hasApplied(sequence) else { return }
-            if let last = peer.holds.last, last.store === store, last.sequence >= sequence { return }
-            peer.holds.append(
-                MeshPeer.Hold(batch: batch, store: store, sequence: sequence, deadline: broker.now + Mesh.holdLimit))
+            if let last = peer.holds.last, last.batch == batch, last.store === store, last.sequence >= sequence {
+                return
+            }
+            let deadline = broker.node.instant + Mesh.holdLimit
+            peer.holds.append(MeshPeer.Hold(batch: batch, store: store, sequence: sequence, deadline: deadline))
         }
         router.turns.charge(1)
         switch record {
         case .stateBegins(let hasMissed):
             for host in router.hostsInOrder {
                 host.interests.markStale(peer)
-                if hasMissed { host.closeReliableSubscribers() }
+                if hasMissed { host.closeReliableSubscribers(among: nil) }
             }
         case .stateEnds:
             for host in router.hostsInOrder { host.interests.remove(peer, onlyStale: true) }
+            // Its subscribers are older than this process, which has routed messages without knowing them.
+            if !peer.isSynchronized && peer.hasSubscribed && router.hasRouted {
+                sendState(to: peer, reportingGap: true)
+            }
             peer.isSynchronized = true
         case .interest(let vhost, let filter, let interest):
             let host = router.host(vhost)
             host.interests.set(interest, in: filter, of: peer)
+            peer.hasSubscribed = true
             // The subscriber reads the retained messages next, and has not been forwarded those that are on their way.
             if !interest.isEmpty { hold(for: host.store, host.store.lastRetained) }
         case .claim(let vhost, let clientID, let stamp):
@@ -220,7 +291,10 @@ final class Mesh {
         case .storeFilters(let vhost, let store, let version):
             router.host(vhost).store.freshness.require(.init(store: store, number: version))
         case .message(let vhost, let origin, let message):
-            router.host(vhost).receive(message.compacted(), origin: origin)
+            let mayBeLate =
+                origin != nil && peer.gateway.node != broker.gateway.node && subscriptions > 0
+                && peer.lease.hasLapsed(at: broker.node.instant)
+            router.host(vhost).receive(message.compacted(), origin: origin, mayBeLate: mayBeLate)
         }
     }
 
@@ -237,7 +311,9 @@ final class Mesh {
             let peer = MeshPeer(gateway, now: broker.now)
             peers.insert(peer, at: position)
             beginStream(to: peer)
-            review(peer)
+            peer.isReachable = isResponsive(peer)
+            if !peer.isReachable { lastLoss = broker.now }
+            nextRenewal = .zero
         }
     }
 
@@ -251,6 +327,11 @@ final class Mesh {
 
     private func beginStream(to peer: MeshPeer) {
         peer.beginStream(epoch: router.nextEpoch(), now: broker.now)
+        sendState(to: peer, reportingGap: false)
+    }
+
+    private func sendState(to peer: MeshPeer, reportingGap: Bool) {
+        peer.beginState(reportingGap: reportingGap, now: broker.now)
         for host in router.hostsInOrder { host.forEachStateRecord { peer.append($0, now: broker.now) } }
         peer.append(.stateEnds, now: broker.now)
         markDirty()
@@ -263,14 +344,29 @@ final class Mesh {
         for node in members where node != broker.gateway.node { addPeers(of: node, loops: 1) }
         for node in Set(peers.map(\.gateway.node)).sorted()
         where node != broker.gateway.node && !members.contains(node) && !broker.node.isUp(node) {
+            processes.remove(node)
             removePeers(of: node)
-            processes[node] = nil
         }
     }
 
-    private func review(_ peer: MeshPeer) {
+    private func isHeard(_ peer: MeshPeer) -> Bool {
+        if broker.node.isUp(peer.gateway.node) { return true }
+        return peer.heardWhileDownAt.map { broker.now < $0 + Mesh.silenceLimit } == true
+            && !processes.hasEnded(peer.gateway.node)
+    }
+
+    private func isResponsive(_ peer: MeshPeer) -> Bool {
         let isStalled = peer.isAwaited && broker.now - peer.lastProgress > Mesh.stallLimit
-        let isReachable = broker.node.isUp(peer.gateway.node) && !isStalled && !peer.isSuspended
+        return isHeard(peer) && !isStalled && !peer.isSuspended
+    }
+
+    /// Whether a gateway that does not respond may be skipped. The fault may also be this node's own.
+    private func maySkip(_ peer: MeshPeer) -> Bool {
+        processes.hasEnded(peer.gateway.node) || !peer.lease.binds(at: broker.now) && !router.isBrieflyIsolated
+    }
+
+    private func review(_ peer: MeshPeer) {
+        let isReachable = isResponsive(peer) || peer.isReachable && !maySkip(peer)
         guard isReachable != peer.isReachable else { return }
         peer.isReachable = isReachable
         if !isReachable { lastLoss = broker.now }
@@ -281,11 +377,10 @@ final class Mesh {
     func linkChanged(_ node: NodeID) {
         guard isActive else { return }
         followMembers()
+        processes.review(node)
         for peer in peers where peer.gateway.node == node {
-            if broker.node.isUp(node) {
-                if !peer.isReachable { peer.lastProgress = broker.now }
-                probe(peer)
-            }
+            if broker.node.isUp(node) && !peer.isReachable { peer.lastProgress = broker.now }
+            probe(peer)
             review(peer)
         }
     }
@@ -293,12 +388,22 @@ final class Mesh {
     func tick() {
         guard isActive else { return }
         followMembers()
+        for node in broker.node.members { processes.review(node) }
         for peer in peers {
-            let quiet = broker.now - max(peer.lastProgress, peer.lastProbe)
-            if peer.isAwaited && quiet >= Mesh.probeInterval && broker.node.isUp(peer.gateway.node) { probe(peer) }
+            if isProbeDue(peer) { probe(peer) }
             review(peer)
         }
+        if isRenewalDue { markDirty() }
         reviewHolds()
+    }
+
+    /// Probes also find a relay to a node that is down, and keep it in use.
+    private func isProbeDue(_ peer: MeshPeer) -> Bool {
+        let quiet = broker.now - max(peer.lastProgress, peer.lastProbe)
+        guard !broker.node.isUp(peer.gateway.node) else { return peer.isAwaited && quiet >= Mesh.probeInterval }
+        let isLongGone = !peer.isReachable && lastLoss.map { broker.now - $0 > Mesh.stallLimit } == true
+        return relay.isEnabled && !processes.hasEnded(peer.gateway.node)
+            && quiet >= (isLongGone ? Mesh.searchInterval : Mesh.probeInterval)
     }
 
     private func probe(_ peer: MeshPeer) {

@@ -15,13 +15,18 @@ package struct MessageOrigin: Hashable, Sendable {
         var random = SeededRandom(seed: store.rawValue)
         self.init(publisher: random.next() &+ session, number: number)
     }
+
+    func isWill(of store: GroupID) -> Bool {
+        self == MessageOrigin(store: store, session: StoredSession.wills, number: number)
+    }
 }
 
 /// What one gateway tells another about its MQTT clients.
 package enum MeshRecord: Hashable, Sendable {
-    /// Begins a stream, and the sender's whole state.
+    /// Begins the sender's whole state, with which every stream starts.
     ///
-    /// - Parameter hasMissed: the sender has dropped QoS 1 or 2 messages of its previous stream.
+    /// - Parameter hasMissed: the sender has dropped QoS 1 or 2 messages for the receiver, or has routed some before it
+    ///   knew the receiver's filters.
     case stateBegins(hasMissed: Bool)
     case stateEnds
     /// The kinds of message that the sender's clients want for a filter.
@@ -87,6 +92,8 @@ package struct MeshHeader: Hashable, Sendable {
         case probe
         /// The answer to a probe if it has not.
         case resend
+        /// Asks for a `MeshLease`. The number of `position` is the sender's clock, which the grant returns.
+        case leaseRequest, leaseGrant
     }
 
     /// A batch of a stream.

@@ -4,8 +4,8 @@ import QuorumQueue
 /// The two streams of records between this gateway and another.
 ///
 /// A stream is a sequence of numbered batches, which the sender keeps until they are acknowledged. A lost link is
-/// therefore a pause. If too much accumulates for an unreachable gateway, the stream is *suspended*, and a new epoch
-/// later starts with the sender's whole state.
+/// therefore a pause. The stream to an unreachable gateway is *suspended* if it holds a QoS 1 or 2 message or too many
+/// bytes, and a new epoch later starts with the sender's whole state.
 final class MeshPeer {
     struct Batch {
         let number: UInt64
@@ -33,6 +33,9 @@ final class MeshPeer {
     /// When it last acknowledged something, or was last given something after it had acknowledged everything.
     var lastProgress: Instant
     var lastProbe = Instant.zero
+    /// When a frame last arrived although its node counted as down, usually through a relay.
+    var heardWhileDownAt: Instant?
+    var lease: MeshLease
 
     // MARK: The outgoing stream
 
@@ -47,6 +50,8 @@ final class MeshPeer {
     private(set) var isSuspended = false
     /// Whether the suspended stream has dropped a message that must not be lost silently.
     private var hasMissed = false
+    /// The last batch of this stream that reports missed messages, or 0.
+    private var lastReport: UInt64 = 0
 
     // MARK: The incoming stream
 
@@ -57,15 +62,22 @@ final class MeshPeer {
     var holds = Ring<Hold>()
     /// Whether its whole state has been processed.
     var isSynchronized = false
+    /// Whether it has ever announced a filter.
+    var hasSubscribed = false
     /// What has been acknowledged to it.
     var acknowledged = MeshHeader.Position()
     /// A frame without a batch that has to be sent.
     var dueFrame: MeshHeader.Kind?
 
-    init(_ gateway: GatewayID, now: Instant) { (self.gateway, lastProgress) = (gateway, now) }
+    init(_ gateway: GatewayID, now: Instant) {
+        (self.gateway, lastProgress, lease) = (gateway, now, MeshLease(now: now))
+    }
 
     var unacknowledgedBytes: Int { closedBytes + open.count }
     var isAwaited: Bool { !unacknowledged.isEmpty || !isSynchronized || isSuspended }
+    var hasReliableMessages: Bool { openHasReliableMessages || unacknowledged.contains { $0.hasReliableMessages } }
+    /// Whether it has missed messages, and may not know that yet.
+    var isOwedReport: Bool { hasMissed || lastReport >= unacknowledged.first?.number ?? sent.number + 1 }
 
     /// How far the incoming stream may be acknowledged.
     var processed: MeshHeader.Position {
@@ -73,12 +85,17 @@ final class MeshPeer {
         return MeshHeader.Position(epoch: received.epoch, number: min(received.number, unfinished - 1))
     }
 
-    /// Starts a stream. The caller adds its state, and `MeshRecord.stateEnds`.
+    /// Starts a stream. The caller adds its state next.
     func beginStream(epoch: UInt64, now: Instant) {
-        let first = MeshRecord.stateBegins(hasMissed: hasMissed)
-        (sent, isSuspended, lastProgress) = (MeshHeader.Position(epoch: epoch), false, now)
-        append(first, isReliable: hasMissed, now: now)
+        (sent, isSuspended, lastProgress, lastReport) = (MeshHeader.Position(epoch: epoch), false, now, 0)
+    }
+
+    /// Appends `MeshRecord.stateBegins`. The caller adds its state, and `MeshRecord.stateEnds`.
+    func beginState(reportingGap: Bool, now: Instant) {
+        let reports = hasMissed || reportingGap
         hasMissed = false
+        if reports { lastReport = sent.number + 1 }
+        append(.stateBegins(hasMissed: reports), isReliable: reports, now: now)
     }
 
     func append(_ record: MeshRecord, isReliable: Bool = false, now: Instant) {
@@ -119,7 +136,7 @@ final class MeshPeer {
 
     /// Drops all that has not been acknowledged.
     func suspend() {
-        hasMissed = hasMissed || openHasReliableMessages || unacknowledged.contains { $0.hasReliableMessages }
+        hasMissed = hasMissed || hasReliableMessages
         open = ByteWriter()
         unacknowledged = Ring()
         (closedBytes, transmitted, openHasReliableMessages, isSuspended) = (0, 0, false, true)

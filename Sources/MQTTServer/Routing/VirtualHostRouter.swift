@@ -72,6 +72,7 @@ final class VirtualHostRouter {
     func remove(_ session: MQTTSession) {
         if sessions[session.clientID] === session { sessions[session.clientID] = nil }
         storedSessions[session.id] = nil
+        router.mesh.processes.forget(session)
     }
 
     /// Closes the connections that have lost their sessions.
@@ -85,19 +86,32 @@ final class VirtualHostRouter {
     }
 
     /// Ends the sessions that must not continue after a gap in their QoS 1 and 2 messages.
-    func closeReliableSubscribers() {
-        for session in sessionsInOrder where session.needsReliableMesh {
-            session.connection.fail(
-                MQTTError(.unspecifiedError, "messages from another node were lost while it was unreachable"))
+    ///
+    /// - Parameter connections: nil for all.
+    func closeReliableSubscribers(among connections: Set<UInt64>?) {
+        for session in sessionsInOrder where connections?.contains(session.id) != false && session.needsReliableMesh {
+            closeAfterGap(session)
         }
+    }
+
+    private func closeAfterGap(_ session: MQTTSession) {
+        guard !router.planted(.hidesGaps) else { return }
+        session.connection.fail(
+            MQTTError(.unspecifiedError, "the client may have missed messages from a node that was unreachable"))
     }
 
     // MARK: Subscriptions
 
     /// Adds, replaces or, if `subscription` is nil, removes a subscription that is not shared.
     func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: MQTTSession) {
-        guard let interest = interests.set(subscription, for: filter, of: session) else { return }
-        router.mesh.broadcast(.interest(vhost: nameBytes, filter: filter, interest))
+        let before = interests.wantingAll
+        let interest = interests.set(subscription, for: filter, of: session)
+        router.mesh.countSubscriptions(interests.wantingAll - before)
+        if let interest { router.mesh.broadcast(.interest(vhost: nameBytes, filter: filter, interest)) }
+    }
+
+    func repeatInterest(in filter: Bytes) {
+        router.mesh.broadcast(.interest(vhost: nameBytes, filter: filter, interests.localInterest(in: filter)))
     }
 
     /// Makes all gateways treat their copies of the store's filters as outdated, until they have this version.
@@ -178,6 +192,7 @@ final class VirtualHostRouter {
         _ message: MQTTMessage, to targets: MessageTargets, _ route: PooledPublisher.Route?, from session: MQTTSession?,
         origin: MessageOrigin?, _ confirmation: Confirmation?
     ) {
+        if confirmation != nil { router.hasRouted = true }
         if !targets.peers.isEmpty {
             let record = MeshRecord.message(vhost: nameBytes, origin, message)
             for peer in targets.peers {
@@ -202,14 +217,21 @@ final class VirtualHostRouter {
     }
 
     /// Takes a message from another gateway.
-    func receive(_ message: MQTTMessage, origin: MessageOrigin?) {
+    ///
+    /// - Parameter mayBeLate: the sender may have stopped waiting for this gateway.
+    func receive(_ message: MQTTMessage, origin: MessageOrigin?, mayBeLate: Bool) {
         let targets = message.withTopic { self.targets(of: $0, isKept: message.isKeptForSessions) }
-        deliver(message, to: targets.local, from: nil, origin: origin)
+        let isLateWill = mayBeLate && store.group.map { origin?.isWill(of: $0) == true } == true
+        deliver(message, to: targets.local, from: nil, origin: origin, isLateWill: isLateWill)
     }
 
     /// Sends one copy to each client, with the highest QoS and all identifiers of its matching subscriptions.
+    ///
+    /// - Parameter isLateWill: the will's client may have reconnected and published since, so its subscribers are
+    ///   disconnected instead.
     private func deliver(
-        _ message: MQTTMessage, to filters: [[LocalSubscription]], from publisher: MQTTSession?, origin: MessageOrigin?
+        _ message: MQTTMessage, to filters: [[LocalSubscription]], from publisher: MQTTSession?, origin: MessageOrigin?,
+        isLateWill: Bool = false
     ) {
         guard !filters.isEmpty, origin.map({ router.forwarded.admit($0) }) ?? true else { return }
         let matches = filters.count == 1 ? filters[0] : filters.joined().sorted { $0.session.id < $1.session.id }
@@ -225,7 +247,7 @@ final class VirtualHostRouter {
             else { continue }
             header.qos = min(qos, message.qos)
             if !(match.session.isPersistent && qos != .atMostOnce && message.isKeptForSessions) {
-                match.session.outbox.offer(message, header)
+                if isLateWill { closeAfterGap(match.session) } else { match.session.outbox.offer(message, header) }
             }
             header = PublishHeader(qos: .atMostOnce)
         }

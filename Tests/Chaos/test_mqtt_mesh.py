@@ -1,0 +1,140 @@
+"""Clean MQTT sessions on several nodes: the order of wills and retained messages, cut links and lost nodes."""
+import contextlib
+import sys
+
+import pytest
+from conftest import NODES, ROOT, ask, run, wait_for
+from test_failover import needs_root
+from test_mqtt_clients import await_all_nodes, keep, port, running, store_leader  # noqa: F401
+
+sys.path.append(str(ROOT / "Tests/Clients"))
+from mqtt_wire import MQTT, PUBACK, PUBLISH, Will, connect_packet  # noqa: E402
+
+BODIES = [b"%d" % number for number in range(100)]
+
+
+@pytest.fixture
+def connect(keep):  # noqa: F811
+    wait_for(
+        lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
+        what="the newest feature level")
+
+    def connected(node, client_id="", **options):
+        client = keep(MQTT.open(port(node)))
+        client.stream.settimeout(15)
+        return client.connect(client_id, **options)
+
+    return connected
+
+
+def await_absence(node, seen_from):
+    wait_for(
+        lambda: not next(each for each in ask("nodes", seen_from) if each["id"] == node)["running"],
+        what=f"node {seen_from} losing node {node}")
+
+
+@contextlib.contextmanager
+def cut(node, *others):
+    try:
+        for other in others:
+            run("Chaos/partition", node, "--from", other)
+        yield
+    finally:
+        run("Chaos/heal")
+
+
+def publish_all(publisher, topic):
+    for body in BODIES:
+        assert publisher.publish(topic, body) < 0x80
+
+
+@pytest.mark.parametrize("next_node", [1, 2])
+def test_a_will_precedes_the_next_connections_first_message(connect, keep, next_node):  # noqa: F811
+    monitor = connect(3).subscribe(f"status/{next_node}/#")
+    for number in range(20):
+        topic = f"status/{next_node}/{number}"
+        will = Will(topic, b"Offline", retain=True)
+        connect(1, topic, will=will)
+        # The next connection need not have a will itself.
+        device = keep(MQTT.open(port(next_node)))
+        device.write(connect_packet(topic, will=will if number % 2 else None))
+        device.send(topic, b"Online", retain=True)
+        assert monitor.payloads(2) == [b"Offline", b"Online"], topic
+
+
+def test_a_new_subscriber_gets_a_retained_value_that_is_being_replaced(connect):
+    """Other clients of the same event loop have the filter, so the subscription is no news to other nodes."""
+    connect(1).publish("config/fleet", b"0", retain=True)
+    leader = store_leader()
+    publishing, subscribing = (node for node in NODES if node != leader)
+    publisher = connect(publishing)
+    first, second = (connect(subscribing).subscribe("config/fleet") for _ in range(2))
+    others = [connect(subscribing).subscribe("config/fleet", options=0) for _ in range(8)]
+    for client in (first, second, *others):
+        assert client.take().payload == b"0"
+    for number in range(1, 11):
+        second.unsubscribe("config/fleet")
+        second.kept.clear()
+        value = b"%d" % number
+        # The store commits this first, which delays the new value there but not on its way to the subscribers.
+        publisher.send("config/firmware", bytes(4 << 20), qos=0, retain=True)
+        publisher.send("config/fleet", value, retain=True)
+        assert first.take().payload == value
+        second.subscribe("config/fleet", options=0)
+        publisher.expect(PUBACK)
+        while second.expect(PUBLISH).payload != value:
+            pass
+
+
+@pytest.mark.parametrize("fault", ["kill", pytest.param("stop", marks=pytest.mark.long)])
+def test_a_restart_disconnects_no_subscriber_of_other_nodes(connect, fault):
+    subscribers = [connect(2).subscribe("restart") for _ in range(4)]
+    run("Cluster/node", 1, fault)
+    run("Cluster/node", 1, "start")
+    await_all_nodes()
+    connect(1).publish("restart", b"after")
+    assert [each.take().payload for each in subscribers] == [b"after"] * 4
+
+
+@needs_root
+def test_a_cut_link_is_bridged_by_the_third_node(connect):
+    early, publisher, twin = connect(2).subscribe("cut/early"), connect(1), connect(1, "twin")
+    with cut(1, 2):
+        await_absence(2, seen_from=1)
+        await_absence(1, seen_from=2)
+        publish_all(publisher, "cut/early")
+        assert early.payloads(len(BODIES)) == BODIES
+        connect(2, "twin")
+        assert twin.ending() == 0x8E
+        early.subscribe("cut/late")
+        publish_all(publisher, "cut/late")
+        assert early.payloads(len(BODIES)) == BODIES
+    await_all_nodes()
+    publisher.publish("cut/late", b"healed")
+    assert early.take().payload == b"healed"
+
+
+@pytest.mark.parametrize("restarts_publisher", [pytest.param(False, marks=pytest.mark.long), True])
+def test_a_subscriber_that_was_skipped_is_disconnected(connect, restarts_publisher):
+    subscriber, publisher = connect(2).subscribe("skipped"), connect(1)
+    run("Cluster/node", 2, "pause")
+    try:
+        await_absence(2, seen_from=1)
+        publish_all(publisher, "skipped")
+        if restarts_publisher:
+            run("Cluster/node", 1, "kill")
+            run("Cluster/node", 1, "start")
+    finally:
+        run("Cluster/node", 2, "resume")
+    assert subscriber.ending() == 0x80
+
+
+@pytest.mark.long
+def test_a_subscription_that_skipped_a_running_node_is_ended(connect):
+    run("Cluster/node", 1, "pause")
+    try:
+        await_absence(1, seen_from=2)
+        subscriber = connect(2).subscribe("unannounced")
+    finally:
+        run("Cluster/node", 1, "resume")
+    assert subscriber.ending() == 0x80
