@@ -25,7 +25,9 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "shovel-repeat-stored", "refused-message-overtaken", "old-shovel-consumer-kept", "shovel-ignores-refusal",
         "shovel-anchor-acknowledged", "shovel-forgets-position", "federation-unbinds-early", "puback-before-store",
         "packet-ids-forgotten", "pubrel-before-store",
-        "deliveries-renumbered", "wills-lost-with-node", "suback-before-mesh", "claim-ignored", "link-credit-ignored",
+        "deliveries-renumbered", "wills-lost-with-node", "suback-before-mesh", "claim-ignored",
+        "connack-before-will", "retained-read-early", "mesh-gap-hidden",
+        "link-credit-ignored",
         "accepted-before-store", "drained-without-queue", "committed-despite-refusal", "committed-after-timeout",
     ]
 

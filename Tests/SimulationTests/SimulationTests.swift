@@ -105,6 +105,7 @@ import Testing
     @Test func mqttClientsLoseTheirConnectionsAndResume() {
         let points: [CoveragePoint] = [
             .mqttDelivery, .mqttResent, .mqttTakeover, .mqttWill, .mqttRetained, .mqttExpiry, .mqttResumedInTime,
+            .mqttKeptUntilExpiry, .mqttRetainedReplaced,
         ]
         var coverage = Coverage()
         for seed in 1...30 as ClosedRange<UInt64> {

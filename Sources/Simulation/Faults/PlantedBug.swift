@@ -178,6 +178,12 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case subackBeforeMesh = "suback-before-mesh"
     /// A connection stays open although another node has a newer one with the same client identifier.
     case claimIgnored = "claim-ignored"
+    /// CONNACK is sent before the will of the client's previous connection has been forwarded.
+    case connackBeforeWill = "connack-before-will"
+    /// A subscriber reads the retained messages without waiting for those that other nodes are storing.
+    case retainedReadEarly = "retained-read-early"
+    /// Clean subscribers stay connected although messages for them have been lost between nodes.
+    case meshGapHidden = "mesh-gap-hidden"
     /// The node sends one more message than an AMQP 1.0 receiver has granted credit for.
     case linkCreditIgnored = "link-credit-ignored"
     /// The outcome `accepted` is sent before the message is stored.
@@ -267,6 +273,9 @@ extension PlantedBug {
         case .willsLostWithNode: .losesWills
         case .subackBeforeMesh: .subscribesLocally
         case .claimIgnored: .ignoresClaims
+        case .connackBeforeWill: .acceptsBeforeWill
+        case .retainedReadEarly: .readsRetainedEarly
+        case .meshGapHidden: .hidesGaps
         default: nil
         }
     }

@@ -16,6 +16,14 @@ final class MQTTApplication {
         var hasWill = false
         /// As a subscriber, it keeps adding the next topic below `news/`. As a publisher, it uses the latest of them.
         var followsNews = false
+        /// It never gives up a connection that the broker has accepted.
+        var isSteady = false
+        /// Each of its connections publishes to a new topic below its name, so that a topic's messages have one order.
+        var hasTopicPerConnection = false
+        /// It joins the steady subscriber's node, subscribes just as a retained message is published, and soon leaves.
+        var racesUpdates = false
+        /// Its persistent session expires, and it sometimes stays away for longer than that takes.
+        var expires = false
     }
 
     private struct Outgoing {
@@ -37,6 +45,10 @@ final class MQTTApplication {
     private var hasSession = false
     private(set) var isSubscribed = false
     private var awaitsNews = false
+    private var hasSentSubscribe = false
+    private var sleepsUntil = Instant.zero
+    /// How often its session had expired when the last CONNACK packet arrived.
+    private var expiries = 0
     private var outgoing: [Outgoing] = []
     private var lastPacketID: UInt16 = 0
     /// The QoS 2 deliveries without PUBREL.
@@ -69,6 +81,9 @@ final class MQTTApplication {
                 guard connection === self.connection, !loses(connection, rarity: 4) else { return }
                 for _ in 0...random.next(below: 3) { publish() }
                 subscribeToNews(on: connection)
+                if simulation.isDraining { subscribe() }
+                let isVisitor = habits.racesUpdates || habits.expires
+                if isVisitor && isSubscribed && !simulation.isDraining && random.oneIn(8) { drop() }
             }
         }
     }
@@ -78,10 +93,12 @@ final class MQTTApplication {
     private func connect() {
         let processes = simulation.processes
         guard !processes.isEmpty, !habits.hasWill || workload.areSessionsSubscribed else { return }
-        let process = processes[Int(random.next(below: UInt64(processes.count)))]
+        guard simulation.now >= sleepsUntil else { return }
+        let neighbour = habits.racesUpdates ? workload.steadyConnection?.process : nil
+        let process = neighbour ?? processes[Int(random.next(below: UInt64(processes.count)))]
         process.loop(after: .zero) { [unowned self, unowned process] in
             // A session's version may change from one connection to the next.
-            let version = MQTTVersion.allCases[Int(random.next(below: 3))]
+            let version = habits.expires ? .v5 : MQTTVersion.allCases[Int(random.next(below: 3))]
             guard connection == nil, let socket = process.clients.openSocket(),
                 let new = SimulatedMQTTConnection(socket, version, seed: random.next())
             else { return }
@@ -89,18 +106,24 @@ final class MQTTApplication {
             new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try take(packet, on: new) }
             new.onClose = { [unowned self] in drop() }
             var request = Connect(version, clientID: habits.name)
-            // These sessions are owed every message, even if the clocks jump by a year. `SleepingDevice` tests expiry.
-            request.sessionExpiry = habits.isPersistent ? Connect.neverExpires : 0
+            // The other sessions are owed every message, even if the clocks jump by a year.
+            request.sessionExpiry =
+                habits.expires ? SleepingDevice.expirySeconds : habits.isPersistent ? Connect.neverExpires : 0
             request.cleanStart = !habits.isPersistent
             request.receiveMaximum = random.oneIn(2) ? .max : UInt16(1 + random.next(below: 8))
-            if habits.hasWill { request.will = Will(message("wills/\(habits.name)", attempt, .exactlyOnce)) }
+            if habits.hasWill {
+                request.will = Will(message("wills/\(habits.name)", attempt, .exactlyOnce))
+                checker.registeredWill(attempt, of: habits.name)
+            }
             new.send { $0.writeConnect(request) }
         }
     }
 
     /// Returns whether the connection has been lost at this step.
     private func loses(_ connection: SimulatedMQTTConnection, rarity: UInt64 = 1) -> Bool {
-        guard !simulation.isDraining, random.oneIn(workload.stepsPerLoss * rarity) else { return false }
+        guard !simulation.isDraining, !habits.isSteady, random.oneIn(workload.stepsPerLoss * rarity) else {
+            return false
+        }
         simulation.coverage.add(.mqttConnectionLost)
         let isOrderly = connection.isAccepted && random.oneIn(4)
         if isOrderly { connection.send { $0.writeDisconnect(.success, connection.version) } }
@@ -114,7 +137,11 @@ final class MQTTApplication {
         tell("drops its connection")
         guard let lost = connection.take() else { return }
         lost.giveUp(closes: closes)
-        awaitsNews = false
+        (awaitsNews, hasSentSubscribe) = (false, false)
+        if habits.expires {
+            isSubscribed = false
+            sleepsUntil = simulation.now + .milliseconds(random.next(below: 1_500))
+        }
         abandoned = abandoned.filter(\.socket.isConnected) + [lost]
         if habits.hasWill && lost.isAccepted { checker.endedWithWill(attempt, of: habits.name) }
         guard !habits.isPersistent else { return }
@@ -155,8 +182,11 @@ final class MQTTApplication {
             !simulation.isDraining, workload.areSessionsSubscribed
         else { return }
         repeat { lastPacketID = lastPacketID % 32 + 1 } while outgoing.contains { $0.packetID == lastPacketID }
-        let topic = habits.followsNews ? "news/\(workload.news)" : habits.name
-        let new = Outgoing(packetID: lastPacketID, topic: topic, number: checker.published(on: topic))
+        let own = habits.hasTopicPerConnection ? "\(habits.name)/\(attempt)" : habits.name
+        let topic = habits.followsNews ? "news/\(workload.news)" : own
+        let number = checker.published(on: topic, connection: habits.hasWill ? attempt : nil)
+        let new = Outgoing(packetID: lastPacketID, topic: topic, number: number)
+        if habits.hasTopicPerConnection { workload.retainedValueIsChanging() }
         outgoing.append(new)
         send(new, on: connection, isDuplicate: false)
         _ = loses(connection)
@@ -184,7 +214,11 @@ final class MQTTApplication {
         case .connack: accepted(try Connack(packet, connection.version), connection)
         case .suback:
             guard try Suback(packet, connection.version).codes.allSatisfy({ !$0.isError }) else { return drop() }
-            if awaitsNews { workload.news += 1 } else { checker.subscribed(habits) }
+            if awaitsNews {
+                workload.news += 1
+            } else if !habits.expires || expiries == workload.model.commuterExpiry.expiries {
+                checker.subscribed(habits)
+            }
             (isSubscribed, awaitsNews) = (true, false)
             workload.publishSoon()
         case .publish: received(try Publish(packet, connection.version, isFromServer: true), connection)
@@ -203,14 +237,30 @@ final class MQTTApplication {
         guard answer.code == 0 else { return drop() }
         connection.isAccepted = true
         // MQTT 3.1 has no such flag.
-        if connection.version != .v31 {
+        if connection.version != .v31 && !habits.expires {
             checker.connected(habits, hadSession: hasSession, isPresent: answer.isSessionPresent)
         }
-        hasSession = habits.isPersistent
+        (hasSession, expiries) = (habits.isPersistent, workload.model.commuterExpiry.expiries)
+        if habits.expires && answer.isSessionPresent { checker.resumedExpiringSession() }
         checker.expectClosed(abandoned.map(\.socket), of: habits.name)
         if !outgoing.isEmpty { simulation.coverage.add(.mqttResent) }
         for item in outgoing { send(item, on: connection, isDuplicate: true) }
-        guard !isSubscribed && !habits.subscriptions.isEmpty else { return }
+        if !habits.racesUpdates { subscribe() }
+        // A device announces itself at once, which races with the will of its previous connection.
+        if habits.hasWill { publish() }
+    }
+
+    func subscribeSoon() {
+        guard let connection, connection.isAccepted, !hasSentSubscribe else { return }
+        connection.process.loop(after: .microseconds(random.next(below: 2_000))) { [unowned self] in
+            if connection === self.connection { subscribe() }
+        }
+    }
+
+    private func subscribe() {
+        guard let connection, connection.isAccepted, !isSubscribed, !hasSentSubscribe, !habits.subscriptions.isEmpty
+        else { return }
+        hasSentSubscribe = true
         checker.subscribing(habits)
         let subscriptions = habits.subscriptions.map { filter, qos in
             var options = SubscriptionOptions(qos: qos)
@@ -242,7 +292,7 @@ final class MQTTApplication {
         tell("receives \(delivery.topic) \(delivery.number) as \(delivery.packetID)")
         checker.arrived(delivery, at: habits)
         if packet.qos != .exactlyOnce || unreleased.insert(packet.packetID).inserted {
-            checker.delivered(delivery, to: habits)
+            checker.delivered(delivery, to: habits, isConnected: connection.socket.isConnected)
         }
         guard packet.qos != .atMostOnce, !loses(connection) else { return }
         acknowledge(packet.qos == .atLeastOnce ? .puback : .pubrec, packet.packetID, on: connection)

@@ -27,21 +27,46 @@ final class MQTTChecker {
         var owed: Set<Message> = []
         var packetIDs: [Message: UInt16] = [:]
         var highest: [String: UInt64] = [:]
-        /// A clean session is owed the messages that are published from this count on; nil if it is owed none.
-        var owedFrom: UInt64?
+        /// It is owed the messages that are published from this count on.
+        var owedFrom = UInt64.max
+        /// Whether it subscribed without a fault in sight.
+        var hasSubscribedCalmly = false
+        /// The owed messages that no fault can have delayed, so that no later one may overtake them.
+        var urgent: Set<Message> = []
         /// The retained messages that had been acknowledged when it subscribed.
         var retained: [String: UInt64] = [:]
+        /// The newest message of each topic that it has got, retained or not.
+        var values: [String: UInt64] = [:]
+        /// The retained messages that it has got, until a newer message of their topic follows.
+        var replayed: [String: UInt64] = [:]
+        /// The latest connection from which it has got a message, for each publisher with a will.
+        var connections: [String: UInt64] = [:]
+    }
+
+    private struct Publication {
+        /// The count of all messages before it.
+        let position: UInt64
+        let isCalm: Bool
+        /// The number of its connection, if that has a will.
+        var connection: UInt64?
+        var isAcknowledged = false
+        /// A subscriber that has got the retained message before it and then a message after it.
+        var skippedBy: String?
     }
 
     private unowned let simulation: Simulation
     private var subscribers: [String: Subscriber] = [:]
     private var lastNumbers: [String: UInt64] = [:]
-    /// Counts the messages of all publishers. Those that were published without a fault in sight have their count here.
+    /// Counts the messages and wills of all clients.
     private var published: UInt64 = 0
-    private var calmMessages: [Message: UInt64] = [:]
+    private var publications: [Message: Publication] = [:]
     private var lastRetained: [String: UInt64] = [:]
     /// The wills that DISCONNECT has cancelled. They are true once that is certain to have reached the store.
     private var cancelledWills: [Message: Bool] = [:]
+    /// The wills of the connections that got their CONNACK packet and have ended.
+    private var dueWills: Set<Message> = []
+    /// A scenario sets this while its only fault is a cut link, which clients must not notice.
+    var isOnlyOneLinkCut = false
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -50,6 +75,7 @@ final class MQTTChecker {
 
     /// Whether the nodes are undisturbed, and their gateways have had time to find each other after a lost link.
     private var isCalm: Bool {
+        guard !isOnlyOneLinkCut else { return true }
         guard simulation.isUndisturbed else { return false }
         let since = Instant(nanoseconds: simulation.now.nanoseconds - Interval.seconds(1).nanoseconds)
         return simulation.processes.allSatisfy { one in
@@ -99,52 +125,66 @@ final class MQTTChecker {
     func subscribing(_ habits: MQTTApplication.Habits) {
         guard !habits.isPersistent else { return }
         subscribers[habits.name] = Subscriber(
-            filters: habits.subscriptions.map(\.filter), owedFrom: isCalm ? .max : nil,
-            retained: lastRetained)
+            filters: habits.subscriptions.map(\.filter), hasSubscribedCalmly: isCalm, retained: lastRetained)
     }
 
     func subscribed(_ habits: MQTTApplication.Habits) {
         guard !habits.isPersistent else {
             // A topic below `news/` is used only after its SUBACK packet.
             let filters = habits.followsNews ? ["news/#"] : habits.subscriptions.map(\.filter)
-            subscribers[key(habits), default: Subscriber()].filters = filters
-            subscribers[key(habits)]?.isPersistent = true
+            var subscriber = subscribers.removeValue(forKey: key(habits)) ?? Subscriber()
+            (subscriber.filters, subscriber.isPersistent) = (filters, true)
+            subscriber.owedFrom = min(subscriber.owedFrom, habits.expires ? published : 0)
+            subscribers[key(habits)] = subscriber
             return
         }
         guard var subscriber = subscribers[habits.name] else { return }
-        subscriber.owedFrom = subscriber.owedFrom != nil && isCalm ? published : nil
+        subscriber.owedFrom = published
+        if !isCalm { subscriber.hasSubscribedCalmly = false }
         subscriber.retained = subscriber.retained.filter { wants(subscriber, $0.key) }
         subscribers[habits.name] = subscriber
     }
 
     func sessionEnded(_ name: String) { subscribers[name] = nil }
 
+    func resumedExpiringSession() {
+        if subscribers[MQTTWorkload.commuter]?.owed.isEmpty == false { simulation.coverage.add(.mqttKeptUntilExpiry) }
+    }
+
     // MARK: Messages
 
     /// Returns the number of a new message.
-    func published(on topic: String) -> UInt64 {
+    ///
+    /// - Parameter connection: the number of the publisher's connection, if it has a will.
+    func published(on topic: String, connection: UInt64?) -> UInt64 {
         let number = lastNumbers[topic, default: 0] + 1
         lastNumbers[topic] = number
-        if isCalm { calmMessages[Message(topic: topic, number: number)] = published }
-        published += 1
+        register(Message(topic: topic, number: number), connection: connection)
         return number
+    }
+
+    private func register(_ message: Message, connection: UInt64?) {
+        publications[message] = Publication(position: published, isCalm: isCalm, connection: connection)
+        published += 1
     }
 
     func acknowledged(_ number: UInt64, on topic: String, isRetained: Bool) {
         let message = Message(topic: topic, number: number)
         if isRetained { lastRetained[topic] = max(lastRetained[topic] ?? 0, number) }
-        // Between nodes that cannot reach each other, messages for clean sessions wait in the sender's memory.
-        let count = isCalm ? calmMessages.removeValue(forKey: message) : nil
-        owe(message) { subscriber in
-            subscriber.isPersistent || count.map { $0 >= subscriber.owedFrom ?? .max } ?? false
-        }
+        publications[message]?.isAcknowledged = true
+        checkNotSkipped(message)
+        owe(message, isUrgent: publications[message]?.isCalm == true && isCalm)
     }
 
-    private func owe(_ message: Message, to isOwed: (Subscriber) -> Bool) {
+    private func owe(_ message: Message, isUrgent: Bool) {
+        guard let position = publications[message]?.position else { return }
         let names = subscribers.filter {
-            isOwed($0.value) && wants($0.value, message.topic) && !$0.value.received.contains(message)
+            position >= $0.value.owedFrom && wants($0.value, message.topic) && !$0.value.received.contains(message)
         }
-        for name in Array(names.keys) { subscribers[name]?.owed.insert(message) }
+        for name in Array(names.keys) {
+            subscribers[name]?.owed.insert(message)
+            if isUrgent && subscribers[name]?.hasSubscribedCalmly == true { subscribers[name]?.urgent.insert(message) }
+        }
     }
 
     /// A PUBLISH packet has arrived, which the client may recognize as a repetition.
@@ -158,12 +198,15 @@ final class MQTTChecker {
             "MQTT packet identifiers", "\(habits.name) got \(message) as \(earlier), and again as \(delivery.packetID)")
     }
 
-    func delivered(_ delivery: Delivery, to habits: MQTTApplication.Habits) {
+    /// - Parameter isConnected: false if the broker has closed the connection behind this message.
+    func delivered(_ delivery: Delivery, to habits: MQTTApplication.Habits, isConnected: Bool) {
         let (name, message) = (key(habits), Message(topic: delivery.topic, number: delivery.number))
         var subscriber = subscribers.removeValue(forKey: name) ?? Subscriber()
         defer { subscribers[name] = subscriber }
         simulation.coverage.add(delivery.topic.hasPrefix("wills/") ? .mqttWill : .mqttDelivery)
         let least = subscriber.retained.removeValue(forKey: message.topic) ?? 0
+        subscriber.values[message.topic] = max(subscriber.values[message.topic] ?? 0, message.number)
+        if habits.racesUpdates { followRetained(message, isRetained: delivery.isRetained, name, &subscriber) }
         guard !delivery.isRetained else {
             simulation.coverage.add(.mqttRetained)
             if message.number < least { fail("MQTT retained messages", "\(name) got \(message) instead of \(least)") }
@@ -172,10 +215,10 @@ final class MQTTChecker {
         subscriber.owed.remove(message)
         let isNew = subscriber.received.insert(message).inserted
         if cancelledWills[message] == true { fail("MQTT wills", "\(message) was published after a DISCONNECT packet") }
-        if !subscriber.isPersistent,
-            let skipped = subscriber.owed.filter({ $0.topic == message.topic && $0 < message }).min()
-        {
-            fail("MQTT subscriptions", "\(name) did not get \(skipped), which was published after its SUBACK")
+        subscriber.urgent.remove(message)
+        if isNew { checkOrderOfWill(message, name, &subscriber) }
+        if !subscriber.isPersistent && !message.topic.hasPrefix("wills/") {
+            checkForGap(before: message, name, subscriber, isConnected: isConnected)
         }
         guard delivery.qos == .exactlyOnce else { return }
         guard isNew else { return fail("MQTT QoS 2", "\(name) got \(message) twice") }
@@ -186,7 +229,53 @@ final class MQTTChecker {
         }
     }
 
+    /// During a fault, the disconnection that excuses a gap may come after later messages.
+    private func checkForGap(before message: Message, _ name: String, _ subscriber: Subscriber, isConnected: Bool) {
+        let skipped = subscriber.owed.filter { $0.topic == message.topic && $0 < message }
+        guard let first = skipped.min(), !skipped.isDisjoint(with: subscriber.urgent) || isConnected && isCalm else {
+            return
+        }
+        fail("MQTT subscriptions", "\(name) did not get \(first), which was published after its SUBACK")
+    }
+
+    // MARK: Retained messages
+
+    /// If a subscriber skips the successor of its retained message, it would have kept an outdated value had the
+    /// publisher stopped there.
+    private func followRetained(_ message: Message, isRetained: Bool, _ name: String, _ subscriber: inout Subscriber) {
+        guard !isRetained else { return subscriber.replayed[message.topic] = message.number }
+        guard let replayed = subscriber.replayed[message.topic], message.number > replayed else { return }
+        subscriber.replayed[message.topic] = nil
+        simulation.coverage.add(.mqttRetainedReplaced)
+        let next = Message(topic: message.topic, number: replayed + 1)
+        guard message != next else { return }
+        publications[next]?.skippedBy = name
+        checkNotSkipped(next)
+    }
+
+    private func checkNotSkipped(_ message: Message) {
+        guard let publication = publications[message], publication.isAcknowledged, let name = publication.skippedBy
+        else { return }
+        fail("MQTT retained messages", "\(name) got the retained value before \(message), but never that one")
+    }
+
     // MARK: Wills
+
+    func registeredWill(_ connection: UInt64, of name: String) {
+        register(Message(topic: "wills/\(name)", number: connection), connection: nil)
+    }
+
+    /// A publisher with a will uses its name as its topic.
+    private func checkOrderOfWill(_ message: Message, _ name: String, _ subscriber: inout Subscriber) {
+        if let connection = publications[message]?.connection {
+            subscriber.connections[message.topic] = max(subscriber.connections[message.topic] ?? 0, connection)
+        }
+        guard dueWills.contains(message),
+            let latest = subscriber.connections[String(message.topic.dropFirst("wills/".count))],
+            latest > message.number
+        else { return }
+        fail("MQTT will order", "\(name) got \(message) after a message of connection \(latest)")
+    }
 
     func cancelledWill(_ connection: UInt64, of name: String) {
         let will = Message(topic: "wills/\(name)", number: connection)
@@ -200,7 +289,8 @@ final class MQTTChecker {
 
     func endedWithWill(_ connection: UInt64, of name: String) {
         let will = Message(topic: "wills/\(name)", number: connection)
-        if cancelledWills[will] == nil { owe(will, to: \.isPersistent) }
+        dueWills.insert(will)
+        if cancelledWills[will] == nil { owe(will, isUrgent: false) }
     }
 
     // MARK: The final phase
@@ -212,7 +302,13 @@ final class MQTTChecker {
             if let topic = subscriber.retained.keys.min() {
                 return ("MQTT retained messages", "\(name) did not get the retained message of \(topic)")
             }
-            guard let message = subscriber.owed.min() else { continue }
+            guard let message = subscriber.owed.min() else {
+                let outdated = lastRetained.filter {
+                    wants(subscriber, $0.key) && subscriber.values[$0.key] ?? 0 < $0.value
+                }
+                guard !subscriber.isPersistent, let topic = outdated.keys.min() else { continue }
+                return ("MQTT retained messages", "\(name) ends with an outdated value of \(topic)")
+            }
             let invariant =
                 message.topic.hasPrefix("wills/")
                 ? "MQTT wills" : subscriber.isPersistent ? "MQTT loses nothing" : "MQTT subscriptions"

@@ -8,7 +8,8 @@ import Topology
 final class MQTTStoreModel {
     private unowned let simulation: Simulation
     private var machines: [GroupID: StoreMachine] = [:]
-    private(set) var expiry = SessionExpiryModel()
+    private(set) var expiry = SessionExpiryModel(SleepingDevice.name)
+    private(set) var commuterExpiry = SessionExpiryModel(MQTTWorkload.commuter)
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -23,8 +24,12 @@ final class MQTTStoreModel {
         machine.planted.activeBug = simulation.plant?.mqttBug
         machine.apply(entry, into: &effects)
         if machine.faults > 0 { simulation.fail("MQTT store", "\(entry.index) of \(group) is malformed") }
-        if simulation.mqtt?.checker.isComparable == true, let fault = expiry.follow(entry, machine) {
-            simulation.fail("MQTT session expiry", "at \(entry.index) of \(group), \(fault)")
+        if simulation.mqtt?.checker.isComparable == true {
+            let before = commuterExpiry.expiries
+            if let fault = expiry.follow(entry, machine) ?? commuterExpiry.follow(entry, machine) {
+                simulation.fail("MQTT session expiry", "at \(entry.index) of \(group), \(fault)")
+            }
+            if commuterExpiry.expiries > before { simulation.mqtt?.checker.sessionEnded(MQTTWorkload.commuter) }
         }
         machines[group] = machine
         return true

@@ -6,13 +6,20 @@ import Topology
 final class MQTTWorkload {
     private typealias Habits = MQTTApplication.Habits
 
+    /// The client whose session expires if it stays away for too long.
+    static let commuter = "commuter"
+    /// The clean subscriber that never leaves, so that only the broker can excuse a missing message.
+    private static let panel = "panel"
+
     private static let clients = [
         Habits(name: "data/exact", publishes: .exactlyOnce),
         Habits(name: "data/state", publishes: .exactlyOnce, retains: true),
         Habits(name: "data/plain", publishes: .atLeastOnce),
         Habits(name: "data/clean", isPersistent: false, publishes: .atLeastOnce, hasWill: true),
         Habits(name: "archive", subscriptions: [("data/#", .exactlyOnce), ("data/+", .atLeastOnce)]),
-        Habits(name: "monitor", subscriptions: [("wills/#", .exactlyOnce), ("data/exact", .exactlyOnce)]),
+        Habits(
+            name: "monitor",
+            subscriptions: [("wills/#", .exactlyOnce), ("data/exact", .exactlyOnce), ("data/clean", .atLeastOnce)]),
         Habits(name: "reporter", isPersistent: false, publishes: .atLeastOnce, followsNews: true),
         Habits(name: "reader", subscriptions: [("news/0", .atLeastOnce)], followsNews: true),
         Habits(name: "worker-1", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
@@ -22,6 +29,15 @@ final class MQTTWorkload {
         Habits(
             name: "viewer-2", isPersistent: false,
             subscriptions: [("+/exact", .exactlyOnce), ("+/plain", .atLeastOnce)], wantsRetained: false, hasWill: true),
+        Habits(
+            name: panel, isPersistent: false,
+            subscriptions: [("data/#", .exactlyOnce), ("wills/#", .exactlyOnce), ("config/#", .atLeastOnce)],
+            isSteady: true),
+        Habits(
+            name: "config", isPersistent: false, publishes: .atLeastOnce, retains: true, isSteady: true,
+            hasTopicPerConnection: true),
+        Habits(name: "fleet", isPersistent: false, subscriptions: [("config/#", .atLeastOnce)], racesUpdates: true),
+        Habits(name: commuter, subscriptions: [("data/plain", .atLeastOnce)], expires: true),
     ]
 
     private unowned let simulation: Simulation
@@ -55,7 +71,25 @@ final class MQTTWorkload {
 
     /// Publishing begins once every persistent session is owed all messages.
     var areSessionsSubscribed: Bool {
-        applications.allSatisfy { $0.isSubscribed || !$0.habits.isPersistent || $0.habits.subscriptions.isEmpty }
+        applications.allSatisfy {
+            $0.isSubscribed || !$0.habits.isPersistent || $0.habits.expires || $0.habits.subscriptions.isEmpty
+        }
+    }
+
+    /// The connection of the subscriber that never leaves, once it has subscribed.
+    var steadyConnection: SimulatedMQTTConnection? {
+        applications.first { $0.habits.name == MQTTWorkload.panel && $0.isSubscribed }?.connection
+    }
+
+    func hasAcceptedClient(on node: NodeID) -> Bool {
+        applications.compactMap(\.connection).contains {
+            $0.process.node == node && $0.isAccepted && $0.socket.isConnected
+        }
+    }
+
+    /// Lets the clients that wait for it subscribe while a retained message is on its way.
+    func retainedValueIsChanging() {
+        for application in applications where application.habits.racesUpdates { application.subscribeSoon() }
     }
 
     /// Publishes at once, on other nodes too, after a client has got its SUBACK packet.

@@ -1,10 +1,11 @@
 import MQTTStore
 import Primitives
 
-/// Checks that the session of `SleepingDevice` ends with the first entry whose time is past its expiry interval.
+/// Checks that a sleeping client's session ends with the first entry whose time is past its expiry interval.
 ///
 /// It goes by the timestamps of committed entries, so it also holds when the clocks jump.
 struct SessionExpiryModel {
+    let clientID: String
     /// The number of sessions that have expired.
     private(set) var expiries = 0
     /// The store's number of the present session.
@@ -13,10 +14,12 @@ struct SessionExpiryModel {
     private var deadline: UInt64?
     private var time = WallTime.zero
 
+    init(_ clientID: String) { self.clientID = clientID }
+
     /// Follows an entry that `machine` has just applied, and describes the rule that it broke, if any.
     mutating func follow(_ entry: Entry, _ machine: StoreMachine) -> String? {
         time = max(time, entry.header.timestamp)
-        let number = machine.queues.sessions.clients[Bytes(SleepingDevice.name)]
+        let number = machine.queues.sessions.clients[Bytes(clientID)]
         if session != nil {
             let isDue = deadline.map { $0 <= time.milliseconds } ?? false
             if isDue && number == session { return "the session outlives its expiry interval" }

@@ -2,7 +2,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Scenarios in which two followers lose contact, while both reach their leader.
+/// Scenarios in which nodes lose contact with each other.
 struct NetworkScenarios {
     /// The time within which a node must have replaced a connection whose packets are dropped.
     private static let detectionLimit = Interval.seconds(5)
@@ -39,9 +39,43 @@ struct NetworkScenarios {
                 Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, leader, others[late])
             try script.sleep(.seconds(1))
             let before = simulation.mqtt?.news ?? 0
+            try script.sleep(.seconds(1))
+            simulation.mqtt?.checker.isOnlyOneLinkCut = true
             try script.sleep(.seconds(3))
+            simulation.mqtt?.checker.isOnlyOneLinkCut = false
             simulation.coverage.add(.mqttAcrossCut, UInt64((simulation.mqtt?.news ?? 0) - before))
             simulation.network.healAll()
         }
+    }
+
+    /// Cuts off a clean subscriber's node while the others acknowledge messages. At first the node returns before it
+    /// gives up its clients. The second time, the other nodes also restart and forget what it has missed.
+    func isolateMQTTSubscriber() throws {
+        let workload = try script.unwrap(simulation.mqtt, "MQTT workload")
+        for restartsOthers in [false, true] {
+            try script.wait("a clean session has subscribed") { workload.steadyConnection != nil }
+            let connection = try script.unwrap(workload.steadyConnection, "clean subscriber")
+            let others = simulation.nodes.filter { $0 != connection.process.node }
+            for other in others { script.cut(connection.process.node, other) }
+            try script.sleep(.seconds(2))
+            for other in restartsOthers ? others : [] {
+                script.kill(other)
+                simulation.start(other)
+            }
+            simulation.network.healAll()
+            try script.settle()
+            try script.sleep(.seconds(1))
+            if !connection.socket.isConnected { simulation.coverage.add(.mqttGap) }
+        }
+        let node = try script.unwrap(workload.steadyConnection?.process.node, "clean subscriber")
+        for other in simulation.nodes where other != node { script.cut(node, other) }
+        try script.sleep(.seconds(4))
+        for _ in 0..<10 {
+            try script.require(
+                !workload.hasAcceptedClient(on: node), invariant: "MQTT partitions",
+                "\(node) serves MQTT clients without a majority")
+            try script.sleep(.milliseconds(100))
+        }
+        simulation.network.healAll()
     }
 }

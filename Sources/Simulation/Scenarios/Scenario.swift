@@ -21,6 +21,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case trimmedStream = "trimmed-stream"
     case stalledReplica = "stalled-replica"
     case mqttCutLink = "mqtt-cut-link"
+    case mqttIsolatedNode = "mqtt-isolated-node"
 
     /// The coverage point that shows that a run has produced the intended situation.
     package var goal: CoveragePoint {
@@ -39,6 +40,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .trimmedStream: .trimAfterSnapshot
         case .stalledReplica: .streamDelivery
         case .mqttCutLink: .mqttAcrossCut
+        case .mqttIsolatedNode: .mqttGap
         }
     }
 
@@ -51,6 +53,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .deposedLeader: try ElectionScenarios(script: script).readAtDeposedLeader()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
         case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
+        case .mqttIsolatedNode: try NetworkScenarios(script: script).isolateMQTTSubscriber()
         case .damagedLeader: try StorageScenarios(script: script).damageLeader()
         case .unreadableSegment: try StorageScenarios(script: script).retireUnreadableSegments()
         case .trimmedStream: try StorageScenarios(script: script).restartAfterTrim()
@@ -74,6 +77,7 @@ extension PlantedBug {
         case .damagedLeaderCampaigns: .damagedLeader
         case .unconfirmedRead: .deposedLeader
         case .readersKeptWaiting: .stalledReplica
+        case .meshGapHidden: .mqttIsolatedNode
         default: nil
         }
     }
@@ -113,7 +117,7 @@ extension FaultPlan {
         case .stalledReplica: shard = ShardConfiguration()
         case .trimmedStream: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
-            .shortFaults, .deposedLeader:
+            .mqttIsolatedNode, .shortFaults, .deposedLeader:
             break
         }
     }
