@@ -49,7 +49,8 @@ package struct SimulationOptions: Sendable {
         self.hasStreams =
             hasStreams || plant?.streamBug != nil || scenario == .trimmedStream || scenario == .stalledReplica
         self.hasShovels = hasShovels || plant?.needsShovels == true
-        self.hasMQTT = hasMQTT || plant?.mqttBug != nil || scenario == .mqttCutLink || scenario == .mqttIsolatedNode
+        self.hasMQTT =
+            hasMQTT || plant?.mqttBug != nil || [.mqttCutLink, .mqttIsolatedNode, .mqttSlowCommit].contains(scenario)
         self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true
         self.hasTransactions = hasTransactions || plant?.needsTransactions == true
         self.leaderKills = leaderKills

@@ -8,6 +8,7 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "damaged-leader",
         "interrupted-transfer", "survivor-in-transfer", "survivor-ahead-of-metadata", "uncommitted-promotion",
         "unreadable-segment", "trimmed-stream", "stalled-replica", "mqtt-cut-link", "mqtt-isolated-node",
+        "mqtt-slow-commit",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -46,6 +46,8 @@ final class MQTTApplication {
     private(set) var isSubscribed = false
     private var awaitsNews = false
     private var hasSentSubscribe = false
+    /// The node to which a scenario has moved it.
+    private var home: NodeID?
     private var sleepsUntil = Instant.zero
     /// How often its session had expired when the last CONNACK packet arrived.
     private var expiries = 0
@@ -90,11 +92,16 @@ final class MQTTApplication {
 
     // MARK: Connections
 
+    func move(to node: NodeID) {
+        home = node
+        drop()
+    }
+
     private func connect() {
         let processes = simulation.processes
         guard !processes.isEmpty, !habits.hasWill || workload.areSessionsSubscribed else { return }
         guard simulation.now >= sleepsUntil else { return }
-        let neighbour = habits.racesUpdates ? workload.steadyConnection?.process : nil
+        let neighbour = habits.racesUpdates ? workload.steadyConnection?.process : home.flatMap(simulation.process)
         let process = neighbour ?? processes[Int(random.next(below: UInt64(processes.count)))]
         process.loop(after: .zero) { [unowned self, unowned process] in
             // A session's version may change from one connection to the next.

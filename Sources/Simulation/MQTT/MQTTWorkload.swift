@@ -81,6 +81,13 @@ final class MQTTWorkload {
         applications.first { $0.habits.name == MQTTWorkload.panel && $0.isSubscribed }?.connection
     }
 
+    /// Moves the steady publisher of retained messages and the steady subscriber.
+    func move(publisherTo publishing: NodeID, subscriberTo subscribing: NodeID) {
+        for application in applications where application.habits.isSteady {
+            application.move(to: application.habits.publishes == nil ? subscribing : publishing)
+        }
+    }
+
     func hasAcceptedClient(on node: NodeID) -> Bool {
         applications.compactMap(\.connection).contains {
             $0.process.node == node && $0.isAccepted && $0.socket.isConnected

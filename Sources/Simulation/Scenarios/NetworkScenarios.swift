@@ -48,6 +48,19 @@ struct NetworkScenarios {
         }
     }
 
+    /// Retained messages reach the subscribers' node long before they reach the store's leader.
+    func delayRetainedMessages() throws {
+        try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
+        let store = try script.unwrap(simulation.checker.topology.queues.first(where: \.isMQTTStore), "MQTT store")
+        let (leader, others) = try script.roles(in: store.group)
+        simulation.mqtt?.move(publisherTo: others[0], subscriberTo: others[1])
+        let usualDelay = simulation.plan.latency + simulation.plan.jitter
+        simulation.network.setSlowness(
+            Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, others[0], leader)
+        try script.sleep(.seconds(6))
+        simulation.network.healAll()
+    }
+
     /// Cuts off a clean subscriber's node while the others acknowledge messages. At first the node returns before it
     /// gives up its clients. The second time, the other nodes also restart and forget what it has missed.
     func isolateMQTTSubscriber() throws {

@@ -22,6 +22,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case stalledReplica = "stalled-replica"
     case mqttCutLink = "mqtt-cut-link"
     case mqttIsolatedNode = "mqtt-isolated-node"
+    case mqttSlowCommit = "mqtt-slow-commit"
 
     /// The coverage point that shows that a run has produced the intended situation.
     package var goal: CoveragePoint {
@@ -41,6 +42,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .stalledReplica: .streamDelivery
         case .mqttCutLink: .mqttAcrossCut
         case .mqttIsolatedNode: .mqttGap
+        case .mqttSlowCommit: .mqttRetainedReplaced
         }
     }
 
@@ -54,6 +56,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
         case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
         case .mqttIsolatedNode: try NetworkScenarios(script: script).isolateMQTTSubscriber()
+        case .mqttSlowCommit: try NetworkScenarios(script: script).delayRetainedMessages()
         case .damagedLeader: try StorageScenarios(script: script).damageLeader()
         case .unreadableSegment: try StorageScenarios(script: script).retireUnreadableSegments()
         case .trimmedStream: try StorageScenarios(script: script).restartAfterTrim()
@@ -77,6 +80,7 @@ extension PlantedBug {
         case .damagedLeaderCampaigns: .damagedLeader
         case .unconfirmedRead: .deposedLeader
         case .readersKeptWaiting: .stalledReplica
+        case .retainedReadEarly: .mqttSlowCommit
         case .meshGapHidden: .mqttIsolatedNode
         default: nil
         }
@@ -117,7 +121,7 @@ extension FaultPlan {
         case .stalledReplica: shard = ShardConfiguration()
         case .trimmedStream: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
-            .mqttIsolatedNode, .shortFaults, .deposedLeader:
+            .mqttIsolatedNode, .mqttSlowCommit, .shortFaults, .deposedLeader:
             break
         }
     }
