@@ -228,8 +228,9 @@ let package = Package(
         .executableTarget(
             name: "cost",
             dependencies: [
-                "AMQP", "AMQPServer", "CHeap", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient",
-                "QueueHost", "QuorumQueue", "Replication", "Topology", nioEmbedded, logging,
+                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "LogStore", "PeerLink",
+                "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "Topology", nioEmbedded,
+                logging,
             ], path: "Tests/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
 
         // It sees what another package would.

@@ -24,7 +24,7 @@ struct GrowthRow {
         self.prepare = prepare
     }
 
-    static var all: [GrowthRow] { routing + messages + metadata }
+    static var all: [GrowthRow] { routing + messages + transactions + metadata }
 
     static func body(_ size: Int = 16) -> Bytes { Bytes([UInt8](repeating: 120, count: size)) }
 
