@@ -6,6 +6,7 @@ import QueueHost
 import QuorumQueue
 import Replication
 import Testing
+import Topology
 
 @Suite struct TransactionTests {
     /// A client with a transaction on channel 1 and the durable queues `q` and `r`.
@@ -181,6 +182,24 @@ import Testing
         cluster.expire(NodeID(1), at: queue)
         #expect(client.hear().last?.hasPrefix("channel.close 541") == true)
         #expect(readyCounts(cluster) == [1, 0])
+    }
+
+    /// The queue's rules change although the metadata that the commit has checked do not show that yet.
+    @Test func aLimitThatOvertakesACommitDoesNotLoseItsJob() {
+        let cluster = FakeCluster()
+        cluster.change(.raiseFeatureLevel(.newest))
+        let client = start(cluster)
+        let other = TestClient.open(cluster)
+        for body in ["job", "filler"] { other.publish(body, key: "q") }
+        client.send(.basicGet(BasicGet(queue: "q")))
+        #expect(client.hear() == ["get-ok 1 of 1 [job]"])
+        cluster.configure("q") { ($0.maxLength, $0.overflow) = (1, .rejectPublish) }
+        client.publish("result", key: "q")
+        client.send(.basicAck(BasicAck(deliveryTag: 1)))
+        client.send(.txCommit(TxCommit()))
+        #expect(client.hear() == ["tx.commit-ok"])
+        #expect(cluster.queue("q")?.machine.messagesReady == 2)
+        #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
     }
 
     @Test func aTagSetAgreesWithASetOfTags() {

@@ -1,11 +1,12 @@
 import Messages
 import Primitives
+import QuorumQueue
 
 /// Routed messages that their queues do not have yet: those of an open transaction, or one message for many queues.
 /// Each message is stored once, whatever the number of its queues.
 struct HeldPublishes {
     struct Message {
-        let state: PublishState
+        var state: PublishState
         let head: Bytes
         let addressEnd: Int
         let body: Bytes
@@ -68,6 +69,9 @@ struct HeldPublishes {
         byteCount += message.size
         return message.size + HeldPublishes.messageOverhead + newRuns * MemoryLayout<Range<Int>>.stride
     }
+
+    /// Forbids the queues to refuse the messages.
+    mutating func admitAll() { for position in messages.indices { messages[position].state.options.admit() } }
 
     mutating func addSettlement(at session: QueueSession) {
         let place = place(of: session)

@@ -76,7 +76,10 @@ extension Publisher {
         // So it is with one that may refuse, which this node may not have heard yet.
         broker.confirmMetadata { [self, channel] isKnown in
             guard !channel.hasEnded else { return }
-            commit(isOne: isKnown && !shares.contains { mayRefuse($0.session.handle.group) })
+            let isOne = isKnown && !shares.contains { mayRefuse($0.session.handle.group) }
+            // A policy that reaches the queue before the entry would otherwise refuse the result of a settled job.
+            if isOne && broker.node.topology.isEnabled(.orderedRetries) { held.admitAll() }
+            commit(isOne: isOne)
         }
     }
 

@@ -86,7 +86,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
             if let priority = options.priority { headers.write(priority) }
             if let expiration = options.expiration { headers.writeVarint(expiration) }
             if let delay = options.delay { headers.writeVarint(delay) }
-            if options.headLength != 0 { headers.writeVarint(UInt64(options.headLength)) }
+            if options.encodedHead != 0 { headers.writeVarint(UInt64(options.encodedHead)) }
             if let id = options.publishingID {
                 headers.write(id.publisher)
                 headers.writeVarint(id.number)

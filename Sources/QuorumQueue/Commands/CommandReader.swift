@@ -109,7 +109,7 @@ public struct CommandReader {
         if flags & 1 != 0 { options.priority = try reader.read() }
         if flags & 2 != 0 { options.expiration = try reader.readVarint() }
         if flags & 4 != 0 { options.delay = try reader.readVarint() }
-        if flags & 8 != 0 { options.headLength = try reader.readVarint32("head's length") }
+        if flags & 8 != 0 { options.encodedHead = try reader.readVarint32("head's length") }
         if flags & 16 != 0 {
             guard count == 1 else { throw .invalid("enqueue count") }
             let id = PublishingID(publisher: try reader.read(), number: try reader.readVarint())

@@ -41,12 +41,15 @@ public struct PublishOptions: Hashable, Sendable {
     /// the feature `links`.
     @inlinable public var isLinked: Bool { headAndMarks & PublishOptions.linked != 0 }
     /// The link may have sent the message before.
-    @inlinable public var mayRepeat: Bool { headAndMarks & PublishOptions.repeated != 0 }
+    @inlinable public var mayRepeat: Bool { isLinked && headAndMarks & PublishOptions.repeated != 0 }
+    /// Whether the queue must store the message even if it is full. See `admit`.
+    @inlinable public var isAdmitted: Bool { !isLinked && headAndMarks & PublishOptions.repeated != 0 }
     /// The head's length and the flags share one word, because options are compared for each message.
     @usableFromInline var headAndMarks: UInt32
     @inlinable static var kept: UInt32 { 1 << 31 }
     @inlinable static var dead: UInt32 { 1 << 30 }
     @inlinable static var linked: UInt32 { 1 << 29 }
+    /// It means `mayRepeat` for the message of a link, and `isAdmitted` for any other.
     @inlinable static var repeated: UInt32 { 1 << 28 }
     @inlinable static var marks: UInt32 { kept | dead | linked | repeated }
     /// A message that the queue had before is confirmed and dropped.
@@ -70,12 +73,25 @@ public struct PublishOptions: Hashable, Sendable {
         headAndMarks |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
     }
 
+    /// Forbids the queue to refuse the message, because the acknowledgements of its transaction do not wait for the
+    /// answer. It has no effect on the message of a link. All nodes have to know version 6 of the machine.
+    public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
+
+    /// The head's length as it stands in a command header, where its bit 28 is `isAdmitted`.
+    var encodedHead: UInt32 {
+        get { isAdmitted ? headLength | PublishOptions.repeated : headLength }
+        set {
+            headLength = newValue
+            if newValue & PublishOptions.repeated != 0 { admit() }
+        }
+    }
+
     /// As they stand in a command header.
     var flags: UInt8 {
         var flags: UInt8 = priority == nil ? 0 : 1
         if expiration != nil { flags |= 2 }
         if delay != nil { flags |= 4 }
-        if headLength != 0 { flags |= 8 }
+        if encodedHead != 0 { flags |= 8 }
         if publishingID != nil { flags |= 16 }
         if isKept { flags |= 32 }
         if isDeadLetter { flags |= 64 }

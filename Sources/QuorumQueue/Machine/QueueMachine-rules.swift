@@ -49,7 +49,7 @@ extension QueueMachine {
             delayed.insert(MessageRun(first: first, count: UInt16(count), state: state), due: after(delay))
             return true
         }
-        guard rules.overflow != .dropHead else {
+        guard rules.overflow != .dropHead, !options.isAdmitted else {
             ready.append(first, count: count, state: state, priority: priority)
             return true
         }
