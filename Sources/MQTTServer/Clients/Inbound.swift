@@ -29,8 +29,7 @@ final class Inbound {
     private var answers = Ring<Answer>()
     /// How many answers have left `answers`.
     private var answered = 0
-    /// The QoS 1 messages without PUBACK, and the QoS 2 messages of this connection without PUBREL.
-    private var unacknowledged = 0
+    /// The QoS 2 messages of this connection without PUBREL.
     private var unreleased: Set<UInt16> = []
     /// The result of the metadata check that the present message has waited for.
     private var isMetadataCurrent: Bool?
@@ -55,8 +54,8 @@ final class Inbound {
             complete(serial, .success)
             return true
         }
-        guard session.version != .v5 || packet.qos == .atMostOnce || unacknowledged + unreleased.count < receiveMaximum
-        else {
+        // Some clients ignore the Receive Maximum. At QoS 1, `hasRoomOrWaits` slows them down instead.
+        guard session.version != .v5 || packet.qos != .exactlyOnce || unreleased.count < receiveMaximum else {
             throw MQTTError(
                 .receiveMaximumExceeded, "the client has more than \(receiveMaximum) unacknowledged messages")
         }
@@ -171,7 +170,7 @@ final class Inbound {
 
     // MARK: Waiting
 
-    /// Clients before MQTT 5.0 know no Receive Maximum, and repeated packets do not count towards it.
+    /// Not all clients keep to the Receive Maximum, and repeated packets do not count towards it.
     private func hasRoomOrWaits() -> Bool {
         guard answers.count >= 2 * receiveMaximum else { return true }
         connection.wait(in: host.router.turns) { [self] in answers.count <= receiveMaximum }
@@ -222,7 +221,7 @@ final class Inbound {
     // MARK: Answers
 
     private func expectAnswer(to qos: QoS, _ packetID: UInt16) -> Int {
-        if qos == .atLeastOnce { unacknowledged += 1 } else { unreleased.insert(packetID) }
+        if qos == .exactlyOnce { unreleased.insert(packetID) }
         return expect(qos == .atLeastOnce ? .puback : .pubrec, packetID)
     }
 
@@ -253,7 +252,6 @@ final class Inbound {
         while let first = answers.first, let reason = first.reason {
             answers.popFirst()
             answered += 1
-            if first.type == .puback { unacknowledged -= 1 }
             if first.type == .pubrec && reason.isError { forget(first.packetID, reason) }
             // An earlier version cannot refuse a message. Without an acknowledgement, the client keeps it.
             guard session.version == .v5 || !reason.isError || reason == .notAuthorized else {
