@@ -200,6 +200,9 @@ package final class AMQP10Connection: ProtocolAdapter {
         resume()
     }
 
+    /// Stops or resumes the sending of all sessions; see `TransferOutbox`.
+    func updateOutboxes() { for session in sessionsInOrder { session.outbox.updateGate() } }
+
     func sessionBecameIdle() {
         transactions.resume()
         if case .leaving = state { leave() }

@@ -35,9 +35,8 @@ final class Session: AdapterChannel {
     /// When the pending publish or commit began; nil if there is none.
     private var pausedSince: Instant?
     private var deferred = Ring<(frame: Bytes, age: MetadataAge)>()
-    private var deferredBytes = 0
+    private var deferredBytes = 0 { didSet { connection.gateway.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
-    private var holdsReading = false
     /// Whether the client's `end` is among the deferred frames.
     private(set) var hasDeferredEnd = false
 
@@ -54,7 +53,7 @@ final class Session: AdapterChannel {
         (self.channel, self.connection, self.handleLimit) = (channel, connection, handleLimit)
         number = channel.number
         nextIncomingID = begin.nextOutgoingID
-        outbox = TransferOutbox(connection.writer, channel: channel.number, window: begin.incomingWindow)
+        outbox = TransferOutbox(connection, channel: channel.number, window: begin.incomingWindow)
         channel.publisher.mode = .confirming
         channel.publisher.refusesForDeletedTransientQueues = false
         channel.adapter = self
@@ -76,7 +75,6 @@ final class Session: AdapterChannel {
         if let id = frame.transactionID { transactions.join(id) }
         deferred.append((Bytes(copying: raw), broker.metadataAge))
         deferredBytes += raw.count
-        updateReading()
     }
 
     private func execute(_ frame: AMQP10Frame, size: Int) {
@@ -165,7 +163,6 @@ final class Session: AdapterChannel {
         }
         (isReplaying, frameAge) = (false, nil)
         if deferred.isEmpty { deferred.removeAll() }
-        updateReading()
         if pausedSince == nil { connection.sessionBecameIdle() }
     }
 
@@ -174,13 +171,6 @@ final class Session: AdapterChannel {
         pausedSince = nil
         step()
         if pausedSince == nil { unpause() }
-    }
-
-    private func updateReading() {
-        let isFull = deferredBytes > broker.configuration.deferredLimit
-        guard isFull != holdsReading else { return }
-        holdsReading = isFull
-        if isFull { connection.gateway.holdReading() } else { connection.gateway.releaseReading() }
     }
 
     /// Gives up on operations that have taken too long.
@@ -227,6 +217,8 @@ final class Session: AdapterChannel {
         for case let link as DirectReplyLink in links.values where link.accepts(reply) { link.deliver(reply) }
     }
 
+    func congestionChanged() { alarmChanged() }
+
     func alarmChanged() { for case let link as PublishingLink in linksInOrder { link.updateCredit() } }
 
     func fail(_ refusal: Refusal) { if !hasEnded { connection.endSession(on: number, AMQP10Error(refusal)) } }
@@ -239,7 +231,6 @@ final class Session: AdapterChannel {
         publishing.end()
         (hasEnded, pausedSince, deferredBytes, recent) = (true, nil, 0, nil)
         deferred.removeAll()
-        updateReading()
         for link in linksInOrder { link.end(deletesOwnQueue: keepsConnection) }
         links = [:]
         outbox.end()

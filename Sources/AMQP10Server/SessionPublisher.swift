@@ -50,7 +50,9 @@ final class SessionPublisher {
             return try session.channel.namedTransactions.add(
                 step, receipt: nil, to: transaction, hadQueue: link.hadReplicatedQueue)
         }
-        let number = publisher.nextNumber
+        let (number, congested) = (publisher.nextNumber, publisher.congestion.messageCount)
+        link.creditWindow.note(messageSize: message.count)
+        if link.unconfirmed == 0 { link.creditWindow.isCongested = false }
         // A direct reply to this connection uses the scratch buffer too, so the properties are moved out of it.
         var properties = ByteWriter()
         swap(&properties, &writer.scratch)
@@ -65,15 +67,24 @@ final class SessionPublisher {
         } else {
             track(number, delivery, isForTopic: target.isTopic, on: link)
         }
+        noteCongestion(since: congested, on: link)
         guard let continuation else { return }
         session.pause()
         continuation { [self, session] refusal in
+            noteCongestion(since: congested, on: link)
             if let refusal, publisher.nextNumber == number {
                 untrackLast()
                 link.refuse(delivery, refusal)
             }
             session.unpause()
         }
+    }
+
+    @inline(__always)
+    private func noteCongestion(since count: UInt64, on link: PublishingLink) {
+        guard publisher.congestion.messageCount != count else { return }
+        link.creditWindow.isCongested = true
+        link.updateCredit()
     }
 
     private func track(_ number: UInt64, _ delivery: IncomingDelivery, isForTopic: Bool, on link: PublishingLink) {

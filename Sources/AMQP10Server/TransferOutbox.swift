@@ -5,32 +5,56 @@ import Primitives
 /// Sends the messages of a session's links as transfer frames, within the client's incoming window.
 ///
 /// A message is begun only while the window is open, so delivery IDs have no gaps, and at most one message is
-/// incomplete.
+/// incomplete. None is begun while the incomplete messages of all sessions of the connection are too large.
 final class TransferOutbox {
+    private static let interruptedLimit = 32 << 20
+
+    private struct Rest {
+        let link: OutgoingLink
+        let message: SharedBody
+        var offset: Int
+    }
+
+    /// The connection owns the session, which owns this object.
+    private unowned let connection: AMQP10Connection
     private let writer: FrameWriter
     private let channel: UInt16
     private(set) var window = SendAllowance()
     /// Open while a message may begin. Consuming links wait for it, and the others in `waiting`.
     let gate = DeliveryGate()
     /// The part of a message that the window had no room for.
-    private var rest: (link: OutgoingLink, bytes: Bytes)?
+    private var rest: Rest? {
+        didSet { noteInterrupted((rest?.message.bytes.count ?? 0) - (oldValue?.message.bytes.count ?? 0)) }
+    }
     /// The links that have stopped because the window was closed, in the order in which they continue.
     private var waiting = Ring<OutgoingLink>()
 
-    init(_ writer: FrameWriter, channel: UInt16, window: UInt32) {
-        (self.writer, self.channel) = (writer, channel)
+    init(_ connection: AMQP10Connection, channel: UInt16, window: UInt32) {
+        (self.connection, writer, self.channel) = (connection, connection.writer, channel)
         grant(window, after: nil)
+    }
+
+    private var isCrowded: Bool { writer.output.interruptedBytes >= TransferOutbox.interruptedLimit }
+    private var mayBegin: Bool { window.remaining > 0 && rest == nil && !isCrowded }
+
+    private func noteInterrupted(_ change: Int) {
+        guard change != 0 else { return }
+        let (connection, wasCrowded) = (connection, isCrowded)
+        writer.output.interruptedBytes += change
+        if isCrowded && !wasCrowded { connection.updateOutboxes() }
+        // Other sessions must not begin to send in the middle of this one's work.
+        if wasCrowded && !isCrowded { connection.gateway.broker.node.schedule(after: .zero, connection.updateOutboxes) }
     }
 
     /// Takes the client's window from a `flow`. `resume` must follow.
     func grant(_ frames: UInt32, after count: UInt32?) {
         window.grant(frames, after: count)
-        if window.remaining == 0 { gate.close() }
+        if !mayBegin { gate.close() }
     }
 
     /// Returns whether a link may begin a message. If not, its `resume` is called once it may.
     func isOpen(for link: OutgoingLink) -> Bool {
-        if window.remaining > 0 && rest == nil { return true }
+        if mayBegin { return true }
         if !link.waitsForWindow { waiting.append(link) }
         link.waitsForWindow = true
         return false
@@ -42,44 +66,65 @@ final class TransferOutbox {
     ///
     /// - Parameter tag: the delivery's tag in the gateway channel.
     func send(_ message: UnsafeRawBufferPointer, tag: UInt64, isSettled: Bool, on link: OutgoingLink) {
-        let unsent = withUnsafeBytes(of: tag.bigEndian) { tagBytes in
+        var body = OutgoingBody(message)
+        var offset = withUnsafeBytes(of: tag.bigEndian) { tagBytes in
             var transfer = Transfer(handle: link.handle)
             (transfer.deliveryID, transfer.tag) = (UInt32(truncatingIfNeeded: tag - 1), tagBytes)
             (transfer.messageFormat, transfer.isSettled) = (0, isSettled)
             _ = window.take()
-            return writer.output.bytes.write(
-                transfer, payload: message, channel: channel, maximumSize: writer.frameLimit)
+            return write(transfer, &body, from: 0)
         }
-        if !unsent.isEmpty {
-            let left = sendFurtherFrames(unsent, on: link)
-            if !left.isEmpty { rest = (link, Bytes(copying: left)) }
+        if offset < message.count {
+            offset = sendFurtherFrames(&body, from: offset, on: link)
+            if offset < message.count {
+                rest = Rest(link: link, message: body.share(in: connection.gateway.broker.clientBudget), offset: offset)
+            }
         }
         if window.remaining == 0 { gate.close() }
     }
 
-    /// - Returns: what the window has no room for.
-    private func sendFurtherFrames(_ bytes: UnsafeRawBufferPointer, on link: OutgoingLink) -> UnsafeRawBufferPointer {
-        var unsent = bytes
-        while !unsent.isEmpty, window.take() {
-            unsent = writer.output.bytes.write(
-                Transfer(handle: link.handle), payload: unsent, channel: channel, maximumSize: writer.frameLimit)
+    /// Writes one frame, and returns the offset at which the next one continues.
+    @inline(__always)
+    private func write(_ transfer: Transfer, _ body: inout OutgoingBody, from offset: Int) -> Int {
+        let (output, left) = (writer.output, body.bytes.count - offset)
+        let end =
+            offset
+            + output.bytes.writeHead(of: transfer, payloadSize: left, channel: channel, maximumSize: writer.frameLimit)
+        if body.bytes.count < OutgoingBody.least {
+            output.bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[offset..<end]))
+        } else {
+            output.write(&body, offset..<end)
+        }
+        return end
+    }
+
+    /// - Returns: the offset from which the window has no room.
+    private func sendFurtherFrames(_ body: inout OutgoingBody, from start: Int, on link: OutgoingLink) -> Int {
+        var offset = start
+        while offset < body.bytes.count, window.take() {
+            offset = write(Transfer(handle: link.handle), &body, from: offset)
             writer.output.didWrite()
         }
-        return unsent
+        return offset
     }
 
     /// Continues after a `flow`, which may have opened the window.
     func resume() {
-        if let (link, bytes) = rest {
-            let left = bytes.withUnsafeBytes { sendFurtherFrames($0, on: link).count }
-            rest = left == 0 ? nil : (link, bytes[bytes.count - left..<bytes.count])
-            if left == 0 { link.messageWasSent() }
+        if let old = rest {
+            var body = OutgoingBody(old.message)
+            let offset = sendFurtherFrames(&body, from: old.offset, on: old.link)
+            rest = offset == body.bytes.count ? nil : Rest(link: old.link, message: old.message, offset: offset)
+            if rest == nil { old.link.messageWasSent() }
         }
-        while window.remaining > 0, rest == nil, let link = waiting.popFirst() {
+        updateGate()
+    }
+
+    func updateGate() {
+        while mayBegin, let link = waiting.popFirst() {
             link.waitsForWindow = false
             if !link.hasEnded { link.resume() }
         }
-        if window.remaining > 0 { gate.open() } else { gate.close() }
+        if mayBegin { gate.open() } else { gate.close() }
     }
 
     /// Forgets a link that has been detached, and its incomplete message.

@@ -52,12 +52,34 @@ extension ClientChannel: Subscriber {
                 if isLink, let identity = run.identity {
                     LinkFrame.mark(identity, mayRepeat: isRedelivered).encode(channel: number, into: &output.bytes)
                 }
+                let isLarge = delivery.body.count >= OutgoingBody.least
                 output.bytes.write(
                     DeliveryFrames(
                         channel: number, consumerTag: consumerTag, deliveryTag: delivery.tag,
                         redelivered: isRedelivered, exchange: delivery.exchange, routingKey: delivery.routingKey,
-                        properties: delivery.properties, body: delivery.body, frameMax: frameMax))
+                        properties: delivery.properties,
+                        body: isLarge ? UnsafeRawBufferPointer(start: nil, count: 0) : delivery.body,
+                        frameMax: frameMax))
+                if isLarge { writeLargeBody(of: delivery) }
             }
+        }
+    }
+
+    /// Completes a delivery that was written with an empty body.
+    private func writeLargeBody(of delivery: OutgoingMessage) {
+        let size = delivery.body.count
+        // The size precedes the properties and the end octet of the content header.
+        output.bytes.overwrite(at: output.bytes.count - delivery.properties.count - 9, with: UInt64(size).byteSwapped)
+        let frameMax = Int(connection.tuning.frameMax)
+        let step = frameMax == 0 ? size : frameMax - FrameFormat.overhead
+        var body = OutgoingBody(delivery.body)
+        for start in stride(from: 0, to: size, by: step) {
+            let range = start..<min(size, start + step)
+            output.bytes.write(FrameType.body.rawValue)
+            output.bytes.writeBigEndian(number)
+            output.bytes.writeBigEndian(UInt32(range.count))
+            output.write(&body, range)
+            output.bytes.write(FrameFormat.endOctet)
         }
     }
 

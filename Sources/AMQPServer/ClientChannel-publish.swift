@@ -23,6 +23,13 @@ extension ClientChannel {
             try publisher.begin(
                 exchange: arguments.exchange, routingKey: arguments.routingKey, mandatory: arguments.mandatory)
         }
+        if publisher.mustSuspend { suspend() }
+    }
+
+    /// Keeps the message's content back, and with it the channel's later frames.
+    private func suspend() {
+        let token = begin(BasicPublish.id)
+        publisher.whenResumed { [self] in finish(token) { () throws(AMQPError) in } }
     }
 
     func contentHeader(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
@@ -32,7 +39,7 @@ extension ClientChannel {
         let isComplete = try content.header(bodySize: header.bodySize)
         let scan = try PropertyScan(header.properties)
         try asking(for: BasicPublish.id) { () throws(Refusal) in
-            try publisher.describe(scan, header.properties, bodySize: Int(header.bodySize))
+            try publisher.describe(scan, header.properties, bodySize: Int(header.bodySize), hasBody: false)
             guard let mark = linkMark else { return }
             linkMark = nil
             try publisher.mark(fingerprint: mark.fingerprint, mayRepeat: mark.mayRepeat)
@@ -45,6 +52,7 @@ extension ClientChannel {
         if isComplete && body.isEmpty { return try finishPublish(payload) }
         if body.isEmpty { body.reserve(publisher.bodySize) }
         body.write(payload)
+        if publisher.bodySize >= OutgoingBody.least { publisher.reserve(received: body.count, of: publisher.bodySize) }
         guard isComplete else { return }
         let whole = body.take()
         try whole.withUnsafeBytes { bytes throws(AMQPError) in try finishPublish(bytes) }

@@ -52,11 +52,10 @@ final class ClientChannel {
     private var operationSince = Instant.zero
     private var operationMethod = MethodID(rawValue: 0)
     private var deferred = Ring<DeferredFrame>()
-    private var deferredBytes = 0
+    private var deferredBytes = 0 { didSet { gateway.connection.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
     /// When the frame came that is being replayed.
     private(set) var replayedAge: MetadataAge?
-    private var holdsReading = false
     /// Tags of consumers that ended during this channel's own `queue.delete`; nil at other times. They are announced
     /// after `delete-ok`, because py-amqp fails a call that is answered with `basic.cancel`.
     var deferredCancels: [String]?
@@ -94,10 +93,6 @@ final class ClientChannel {
         deferred.append(
             DeferredFrame(type: type, payload: Bytes(copying: payload), age: broker.metadataAge))
         deferredBytes += payload.count + FrameFormat.overhead
-        if deferredBytes > broker.configuration.deferredLimit && !holdsReading {
-            holdsReading = true
-            gateway.connection.holdReading()
-        }
     }
 
     private func receiveWhileClosing(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
@@ -234,10 +229,6 @@ final class ClientChannel {
         isReplaying = false
         replayedAge = nil
         if isClosing || hasEnded { dropDeferred() }
-        if holdsReading && deferredBytes <= broker.configuration.deferredLimit / 2 {
-            holdsReading = false
-            gateway.connection.releaseReading()
-        }
         if connection.leavesSince != nil && !isBusy && connection.stage == .open { connection.leave() }
     }
 
@@ -300,10 +291,6 @@ final class ClientChannel {
         content.reset()
         body = ByteWriter()
         dropDeferred()
-        if holdsReading {
-            holdsReading = false
-            gateway.connection.releaseReading()
-        }
         gateway.end(isOrderly: isOrderly)
     }
 

@@ -38,7 +38,7 @@ package struct BrokerConfiguration: Sendable {
     package var queueDefaults = QueueDefaults()
     /// Time a consume, get or purge waits for the queue's leader before its channel is closed with 541.
     package var operationTimeout = Interval.seconds(60)
-    /// Bytes of frames kept back per channel while an operation of it is under way; beyond it reading stops.
+    /// The bytes of a connection's frames that may wait behind pending operations. Beyond that, it is not read.
     package var deferredLimit = 1 << 20
     /// Bytes waiting for a socket above which auto-acknowledged deliveries to it are not settled any further.
     package var outputHighWater = 1 << 20

@@ -4,6 +4,8 @@ import Topology
 
 /// What waits for the end of the tick, or for a link.
 struct Flushing {
+    fileprivate static let sliceLimit = 16 << 20
+
     fileprivate var dirtyConnections: [GatewayConnection] = []
     fileprivate var dirtyQueues: [QueueHandle] = []
     /// Queues whose commands wait until the link to the leader has drained, or the lease is renewed.
@@ -14,6 +16,8 @@ struct Flushing {
     var deferring = PerDeferral<[QueueHandle]>([])
     /// The work that publishers may still cause before the next flush.
     var turn = TurnBudget()
+    /// The bytes of large bodies that may still be copied to sockets before the next flush ends.
+    var sliceAllowance = Flushing.sliceLimit
     /// Publishers that wait for their turn or for room, in order.
     var pausedPublishers: [Publisher] = []
     var isResumptionScheduled = false
@@ -53,12 +57,14 @@ extension BrokerLoop {
     /// The end of a tick of the event loop: everything gathered leaves.
     package func flush() {
         flushing.hasAskedForFlush = false
+        clientBudget.shedIfExhausted()
         var connections: [GatewayConnection] = []
         swap(&connections, &flushing.dirtyConnections)
         for connection in connections {
             connection.isDirty = false
             connection.flush()
         }
+        flushing.sliceAllowance = Flushing.sliceLimit
         bridge?.flush()
         var handles: [QueueHandle] = []
         swap(&handles, &flushing.dirtyQueues)

@@ -76,7 +76,9 @@ package final class BrokerLoop {
         self.configuration = configuration
         self.logger = logger
         gateway = GatewayID(node: node.nodeID, shard: shard)
-        alarms = Alarms(monitor: ResourceMonitor(configuration.resourceLimits))
+        alarms = Alarms(
+            monitor: ResourceMonitor(configuration.resourceLimits),
+            clientBudget: ClientBudget(connectionCount.memory, configuration))
         largeBodies = LargeBodies(memory: configuration.resourceLimits.memory, loops: configuration.eventLoops)
         self.connectionCount = connectionCount
         #if TEST_HOOKS
@@ -177,12 +179,16 @@ package final class BrokerLoop {
         lease.answerDeclarations()
         takeSample()
         admitBodies()
+        clientBudget.recount()
         // A link that was lost with what it had too much does not drain.
         readOn()
         var idle: [QueueHandle] = []
-        let due = queues.values.filter { $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle }
+        let due = queues.values.filter {
+            $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
+        }
         for handle in due.sorted(by: { $0.group < $1.group }) {
             if handle.hasCountRequests { handle.expireCounts(now: now) }
+            handle.checkWaiters(now: now)
             if handle.client.needsTick {
                 handle.client.tick(now: now)
                 if handle.client.leader == nil { node.expediteElection(of: handle.group) }

@@ -75,7 +75,7 @@ package struct MQTTMessage: Hashable, Sendable {
 
     var topicRange: Range<Int> { Int(topicStart)..<Int(topicStart) + Int(topicLength) }
     var propertiesRange: Range<Int> { topicRange.upperBound + 4..<Int(payloadStart) }
-    var payloadRange: Range<Int> { Int(payloadStart)..<bytes.count }
+    package var payloadRange: Range<Int> { Int(payloadStart)..<bytes.count }
 
     package var topic: Bytes { bytes[topicRange] }
     /// The encoded properties, without their length.

@@ -68,10 +68,14 @@ extension ByteWriter {
     }
 
     /// Writes a PUBLISH packet, for which `PublishHeader.packetSize` must not be nil.
-    package mutating func writePublish(_ message: MQTTMessage, _ header: PublishHeader, _ version: MQTTVersion) {
+    ///
+    /// - Parameter withPayload: false if the caller sends the payload.
+    package mutating func writePublish(
+        _ message: MQTTMessage, _ header: PublishHeader, _ version: MQTTVersion, withPayload: Bool = true
+    ) {
         let flags: UInt8 = (header.isDuplicate ? 8 : 0) | header.qos.rawValue << 1 | (header.retain ? 1 : 0)
         let length = header.remainingLength(for: message, version)
-        reserve(5 + length)
+        if withPayload { reserve(5 + length) }
         write(PacketType.publish.rawValue << 4 | flags)
         writeVarint(UInt64(length))
         message.bytes.withUnsafeBytes { bytes in
@@ -87,7 +91,7 @@ extension ByteWriter {
                 for id in header.moreSubscriptionIDs { write(.subscriptionID, id) }
                 write(UnsafeRawBufferPointer(rebasing: bytes[message.propertiesRange]))
             }
-            write(UnsafeRawBufferPointer(rebasing: bytes[message.payloadRange]))
+            if withPayload { write(UnsafeRawBufferPointer(rebasing: bytes[message.payloadRange])) }
         }
     }
 

@@ -114,6 +114,26 @@ package final class STOMPConnection: ProtocolAdapter {
         input.pause()
     }
 
+    /// Holds a SEND back until its publisher may continue. Plain acknowledgements pass the SEND frames that wait.
+    func suspend(_ frame: STOMPFrame, of session: STOMPSession) {
+        begin(frame)
+        let scout = STOMPParser()
+        (scout.version, scout.limits) = (parser.version, parser.limits)
+        input.allowOvertaking { [self] bytes in
+            var size = 0
+            let next: STOMPFrame?
+            do { next = try scout.next(bytes, at: &size) } catch { return .barrier }
+            // Heart-beats may precede an incomplete frame.
+            guard let next else { return size > 0 ? .executed(size) : .incomplete }
+            guard next.command != .send else { return .kept(size) }
+            guard next.command == .ack || next.command == .nack, next["transaction"] == nil, next["receipt"] == nil
+            else { return .barrier }
+            do throws(STOMPFailure) { _ = try session.execute(next) } catch { fail(error) }
+            return .executed(size)
+        }
+        session.channel.publisher.whenResumed { [self] in finish(sendsReceipt: false) }
+    }
+
     /// Ends the pending operation, and continues with the next frame.
     ///
     /// - Parameter sendsReceipt: false if the frame's receipt depends on something else.

@@ -66,6 +66,10 @@ final class STOMPSession: AdapterChannel {
             whenConfirmed { [connection] in connection.finish(sendsReceipt: false) }
             return false
         }
+        guard !publisher.mustSuspend else {
+            connection.suspend(frame, of: self)
+            return false
+        }
         let transaction = try openTransaction(of: frame)
         guard let target = try target(of: frame) else { return false }
         var replyQueue: String?

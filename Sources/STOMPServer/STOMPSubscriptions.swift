@@ -213,7 +213,16 @@ private final class MessageWriter: Subscriber {
             if hasAckHeader { writeID("ack:", delivery.tag, into: &output.bytes) }
             output.bytes.write(redelivered)
             HeaderMapping.write(delivery.properties, version, into: &output.bytes)
-            output.bytes.writeSTOMPBody(delivery.body)
+            // Over a WebSocket, a frame has to be one message.
+            if delivery.body.count < OutgoingBody.least || connection.gateway.endpoints.isWebSocket {
+                output.bytes.writeSTOMPBody(delivery.body)
+            } else {
+                var body = OutgoingBody(delivery.body)
+                output.bytes.writeSTOMPHeader("content-length", number: UInt64(delivery.body.count))
+                output.bytes.write(UInt8(10))
+                output.write(&body, delivery.body.indices)
+                output.bytes.write(UInt8(0))
+            }
             connection.endFrame()
         }
     }

@@ -277,7 +277,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         connection.output.bytes.writeStreamDeliverHead(
             subscription: subscription, committedChunk: usesDeliverVersion2 ? newestChunk : nil,
             StreamChunkHeader(chunk))
-        connection.output.writeWhileFlushing(chunk.data)
+        connection.output.write(chunk.data, 0..<chunk.data.count)
     }
 
     func activityChanged(of subscription: UInt8, isActive: Bool) {

@@ -85,6 +85,10 @@ package final class StreamConnection: ProtocolAdapter {
                     return (offset, size)
                 }
                 input.frameIsComplete()
+                if let session, mustSuspend(frame, session.channel.publisher) {
+                    suspend(session)
+                    break
+                }
                 try execute(frame, bytes: UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + size]))
                 if session?.order.isFull == true && !input.isPaused { waitForTurns() }
                 hasSeenFrame = true
@@ -95,6 +99,32 @@ package final class StreamConnection: ProtocolAdapter {
             }
         }
         return (offset, 0)
+    }
+
+    private func mustSuspend(_ frame: StreamFrame, _ publisher: Publisher) -> Bool {
+        frame.key == .publish
+            ? publisher.mustSuspend : frame.key == .storeOffset && publisher.congestion.hasStalledQueue
+    }
+
+    /// Holds a frame back during an alarm, or for a stalled stream. The credit of subscriptions passes it.
+    private func suspend(_ session: StreamClientSession) {
+        input.pause()
+        input.allowOvertaking { [self] bytes in
+            guard StreamFrame.size(in: bytes, at: 0) ?? 0 <= frameLimit + 4 else { return .barrier }
+            do throws(DecodingFailure) {
+                guard let frame = try StreamFrame(in: bytes, at: 0) else { return .incomplete }
+                guard frame.key != .publish && frame.key != .storeOffset else { return .kept(frame.size) }
+                guard frame.key == .credit || frame.key == .heartbeat, !session.order.isFull else { return .barrier }
+                try execute(frame, bytes: UnsafeRawBufferPointer(rebasing: bytes[..<frame.size]))
+                return .executed(frame.size)
+            } catch {
+                return .barrier
+            }
+        }
+        session.channel.publisher.whenResumed { [self] in
+            input.unpause()
+            resume()
+        }
     }
 
     private func execute(_ frame: StreamFrame, bytes: UnsafeRawBufferPointer) throws(DecodingFailure) {

@@ -172,10 +172,10 @@ import Topology
         observe(cluster, 1, AlarmTests.low)
         #expect(client.hear() == [] && client.isReading)
         client.publish("a", key: "nowhere")
-        #expect(reasons(client) == ["low on disk"] && !client.isReading)
+        #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         #expect(cluster[1].broker.connectionSnapshots().map(\.state) == ["blocked"])
         observe(cluster, 1, AlarmTests.fine)
-        #expect(client.hear() == ["connection.unblocked"] && client.isReading)
+        #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].broker.connectionSnapshots().map(\.state) == ["running"])
         observe(cluster, 1, ResourceReading(memoryUsed: 1_000, diskFree: 1))
         client.publish("a", key: "nowhere")
@@ -188,12 +188,12 @@ import Topology
         observe(cluster, 2, AlarmTests.low)
         for client in clients {
             client.publish("a", key: "nowhere")
-            #expect(reasons(client) == ["low on disk"] && !client.isReading)
+            #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         }
         for node in 1...3 { #expect(cluster[node].broker.alarmedNodes == [NodeID(2)]) }
         #expect(cluster[3].broker.resources(of: NodeID(2))?.reading == AlarmTests.low)
         observe(cluster, 2, AlarmTests.fine)
-        for client in clients { #expect(client.hear() == ["connection.unblocked"] && client.isReading) }
+        for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
         #expect(cluster[3].broker.alarmedNodes == [])
     }
 
@@ -205,11 +205,11 @@ import Topology
         cluster.run()
         for client in clients {
             client.publish("a", key: "nowhere")
-            #expect(reasons(client) == ["low on disk"] && !client.isReading)
+            #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         }
         cluster[2].broker.take(.logSpaceChanged(.sufficient))
         cluster.run()
-        for client in clients { #expect(client.hear() == ["connection.unblocked"] && client.isReading) }
+        for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
     }
 
     @Test func waitsForTheLastAlarm() {
@@ -219,9 +219,9 @@ import Topology
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"])
         observe(cluster, 2, AlarmTests.fine)
-        #expect(client.hear() == [] && !client.isReading)
+        #expect(client.hear() == [] && client.isBlocked)
         observe(cluster, 3, AlarmTests.fine)
-        #expect(client.hear() == ["connection.unblocked"] && client.isReading)
+        #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
     }
 
     @Test func aLostNodeTakesItsAlarmWithItAndBringsItBack() {
@@ -231,12 +231,12 @@ import Topology
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"])
         cluster.reset(1, 2)
-        #expect(client.hear() == ["connection.unblocked"] && client.isReading)
+        #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].broker.resources(of: NodeID(2)) == nil)
         cluster[2].broker.take(.nodeUp(NodeID(1)))
         cluster.run()
         client.publish("a", key: "nowhere")
-        #expect(client.hear() == ["connection.blocked"] && !client.isReading)
+        #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
     }
 
     @Test func theLastReportOfALostNodeRaisesNoAlarm() {
@@ -276,24 +276,51 @@ import Topology
         let consumer = client(cluster)
         observe(cluster, 1, AlarmTests.low)
         publisher.publish("e", key: "q")
-        #expect(!publisher.isReading)
+        #expect(publisher.isBlocked)
 
         consumer.send(.basicGet(BasicGet(queue: "q")))
-        #expect(consumer.hear() == ["get-ok 1 of 4 [a]"])
+        #expect(consumer.hear() == ["get-ok 1 of 3 [a]"])
         consumer.send(.basicAck(BasicAck(deliveryTag: 1)))
         consumer.send(.basicQos(BasicQos(prefetchCount: 1)))
         consumer.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "t")))
         #expect(consumer.hear() == ["basic.qos-ok", "consume-ok t", "deliver t 2 [b]"])
         consumer.send(.basicAck(BasicAck(deliveryTag: 2)))
-        // What was published first under the alarm was still taken: d and e are left.
         #expect(consumer.hear() == ["deliver t 3 [c]"])
-        #expect(cluster.queue("q")?.machine.messagesReady == 2)
+        #expect(cluster.queue("q")?.machine.messagesReady == 1)
         consumer.send(.queuePurge(QueuePurge(queue: "q")))
-        #expect(consumer.hear() == ["purge-ok 2"])
+        #expect(consumer.hear() == ["purge-ok 1"])
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
         consumer.send(.queueDelete(QueueDelete(queue: "q")))
         #expect(consumer.hear().contains("delete-ok 0"))
         #expect(consumer.isReading)
+    }
+
+    @Test func messagesWaitInOrderAndWithinALimit() {
+        let cluster = cluster(1)
+        let client = client(cluster)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        observe(cluster, 1, AlarmTests.low)
+        var count = 0
+        while client.isReading && count < 100 {
+            client.publish(String(repeating: "x", count: 50_000), key: "q")
+            count += 1
+        }
+        #expect(count == 21 && cluster.queue("q")?.machine.messagesReady == 0)
+        observe(cluster, 1, AlarmTests.fine)
+        #expect(client.isReading && cluster.queue("q")?.machine.messagesReady == 21)
+    }
+
+    @Test func theMessageOfAClientThatHasLeftIsStoredAfterTheAlarm() {
+        let cluster = cluster(1)
+        let client = client(cluster)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        observe(cluster, 1, AlarmTests.low)
+        client.publish("a", key: "q")
+        client.disconnect()
+        cluster.tick(120_000)
+        observe(cluster, 1, AlarmTests.fine)
+        #expect(cluster.queue("q")?.machine.messagesReady == 1)
+        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
     }
 
     @Test func aBlockedConnectionCanBeClosed() {
@@ -301,7 +328,7 @@ import Topology
         let client = client(cluster)
         observe(cluster, 1, AlarmTests.low)
         client.publish("a", key: "nowhere")
-        #expect(client.hear() == ["connection.blocked"] && !client.isReading)
+        #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
         cluster[1].broker.shutDown()
         #expect(client.hear().first?.hasPrefix("connection.close 320") == true && client.isReading)
         client.send(.connectionCloseOk(ConnectionCloseOk()), channel: 0)

@@ -86,10 +86,10 @@ import Topology
         cluster[2].broker.observe(ResourceReading(memoryUsed: 10, diskFree: 10))
         cluster.run()
         for client in clients { client.publish("a", key: "nowhere") }
-        #expect(clients.allSatisfy { !$0.isReading })
+        #expect(clients.allSatisfy { $0.isBlocked })
         cluster[2].broker.observe(ResourceReading(memoryUsed: 10, diskFree: 10_000))
         cluster.run()
-        #expect(clients.allSatisfy { $0.isReading })
+        #expect(clients.allSatisfy { !$0.isBlocked && $0.isReading })
         cluster.change(.deleteUser("guest"))
         for client in clients { #expect(client.hear().first?.hasPrefix("connection.close 320") == true) }
     }

@@ -26,11 +26,31 @@ import Testing
     /// Sends the rest of a body that `begin` began.
     private func finish(_ client: TestClient, size: Int, channel: UInt16 = 1) {
         var left = size - 1_000
-        while left > 0 {
-            var writer = ByteWriter()
-            frame(.body, channel, [UInt8](repeating: 2, count: min(left, 100_000)), into: &writer)
-            client.sendBytes(writer.take().toArray())
-            left -= 100_000
+        while left > 0 { left -= sendFrame(client, atMost: left, channel: channel) }
+    }
+
+    private func sendFrame(_ client: TestClient, atMost size: Int, channel: UInt16 = 1) -> Int {
+        var writer = ByteWriter()
+        frame(.body, channel, [UInt8](repeating: 2, count: min(size, 100_000)), into: &writer)
+        client.sendBytes(writer.take().toArray())
+        return min(size, 100_000)
+    }
+
+    /// Sends more of a body for as long as the node reads, and returns how much of `size` is left.
+    @discardableResult
+    private func send(_ client: TestClient, _ size: Int, channel: UInt16 = 1) -> Int {
+        var left = size
+        while left > 0 && client.isReading { left -= sendFrame(client, atMost: left, channel: channel) }
+        return left
+    }
+
+    /// Two clients that have reserved all room, and stop one byte before the ends of their bodies.
+    private func fill(_ cluster: FakeCluster) -> [TestClient] {
+        (0..<2).map { _ in
+            let client = start(cluster)
+            begin(client, size: 9 << 20)
+            #expect(send(client, (9 << 20) - 1_001) == 0)
+            return client
         }
     }
 
@@ -51,42 +71,59 @@ import Testing
         return client
     }
 
+    @Test func aBodyTakesRoomOnlyAsItArrives() {
+        let cluster = cluster()
+        for _ in 0..<16 {
+            let client = start(cluster)
+            begin(client, size: 16 << 20)
+            #expect(send(client, 280_000) == 0 && client.isReading)
+        }
+    }
+
     @Test func aBodyWithoutRoomIsNotReadUntilOthersAreStored() {
         let cluster = cluster()
-        let (first, second, third) = (start(cluster), start(cluster), start(cluster))
-        begin(first, size: 9 << 20)
-        begin(second, size: 9 << 20)
-        begin(third, size: 300_000)
-        #expect(first.isReading && !second.isReading)
-        // Nobody overtakes who waits.
-        #expect(!third.isReading)
-        finish(first, size: 9 << 20)
-        #expect(second.isReading && third.isReading)
-        finish(second, size: 9 << 20)
-        finish(third, size: 300_000)
-        #expect(cluster.queue("q")?.machine.messagesReady == 3)
+        let (large, small, stopped) = (start(cluster), start(cluster), fill(cluster))
+        begin(large, size: 9 << 20)
+        begin(small, size: 300_000)
+        #expect(!large.isReading && !small.isReading)
+        send(stopped[0], 1)
+        #expect(large.isReading && small.isReading)
+        #expect(send(small, 299_000) == 0 && cluster.queue("q")?.machine.messagesReady == 2)
+    }
+
+    @Test func bodiesThatFillTheRoomTogetherAreAllFinished() {
+        let cluster = cluster()
+        let clients = (0..<5).map { _ in start(cluster) }
+        var left = clients.map { _ in (6 << 20) - 1_000 }
+        for client in clients { begin(client, size: 6 << 20) }
+        while let last = clients.indices.last(where: { left[$0] > 0 && clients[$0].isReading }) {
+            for index in 0...last where left[index] > 0 && clients[index].isReading {
+                left[index] -= sendFrame(clients[index], atMost: left[index])
+            }
+        }
+        #expect(cluster.queue("q")?.machine.messagesReady == 5)
     }
 
     @Test func aChannelThatEndsGivesItsRoomBack() {
         let cluster = cluster()
-        let (first, second, third) = (start(cluster), start(cluster), start(cluster))
+        let (first, second, stopped) = (start(cluster), start(cluster), fill(cluster))
         begin(first, size: 12 << 20)
         begin(second, size: 12 << 20)
-        begin(third, size: 12 << 20)
-        #expect(!second.isReading && !third.isReading)
+        #expect(!first.isReading && !second.isReading)
         // One that waited gives its place up.
-        second.disconnect()
         first.disconnect()
-        #expect(third.isReading)
+        stopped[0].disconnect()
+        #expect(second.isReading)
     }
 
     @Test func aConnectionDoesNotWaitForItself() {
         let cluster = cluster()
         let client = start(cluster)
         client.send(.channelOpen(ChannelOpen()), channel: 2)
-        begin(client, size: 12 << 20)
-        begin(client, size: 12 << 20, channel: 2)
-        #expect(client.isReading)
+        for channel: UInt16 in [1, 2] {
+            begin(client, size: 12 << 20, channel: channel)
+            #expect(send(client, 9 << 20, channel: channel) == 0 && client.isReading)
+        }
     }
 
     @Test func whatIsPublishedAndNotAnsweredTakesRoom() throws {
@@ -94,8 +131,8 @@ import Testing
         let (first, second) = (start(cluster), start(cluster))
         let group = try #require(cluster.group("q"))
         cluster.depose(group)
-        begin(first, size: 9 << 20)
-        finish(first, size: 9 << 20)
+        begin(first, size: 16 << 20)
+        finish(first, size: 16 << 20)
         begin(second, size: 9 << 20)
         #expect(!second.isReading)
         cluster.elect(NodeID(1), group)
@@ -154,14 +191,14 @@ import Testing
 
     @Test func aClientThatStopsDoesNotHoldTheOthersUpForEver() {
         let cluster = cluster()
-        let (first, second) = (start(cluster), start(cluster))
-        begin(first, size: 16 << 20)
+        let (second, stopped) = (start(cluster), fill(cluster))
+        defer { withExtendedLifetime(stopped) {} }
         begin(second, size: 1 << 20)
         #expect(!second.isReading)
         cluster.tick(29_000)
         #expect(!second.isReading)
         cluster.tick(2_000)
-        #expect(second.isReading)
+        #expect(send(second, (1 << 20) - 1_000) == 0)
     }
 
     @Test func anAlarmStopsALargeBodyAtItsBeginning() {
@@ -169,8 +206,9 @@ import Testing
         let client = start(cluster)
         cluster[1].broker.observe(ResourceReading(memoryUsed: 2 << 20, diskFree: nil))
         begin(client, size: 1 << 20)
-        #expect(!client.isReading)
+        #expect(send(client, 200_000) == 100_000)
         cluster[1].broker.observe(ResourceReading(memoryUsed: 0, diskFree: nil))
+        cluster.run()
         #expect(client.isReading)
     }
 }

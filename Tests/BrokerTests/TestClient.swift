@@ -14,6 +14,8 @@ final class TestClient: ConnectionTransport {
     var waitingBytes: Int { received.count }
     private(set) var isReading = true
     private(set) var isClosed = false
+    /// Whether a message of the client waits for the end of an alarm.
+    var isBlocked: Bool { connection.gateway.isAlarmed }
 
     let certificateSubject: CertificateSubject?
 

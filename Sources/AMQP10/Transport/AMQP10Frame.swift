@@ -95,14 +95,20 @@ extension ByteWriter {
     package mutating func write(
         _ transfer: Transfer, payload: UnsafeRawBufferPointer, channel: UInt16, maximumSize: Int
     ) -> UnsafeRawBufferPointer {
+        let taken = writeHead(of: transfer, payloadSize: payload.count, channel: channel, maximumSize: maximumSize)
+        write(UnsafeRawBufferPointer(rebasing: payload[..<taken]))
+        return UnsafeRawBufferPointer(rebasing: payload[taken...])
+    }
+
+    /// Writes a transfer frame up to its payload, and returns how many bytes of that the caller has to append.
+    package mutating func writeHead(of transfer: Transfer, payloadSize: Int, channel: UInt16, maximumSize: Int) -> Int {
         let start = count
         beginFrame(.amqp, channel: channel)
         let moreOffset = transfer.write(to: &self)
-        let taken = min(payload.count, max(1, maximumSize - (count - start)))
-        if taken < payload.count { overwrite(at: moreOffset, with: FormatCode.booleanTrue.rawValue) }
-        write(UnsafeRawBufferPointer(rebasing: payload[..<taken]))
-        overwrite(at: start, with: UInt32(count - start).byteSwapped)
-        return UnsafeRawBufferPointer(rebasing: payload[taken...])
+        let taken = min(payloadSize, max(1, maximumSize - (count - start)))
+        if taken < payloadSize { overwrite(at: moreOffset, with: FormatCode.booleanTrue.rawValue) }
+        overwrite(at: start, with: UInt32(count - start + taken).byteSwapped)
+        return taken
     }
 
     private mutating func beginFrame(_ type: AMQP10Frame.FrameType, channel: UInt16) {

@@ -138,7 +138,7 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
                 message.appendAMQP10(isFirstDelivery: isFirst, failures: failures, to: &writer.scratch)
                 return writer.scratch.count
             }
-            guard let tag else { return }
+            guard let tag else { return writer.resetScratch() }
             writer.scratch.withUnsafeBytes { send($0, tag: tag, isSettled: isSettled) }
         }
     }

@@ -5,9 +5,7 @@ import Primitives
 
 /// A link on which the client publishes: to one address, or as the anonymous relay to each message's own.
 final class PublishingLink: IncomingLink {
-    /// Enough to keep a queue busy while earlier messages wait for the disks of its replicas.
-    private static let creditWindow = 4_096
-
+    var creditWindow = CreditWindow()
     /// Nil for the anonymous relay.
     private var route: (exchange: String, key: String?)?
     /// Whether the link was attached to a replicated queue. A transaction must not move messages to it once it is gone.
@@ -16,7 +14,11 @@ final class PublishingLink: IncomingLink {
     private var isTopic = false
     private lazy var relay = RelayAddresses()
 
-    override var window: Int { session.connection.gateway.isPublishingSuspended ? 0 : PublishingLink.creditWindow }
+    override var window: Int {
+        let isStalled =
+            creditWindow.isCongested && unconfirmed > 0 && session.channel.publisher.congestion.hasStalledQueue
+        return isStalled || session.connection.gateway.isPublishingSuspended ? 0 : creditWindow.size
+    }
 
     override func start() throws(AMQP10Error) {
         guard case .node(var target)? = request.target else {

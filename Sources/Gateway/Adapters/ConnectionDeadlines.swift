@@ -38,11 +38,17 @@ extension GatewayConnection {
             log("connection closed: the client is not reading its stream messages in a memory alarm", level: .warning)
             return expire(.unreadReplies)
         }
-        var isActive = output.hasUnreadRecords
+        if isOpen && output.hasOutputExpired(now: now) {
+            log("connection closed: the client is not reading its messages in a memory alarm", level: .warning)
+            return expire(.unreadReplies)
+        }
+        if heldInput.isAbandoned { socketAdapter?.shutDown("the client has left while its messages had to wait") }
+        var isActive = output.hasUnreadRecords || output.hasUnreadOutput || heldInput.isWaiting
         for channel in channelsInOrder where channel.subscriptions.tick(now: now) { isActive = true }
         if socketAdapter?.tick(now: now) == true { isActive = true }
         guard isOpen else { return isActive || phase == .handshake ? now : nil }
-        if readingHolds > 0 || output.hasLostSocket { deadlines.lastReceived = now }
+        // A client that waits for a confirm may send no heartbeats.
+        if readingHolds > 0 || output.hasLostSocket || heldInput.isWaiting { deadlines.lastReceived = now }
         if let limit = deadlines.silenceLimit, now - deadlines.lastReceived > limit {
             broker.logger.warning(
                 "missed heartbeats from client",

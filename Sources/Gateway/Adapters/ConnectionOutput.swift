@@ -6,7 +6,7 @@ package import Primitives
 package final class ConnectionOutput {
     /// Output of this size is written without waiting for the end of the tick, while it is still in the cache.
     static let spillSize = 128 << 10
-    /// Data of this size is worth a system call of its own, which saves a copy.
+    /// A part of a body of this size is worth a system call of its own, which saves a copy.
     private static let directSize = 32 << 10
     /// The largest buffer that is kept from one flush to the next.
     private static let keptSize = 512 << 10
@@ -24,12 +24,16 @@ package final class ConnectionOutput {
     private(set) var lastSent: Instant
     /// Subscriptions with auto-acknowledged deliveries that are settled once the socket has accepted them.
     var autoAcks: [Subscription] = []
-    /// The bytes of the messages that wait on this node for the client's credit.
-    package var waitingForCredit = 0
+    /// The bytes of the messages that wait on this node for the client's credit or acknowledgements.
+    package var waitingForCredit = 0 { didSet { noteGrowth(waitingForCredit - oldValue) } }
+    /// The part of them that the node may give up.
+    package var backlog: (any VolatileBacklog)?
+    /// The bytes of messages that the client's flow control has stopped halfway. They are charged as shared bodies.
+    package var interruptedBytes = 0 { didSet { noteGrowth(interruptedBytes - oldValue) } }
     /// Subscriptions that are throttled until the client reads again.
     var throttled: [Subscription] = []
 
-    let transport: any ConnectionTransport
+    private var socket: SocketQueue
     /// The connection owns this object, and everything that holds the output also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
     private let broker: BrokerLoop
@@ -40,13 +44,16 @@ package final class ConnectionOutput {
     private var partEnds: [Int] = []
     private var replies = UnreadReplies()
     private var records = UnreadRecords()
+    private var charge = ClientCharge()
 
     init(_ connection: GatewayConnection, transport: any ConnectionTransport) {
         self.connection = connection
-        self.transport = transport
         broker = connection.broker
+        socket = SocketQueue(transport, broker)
         lastSent = broker.now
     }
+
+    var transport: any ConnectionTransport { socket.transport }
 
     // MARK: Writing
 
@@ -68,22 +75,30 @@ package final class ConnectionOutput {
         connection.markDirty()
     }
 
-    /// Appends data during the adapter's `flush`. Large data goes to the transport without passing through `bytes`.
-    package func writeWhileFlushing(_ data: Bytes) {
-        guard data.count >= ConnectionOutput.directSize, partEnds.isEmpty, !hasLostSocket else {
-            bytes.write(data)
+    /// Appends a part of a large body, without passing it through `bytes`. It must not lie within a WebSocket message
+    /// that `endPart` ends.
+    package func write(_ body: inout OutgoingBody, _ range: Range<Int>) {
+        guard range.count >= ConnectionOutput.directSize, partEnds.isEmpty, !hasLostSocket else {
+            bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[range]))
             if bytes.count >= ConnectionOutput.spillSize { spill() }
             return
         }
-        bytes.withUnsafeBytes { head in data.withUnsafeBytes { transport.write(head, followedBy: $0) } }
-        sentBytes &+= UInt64(bytes.count + data.count)
-        bytes.removeAll()
-        (holdsMemory, lastSent) = (true, broker.now)
+        bytes.withUnsafeBytes { socket.write($0, &body, range) }
+        noteWritten(bytes.count + range.count)
+        if !socket.isEmpty { connection.markDirty() }
+    }
+
+    /// Appends data that other connections may get too.
+    package func write(_ data: Bytes, _ range: Range<Int>) {
+        data.withUnsafeBytes {
+            var body = OutgoingBody($0, owner: data)
+            write(&body, range)
+        }
     }
 
     /// Returns whether the socket keeps up. If it does not, the connection is flushed as soon as it does.
     package func hasRoomOrWaits() -> Bool {
-        waitsForRoom = hasLostSocket || !transport.isWritable
+        waitsForRoom = hasLostSocket || !socket.isWritable
         return !waitsForRoom
     }
 
@@ -93,31 +108,46 @@ package final class ConnectionOutput {
     package func finish(afterClient: Bool = false) {
         isFinished = true
         waitsForClientToClose = afterClient
+        // A client that does not read must not keep a large body in memory.
+        if !socket.isEmpty {
+            broker.node.schedule(after: broker.configuration.closeTimeout) { [connection] in
+                connection.output.socket.removeAll()
+                connection.markDirty()
+            }
+        }
         connection.markDirty()
     }
 
     /// The output that the socket has not accepted, if the socket is not keeping up.
-    package var waitingBytes: Int { transport.isWritable ? 0 : transport.waitingBytes + bytes.count }
+    package var waitingBytes: Int { socket.isWritable ? 0 : socket.waitingBytes + bytes.count }
 
     /// Hands the buffer to the transport.
     func spill() {
         guard !bytes.isEmpty else { return }
-        if partEnds.isEmpty {
-            if !hasLostSocket { bytes.withUnsafeBytes { transport.write($0) } }
-        } else {
-            if !hasLostSocket { bytes.withUnsafeBytes { transport.write($0, partsEndingAt: partEnds) } }
-            partEnds.removeAll(keepingCapacity: true)
-        }
-        checkBacklog()
-        sentBytes &+= UInt64(bytes.count)
+        if !hasLostSocket { bytes.withUnsafeBytes { socket.write($0, partsEndingAt: partEnds) } }
+        if !partEnds.isEmpty { partEnds.removeAll(keepingCapacity: true) }
+        noteWritten(bytes.count)
+    }
+
+    private func noteWritten(_ count: Int) {
+        sentBytes &+= UInt64(count)
         if bytes.count > ConnectionOutput.keptSize { bytes = ByteWriter() } else { bytes.removeAll() }
-        holdsMemory = true
-        lastSent = broker.now
+        (holdsMemory, lastSent) = (true, broker.now)
+        noteGrowth(count)
+        checkBacklog()
     }
 
     func flush() {
         spill()
-        guard !isFinished else { return waitsForClientToClose ? transport.closeAfterClient() : transport.close() }
+        if !socket.isEmpty {
+            if socket.drain() { connection.markDirty() }
+            // The adapter has flushed before there was room.
+            if socket.isWritable && waitsForRoom { connection.markDirty() }
+        }
+        guard !isFinished else {
+            guard socket.isEmpty else { return }
+            return waitsForClientToClose ? transport.closeAfterClient() : transport.close()
+        }
         if replies.bytes >= UnreadReplies.least { countReplies() }
         settleAutoAcks()
         if isBackedUp { checkBacklog() }
@@ -128,15 +158,19 @@ package final class ConnectionOutput {
     }
 
     func becameWritable() {
-        if !autoAcks.isEmpty || isBackedUp || isBehindOnReplies || waitsForRoom { connection.markDirty() }
+        if !autoAcks.isEmpty || isBackedUp || isBehindOnReplies || waitsForRoom || !socket.isEmpty {
+            connection.markDirty()
+        }
     }
 
     private func checkBacklog() {
-        isBackedUp = !transport.isWritable && transport.waitingBytes >= broker.configuration.backlogLimit
+        isBackedUp =
+            !socket.isWritable
+            && (socket.waitingBytes >= broker.configuration.backlogLimit || broker.clientBudget.isTight)
     }
 
     private func settleAutoAcks() {
-        guard !autoAcks.isEmpty && transport.isWritable && !hasLostSocket else { return }
+        guard !autoAcks.isEmpty && socket.isWritable && !hasLostSocket else { return }
         var settling: [Subscription] = []
         swap(&settling, &autoAcks)
         for subscription in settling {
@@ -162,8 +196,43 @@ package final class ConnectionOutput {
 
     /// Drops the references to subscriptions, and the connection's part of the node's unread replies.
     func close() {
-        (autoAcks, throttled) = ([], [])
+        (autoAcks, throttled, backlog) = ([], [], nil)
         reportReplies(0, socketKeepsUp: true)
+    }
+
+    /// Frees everything, because the socket is gone.
+    func release() {
+        bytes = ByteWriter()
+        socket.removeAll()
+        updateCharge()
+    }
+
+    // MARK: The budget
+
+    @inline(__always)
+    func noteGrowth(_ count: Int) { if charge.isOutdated(after: count) { updateCharge() } }
+
+    func updateCharge() {
+        let budget = broker.clientBudget
+        var (own, waiting) = (0, 0)
+        if connection.phase != .disconnected {
+            (own, waiting) = (socket.ownBytes + waitingForCredit + connection.heldInput.bytes, socket.waitingBytes)
+            socket.setNarrow(!socket.isEmpty || budget.isTight)
+        }
+        let accepted = Int(truncatingIfNeeded: sentBytes) - waiting
+        let (old, wasWaiting) = (charge.bytes, charge.hasUnread)
+        charge.update(
+            own: own, unread: connection.phase == .disconnected ? 0 : waiting + interruptedBytes, accepted: accepted,
+            now: broker.now)
+        if charge.bytes != old { budget.charge(connection, from: old, to: charge.bytes) }
+        if charge.hasUnread && !wasWaiting { connection.wake() }
+    }
+
+    var hasUnreadOutput: Bool { charge.hasUnread }
+
+    /// Returns whether the client has read nothing for too long while clients like it keep the memory alarm raised.
+    func hasOutputExpired(now: Instant) -> Bool {
+        charge.isStalled(now: now) && broker.clientMemory.isShort && broker.clientBudget.isTight
     }
 
     // MARK: Unread stream records
@@ -180,7 +249,7 @@ package final class ConnectionOutput {
     /// may keep the socket busy for good.
     func hasRoomForRecords() -> Bool {
         guard !isBackedUp else { return false }
-        guard !transport.isWritable else { return true }
+        guard !socket.isWritable else { return true }
         countRecords()
         guard records.bytes >= broker.configuration.outputHighWater else { return true }
         waitsForRoom = true
@@ -197,7 +266,7 @@ package final class ConnectionOutput {
     }
 
     private func countRecords() {
-        let waiting = hasLostSocket ? 0 : transport.waitingBytes
+        let waiting = hasLostSocket ? 0 : socket.waitingBytes
         records.noteAccepted(Int(truncatingIfNeeded: sentBytes) - waiting, now: broker.now)
     }
 
@@ -218,12 +287,12 @@ package final class ConnectionOutput {
 
     private func countReplies() {
         guard connection.isOpen else { return }
-        let accepted = Int(truncatingIfNeeded: sentBytes) - (hasLostSocket ? 0 : transport.waitingBytes)
+        let accepted = Int(truncatingIfNeeded: sentBytes) - (hasLostSocket ? 0 : socket.waitingBytes)
         if accepted > replies.accepted || replies.reported == 0 { replies.lastProgress = broker.now }
         replies.accepted = accepted
         replies.bytes = max(0, min(replies.bytes, replies.end - accepted))
         let wasBehind = replies.isBehind
-        reportReplies(hasUnreadReplies ? replies.bytes : 0, socketKeepsUp: hasLostSocket || transport.isWritable)
+        reportReplies(hasUnreadReplies ? replies.bytes : 0, socketKeepsUp: hasLostSocket || socket.isWritable)
         if wasBehind && !replies.isBehind { connection.socketAdapter?.resume() }
     }
 

@@ -12,6 +12,8 @@ package protocol ConnectionTransport: AnyObject {
     func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer)
     /// False while more than `BrokerConfiguration.outputHighWater` bytes wait for the socket.
     var isWritable: Bool { get }
+    /// Changes that mark. A lower one takes effect with the next write.
+    func setHighWater(_ bytes: Int)
     /// The bytes that were written and that the socket has not accepted yet.
     var waitingBytes: Int { get }
     /// Stops or resumes reading.
@@ -33,9 +35,10 @@ package protocol ConnectionTransport: AnyObject {
 extension ConnectionTransport {
     package func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) { write(bytes) }
     package func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer) {
-        write(head)
+        if !head.isEmpty { write(head) }
         write(body)
     }
+    package func setHighWater(_ bytes: Int) {}
     package func closeAfterClient() { close() }
     package var certificateSubject: CertificateSubject? { nil }
     package var principal: Principal? { nil }

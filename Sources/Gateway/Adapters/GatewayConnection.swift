@@ -16,8 +16,17 @@ package final class GatewayConnection {
         case disconnected
     }
 
+    /// How an alarm affects the connection.
+    private enum AlarmState {
+        case none
+        /// A publish waits for the end of the alarm.
+        case waiting
+        /// The connection is not read either.
+        case unread
+    }
+
     /// What a client may have sent before it learned that its credit was withdrawn, in bytes.
-    private static let alarmAllowance = 16 << 20
+    static let creditAllowance = 16 << 20
 
     /// Unique on this node in this incarnation.
     package let id: UInt64
@@ -29,6 +38,7 @@ package final class GatewayConnection {
     /// The adapter again, if the connection has a socket.
     private(set) var socketAdapter: (any ProtocolAdapter)?
     package private(set) var output: ConnectionOutput!
+    package private(set) var heldInput: HeldInput!
 
     package internal(set) var principal = Principal.nobody
     package internal(set) var vhost = ""
@@ -55,16 +65,15 @@ package final class GatewayConnection {
     var tickSlot = ConnectionSchedule.never
     /// The number of reasons not to read from the socket.
     private(set) var readingHolds = 0
-    /// The connection is not read because of an alarm.
-    package private(set) var isAlarmed = false
+    private var alarmState = AlarmState.none
     /// Set by an adapter that stops its publishers by withdrawing their credit. During an alarm the connection is then
-    /// still read, so that its consumers can go on, until it has published `alarmAllowance` more bytes.
+    /// still read, so that its consumers can go on, until it has published `creditAllowance` more bytes.
     package var limitsPublishersByCredit = false
     private var publishedDuringAlarm = 0
     /// The connection is not read because a peer link cannot take its direct replies yet.
     private var waitsForLink = false
-    /// The number of channels that are receiving a large body for which memory is reserved.
-    var bodiesWithRoom = 0
+    /// The memory that is reserved for the large bodies that its channels are receiving.
+    var reservedRoom = 0
 
     init(
         _ broker: BrokerLoop, _ clientProtocol: ClientProtocol, transport: any ConnectionTransport,
@@ -77,6 +86,7 @@ package final class GatewayConnection {
         connectedAt = broker.now
         deadlines = ConnectionDeadlines(handshake: broker.configuration.handshakeTimeout, lastReceived: broker.now)
         output = ConnectionOutput(self, transport: transport)
+        heldInput = HeldInput(self)
     }
 
     /// Creates the adapter that serves the connection's socket.
@@ -156,10 +166,29 @@ package final class GatewayConnection {
         if !output.isFinished { output.transport.setReading(true) }
     }
 
-    /// Counts a message of a client without a channel, and stops reading from the client during an alarm.
-    package func notePublish(bodySize: Int) {
-        broker.statistics.messageSizes[clientProtocol].note(UInt64(bodySize))
-        if let alarm = broker.alarms.reason { blockForAlarm(alarm, size: bodySize) }
+    /// Counts a message of a client without a channel.
+    package func notePublish(bodySize: Int) { broker.statistics.messageSizes[clientProtocol].note(UInt64(bodySize)) }
+
+    /// Whether the client has tried to publish during the present alarm.
+    package var isAlarmed: Bool { alarmState != .none }
+
+    /// Whether the next publish has to wait for the end of an alarm.
+    @inline(__always)
+    package var mustAwaitAlarm: Bool { broker.alarms.reason != nil && alarmReason != nil }
+
+    /// Calls `resume` once there is no alarm and `isReady` holds, unless the connection ends first. The connection is
+    /// still read; see ``HeldInput``.
+    package func awaitAlarm(and isReady: @escaping () -> Bool = { true }, _ resume: @escaping () -> Void) {
+        heldInput.wait(until: { [self] in !mustAwaitAlarm && isReady() }, resume)
+        if let reason = alarmReason { enter(.waiting, reason) }
+    }
+
+    private func enter(_ state: AlarmState, _ reason: String) {
+        let previous = alarmState
+        guard previous != .unread else { return }
+        alarmState = state
+        if state == .unread { holdReading() }
+        if previous == .none && !isInMinority { adapter?.alarmChanged(to: reason) }
     }
 
     /// Whether an alarm or the lack of a majority keeps publishers from going on.
@@ -178,23 +207,23 @@ package final class GatewayConnection {
         adapter?.alarmChanged(to: isInMinority ? GatewayConnection.minorityReason : alarmReason)
     }
 
-    /// Stops reading from a connection that has published during an alarm.
+    /// Stops reading from a connection whose message could not wait for the end of an alarm.
     func blockForAlarm(_ reason: String, size: Int) {
-        guard !isAlarmed, alarmReason != nil else { return }
+        guard alarmState != .unread, alarmReason != nil else { return }
         if limitsPublishersByCredit {
             publishedDuringAlarm += size
-            guard publishedDuringAlarm > GatewayConnection.alarmAllowance else { return }
+            guard publishedDuringAlarm > GatewayConnection.creditAllowance else { return }
         }
-        isAlarmed = true
-        holdReading()
-        if !isInMinority { adapter?.alarmChanged(to: reason) }
+        enter(.unread, reason)
     }
 
     /// Resumes reading, because the alarm has ended or the connection will publish nothing more.
     package func alarmCleared() {
+        heldInput.review()
         guard isAlarmed else { return }
-        isAlarmed = false
-        releaseReading()
+        let wasUnread = alarmState == .unread
+        alarmState = .none
+        if wasUnread { releaseReading() }
         if !isInMinority { adapter?.alarmChanged(to: nil) }
     }
 
@@ -236,6 +265,7 @@ package final class GatewayConnection {
     /// - Parameter done: called when the connection's exclusive queues are deleted, or will be deleted later.
     package func close(done: @escaping () -> Void = {}) {
         output.close()
+        heldInput.close()
         let wasOpen = isOpen
         if phase != .disconnected { phase = .closing }
         guard wasOpen else { return done() }
@@ -257,7 +287,7 @@ package final class GatewayConnection {
             }
         }
         (adapter, socketAdapter, phase) = (nil, nil, .disconnected)
-        output.bytes = ByteWriter()
+        output.release()
         broker.forget(self)
     }
 }

@@ -89,6 +89,8 @@ package protocol AdapterChannel: AnyObject {
     func fail(_ refusal: Refusal)
     /// ``Publisher/takeConfirms(_:)`` has confirms. The call is not repeated until they are taken.
     func confirmsAreDue()
+    /// ``Congestion/hasStalledQueue`` has changed, and the client publishes with credit.
+    func congestionChanged()
     /// A mandatory message had no route. Its confirm follows.
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer)
     /// Delivers a direct reply, which is in the format that it was published in.
@@ -97,8 +99,9 @@ package protocol AdapterChannel: AnyObject {
     func describe(_ snapshot: inout ChannelSnapshot)
 }
 
-// These calls reach only an adapter that has asked for the feature: mandatory messages, or direct replies.
+// These calls reach only an adapter that has asked for the feature: credit, mandatory messages, or direct replies.
 extension AdapterChannel {
+    package func congestionChanged() {}
     package func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {}
     package func takeReply(_ reply: MessageView) {}
     package func describe(_ snapshot: inout ChannelSnapshot) {}

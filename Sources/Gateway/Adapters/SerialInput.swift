@@ -3,9 +3,20 @@ package import Primitives
 /// The input buffer of a protocol whose frames are executed strictly one after another and are parsed whole.
 ///
 /// Frames are parsed in the socket's buffer. Only an incomplete frame, and input that arrives while an operation is
-/// pending, are copied. Both are bounded: a large frame takes its share of the memory for large messages, and reading
-/// stops when more than ``BrokerConfiguration/deferredLimit`` bytes are waiting.
+/// pending, are copied. Both are bounded: a large frame takes its share of the memory for large messages, and what
+/// waits counts as ``HeldInput``.
 package final class SerialInput {
+    /// What has become of the first frame in some waiting input.
+    package enum Overtaking {
+        case incomplete
+        /// It has this size, and was executed out of turn.
+        case executed(Int)
+        /// It has this size and keeps its place, but later frames may pass it.
+        case kept(Int)
+        /// No later frame may pass it.
+        case barrier
+    }
+
     private let connection: GatewayConnection
     /// The channel whose publisher reserves memory for large frames; nil before the login.
     package var channel: GatewayChannel?
@@ -16,8 +27,12 @@ package final class SerialInput {
     private var pausedSince: Instant?
     private var isParsing = false
     private var isClosed = false
-    private var holdsReading = false
+    /// The bytes that are counted in the connection's `HeldInput`.
+    private var heldBytes = 0
     private var hasReservation = false
+    private var overtake: ((UnsafeRawBufferPointer) -> Overtaking)?
+    /// The bytes from `start` on that `overtake` has kept.
+    private var passedBytes = 0
 
     package init(_ connection: GatewayConnection) { self.connection = connection }
 
@@ -38,7 +53,36 @@ package final class SerialInput {
     }
 
     /// Ends the pending operation. The adapter then calls `take` without new input.
-    package func unpause() { pausedSince = nil }
+    package func unpause() { (pausedSince, overtake) = (nil, nil) }
+
+    /// Lets frames such as acknowledgements pass the pending operation, from the next `take` on.
+    package func allowOvertaking(_ overtake: @escaping (UnsafeRawBufferPointer) -> Overtaking) {
+        (self.overtake, passedBytes) = (overtake, 0)
+    }
+
+    /// Removes the executed frames from the buffer, so that they take no room however long the operation lasts.
+    private func executeOutOfTurn() {
+        let end = start + passedBytes
+        var (offset, hasExecuted) = (end, false)
+        var kept = ByteWriter()
+        buffer.withUnsafeBytes { bytes in
+            scanning: while offset < bytes.count, let overtake {
+                let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
+                switch overtake(rest) {
+                case .incomplete: break scanning
+                case .barrier: self.overtake = nil
+                case .executed(let size): (offset, hasExecuted) = (offset + size, true)
+                case .kept(let size):
+                    kept.write(UnsafeRawBufferPointer(rebasing: rest[..<size]))
+                    (offset, passedBytes) = (offset + size, passedBytes + size)
+                }
+            }
+        }
+        guard hasExecuted else { return }
+        let old = buffer.take()
+        for part in [old[start..<end], kept.take(), old[offset..<old.count]] { buffer.write(part) }
+        start = 0
+    }
 
     /// Returns the reason to give up on the pending operation, if it has taken too long.
     package func stall(now: Instant) -> Refusal? { pausedSince.flatMap { channel?.stall(since: $0, now: now) } }
@@ -61,14 +105,15 @@ package final class SerialInput {
             if isReady { result = buffer.withUnsafeBytes { parse(UnsafeRawBufferPointer(rebasing: $0[start...])) } }
             start += result.consumed
         }
+        if overtake != nil { executeOutOfTurn() }
         isParsing = false
         guard !isClosed else { return buffer = ByteWriter() }
         compact()
         let waiting = buffer.count - start
-        setHoldsReading(!isReady && waiting > connection.broker.configuration.deferredLimit)
-        guard isReady, waiting >= LargeBodies.least, !hasReservation, let channel else { return }
+        setHeldBytes(isReady ? 0 : waiting)
+        guard isReady, waiting >= LargeBodies.least, let channel else { return }
         hasReservation = true
-        channel.publisher.takeRoom(max(result.nextSize, waiting))
+        channel.publisher.reserve(received: waiting, of: max(result.nextSize, waiting))
     }
 
     /// Runs `body` on the input that has not been executed. While frames are being parsed, `body` gets no bytes.
@@ -87,8 +132,8 @@ package final class SerialInput {
     /// Discards all input, now and in the future.
     package func close() {
         frameIsComplete()
-        (isClosed, pausedSince, channel) = (true, nil, nil)
-        setHoldsReading(false)
+        (isClosed, pausedSince, channel, overtake) = (true, nil, nil, nil)
+        setHeldBytes(0)
         if !isParsing { buffer = ByteWriter() }
     }
 
@@ -103,9 +148,10 @@ package final class SerialInput {
         start = 0
     }
 
-    private func setHoldsReading(_ isHolding: Bool) {
-        guard isHolding != holdsReading else { return }
-        holdsReading = isHolding
-        if isHolding { connection.holdReading() } else { connection.releaseReading() }
+    private func setHeldBytes(_ count: Int) {
+        guard count != heldBytes else { return }
+        let change = count - heldBytes
+        heldBytes = count
+        connection.heldInput.add(change)
     }
 }

@@ -113,7 +113,7 @@ package final class Credit {
     private func keep(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) {
         guard let subscription else { return }
         let limit = subscription.channel.broker.configuration.backlogLimit
-        if output.waitingForCredit >= limit { setOverfull(true) }
+        if output.waitingForCredit >= limit || subscription.channel.broker.clientBudget.isTight { setOverfull(true) }
         // Each subscription of the connection could otherwise add a large message before its pause takes effect.
         guard output.waitingForCredit < 4 * limit || subscription.feed != nil else {
             return subscription.requeue(number...number, .unused)

@@ -93,11 +93,16 @@ extension Subscription {
         throttle.isPaused && throttle.pauseCount == pause && state == .active && session != nil
     }
 
-    /// Requeues a delivery if the connection is backed up and the cluster cannot pause deliveries.
+    /// Requeues a delivery to a backed-up connection if the cluster cannot pause deliveries, or if the node has no room
+    /// for those that arrive until a pause takes effect.
     ///
     /// - Returns: whether it did.
     func requeuesExcess(_ number: UInt64) -> Bool {
-        if throttle.flow == .full && session?.canPause == false && outstandingLimit != 1 && mayRequeue { narrow() }
+        if throttle.flow == .full, !throttle.isPaused, let session, outstandingLimit != 1,
+            !session.canPause || channel.broker.clientBudget.isExhausted, mayRequeue
+        {
+            narrow()
+        }
         guard throttle.flow == .narrowing else { return false }
         requeue(number...number, .unused)
         return true

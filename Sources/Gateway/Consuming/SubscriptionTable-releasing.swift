@@ -4,6 +4,9 @@ import Topology
 
 // Giving back the unsettled deliveries of a subscription or a channel that ends.
 extension SubscriptionTable {
+    /// Whether the channel has a consumer, or a delivery that it must settle.
+    var holdsDeliveries: Bool { slots.contains { $0 != nil } }
+
     /// Ends a subscription at once, and requeues its unsettled deliveries without counting a failure.
     ///
     /// - Parameter kept: ranges of tags that open transactions are going to settle. The caller repeats the call when

@@ -1,11 +1,10 @@
 import Primitives
 
-/// Bounds the memory that large messages take between the clients' sockets and the queues: a connection that begins one
-/// is not read any further while those that are being received, and everything published and not answered, leave no
-/// room for it.
+/// Bounds the memory that large messages take between the clients' sockets and the queues.
 ///
-/// One that finds no more than half of the limit in use has room, whatever its size, and none waits for ever: a client
-/// that stops in the middle of a message must not hold up the others.
+/// A body that is being received reserves at most twice what has arrived of it, so slow senders take little. Its
+/// connection is not read while those reservations and the unanswered commands leave no room for the next step. A step
+/// always fits while no more than half of the limit is in use, and none waits for ever.
 struct LargeBodies {
     /// Bodies of this size and more wait for room; smaller ones are bounded by what their connections are read for.
     static let least = 256 << 10
@@ -17,7 +16,7 @@ struct LargeBodies {
 
     /// Bytes for bodies being received and for commands without an answer.
     let limit: Int
-    /// Announced sizes of the bodies being received.
+    /// The reservations of the bodies that are being received.
     private(set) var receiving = 0
     /// Bytes of commands that no queue has answered.
     var unanswered = 0 { didSet { precondition(unanswered >= 0) } }
@@ -25,6 +24,8 @@ struct LargeBodies {
     var unflushed = 0
     /// Publishers with a body that waits for room, in order.
     private var waiters = Ring<(publisher: Publisher, since: Instant)>()
+    /// The one publisher that may exceed the limit. Incomplete bodies that fill it could otherwise never be finished.
+    private var favoured: Publisher?
 
     /// - Parameters:
     ///   - memory: the node's memory limit, in bytes.
@@ -45,33 +46,39 @@ struct LargeBodies {
         return used <= limit / 2 || used + size <= limit
     }
 
-    /// Takes `size` bytes, if nobody waits for room and there is some.
-    mutating func admit(_ size: Int) -> Bool {
-        guard waiters.isEmpty && hasRoom(for: size) else { return false }
+    /// Reserves `size` more bytes if that is possible now, and otherwise queues the publisher.
+    ///
+    /// - Parameter isForced: whether to reserve them in any case.
+    mutating func admit(_ size: Int, for publisher: Publisher, isForced: Bool, now: Instant) -> Bool {
+        guard isForced || isFavoured(publisher) || (waiters.isEmpty && hasRoom(for: size)) else {
+            waiters.append((publisher, now))
+            return false
+        }
         receiving += size
         return true
     }
 
-    /// Takes `size` bytes in any case.
-    mutating func force(_ size: Int) { receiving += size }
+    private func isFavoured(_ publisher: Publisher) -> Bool { favoured === publisher && !isFull }
 
-    mutating func wait(_ publisher: Publisher, since now: Instant) { waiters.append((publisher, now)) }
-
-    /// Gives `size` bytes back.
-    mutating func release(_ size: Int) {
+    mutating func release(_ size: Int, of publisher: Publisher) {
         precondition(size <= receiving)
         receiving -= size
+        if favoured === publisher { favoured = nil }
     }
 
-    /// The next publisher whose body has room, or has waited long enough; its bytes are taken.
+    /// The next publisher whose body has room, or has waited long enough. Its bytes are reserved.
     mutating func nextAdmitted(now: Instant) -> Publisher? {
         while let first = waiters.first {
-            guard case .waiting(let size) = first.publisher.room else {
-                waiters.popFirst()
-                continue
+            let size = first.publisher.room.wanted
+            if size > 0 && now - first.since > LargeBodies.timeout {
+                first.publisher.room.isOverdue = true
+            } else if size > 0 && !hasRoom(for: size) {
+                // A favoured publisher is among the waiters only after the queues were behind.
+                guard !isFull, receiving > 0, favoured?.room.wanted != 0 else { return nil }
+                favoured = first.publisher
             }
-            guard hasRoom(for: size) || now - first.since > LargeBodies.timeout else { return nil }
             waiters.popFirst()
+            guard size > 0 else { continue }
             receiving += size
             return first.publisher
         }
@@ -79,53 +86,52 @@ struct LargeBodies {
     }
 }
 
-/// Whether a channel's body under way has room.
-enum BodyRoom {
-    /// There is no large body under way.
-    case none
-    /// The connection is not read until there is room for this many bytes.
-    case waiting(Int)
-    case taken(Int)
+/// The memory for the large body that a channel is receiving, in bytes.
+struct BodyRoom {
+    fileprivate(set) var taken = 0
+    /// The connection is not read until this much more is reserved.
+    fileprivate var wanted = 0
+    /// The body has waited as long as it may, so its further steps do not wait.
+    fileprivate var isOverdue = false
 }
 
 extension Publisher {
-    /// A large body of `size` bytes begins.
-    func takeRoom(_ size: Int) {
-        // Under an alarm not even the rest of the message is read.
-        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
-        // The channel may hold room for an incomplete message, which is that of the largest one.
-        guard case .none = room else { return }
-        if connection.bodiesWithRoom > 0 {
-            // Whoever waits keeps the connection from being read, and the body that has room from being finished.
-            broker.largeBodies.force(size)
-        } else if !broker.largeBodies.admit(size) {
-            room = .waiting(size)
-            broker.largeBodies.wait(self, since: broker.now)
-            connection.holdReading()
-            return
-        }
-        room = .taken(size)
-        connection.bodiesWithRoom += 1
+    /// Keeps the reservation for an incomplete body ahead of what has arrived.
+    ///
+    /// - Parameter size: the most that the body can have.
+    package func reserve(received: Int, of size: Int) {
+        guard received >= room.taken else { return }
+        takeRoom(min(size, 2 * received))
     }
 
-    /// There is room now.
-    func roomTaken() {
-        guard case .waiting(let size) = room else { return }
-        room = .taken(size)
-        connection.bodiesWithRoom += 1
-        connection.releaseReading()
+    /// Raises the reservation to `size` bytes.
+    func takeRoom(_ size: Int) {
+        // During an alarm not even the rest of the message is read.
+        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
+        guard room.wanted == 0, size > room.taken else { return }
+        room.wanted = size - room.taken
+        // A channel that waits would keep the body of another channel from being finished.
+        let isForced = room.isOverdue || connection.reservedRoom > room.taken
+        guard broker.largeBodies.admit(room.wanted, for: self, isForced: isForced, now: broker.now) else {
+            connection.holdReading()
+            return broker.askForFlush()
+        }
+        noteReserved()
+    }
+
+    fileprivate func noteReserved() {
+        connection.reservedRoom += room.wanted
+        (room.taken, room.wanted) = (room.taken + room.wanted, 0)
     }
 
     /// The body is complete, or will not be.
     func giveRoomBack() {
-        switch room {
-        case .none: return
-        case .waiting: connection.releaseReading()
-        case .taken(let size):
-            connection.bodiesWithRoom -= 1
-            broker.largeBodies.release(size)
-        }
-        room = .none
+        let old = room
+        guard old.taken + old.wanted > 0 else { return }
+        room = BodyRoom()
+        if old.wanted > 0 { connection.releaseReading() }
+        connection.reservedRoom -= old.taken
+        broker.largeBodies.release(old.taken, of: self)
         broker.admitBodies()
     }
 }
@@ -133,6 +139,9 @@ extension Publisher {
 extension BrokerLoop {
     /// Goes on reading large bodies as far as there is room.
     func admitBodies() {
-        while let publisher = largeBodies.nextAdmitted(now: now) { publisher.roomTaken() }
+        while let publisher = largeBodies.nextAdmitted(now: now) {
+            publisher.noteReserved()
+            publisher.connection.releaseReading()
+        }
     }
 }

@@ -20,7 +20,9 @@ package struct PartialMessages {
             throw .notAllowed("the incomplete messages of this connection exceed \(limit) bytes")
         }
         bytes += count
-        if bytes >= LargeBodies.least, case .none = publisher.room { publisher.takeRoom(largest) }
+        guard bytes >= LargeBodies.least else { return }
+        let elsewhere = channel.connection.reservedRoom - publisher.room.taken
+        if bytes > elsewhere { publisher.reserve(received: bytes - elsewhere, of: limit) }
     }
 
     /// A message is complete, or has been abandoned.

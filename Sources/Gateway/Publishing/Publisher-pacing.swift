@@ -11,6 +11,10 @@ struct PublisherPace {
     fileprivate var overdraft = 0
     fileprivate var overdrawn: [QueueSession] = []
     fileprivate var lastProgress = Instant.zero
+    /// Whether the channel waits for the end of an alarm, or for a stalled queue.
+    var isSuspended = false
+
+    mutating func endSuspension(at now: Instant) { (isSuspended, lastProgress) = (false, now) }
 
     mutating func forgetOverdraft() { (overdraft, overdrawn) = (0, []) }
 }
@@ -25,11 +29,11 @@ extension Publisher {
         pace.distribution != nil || pace.overdraft >= LargeBodies.least || broker.flushing.turn.isSpent
     }
 
-    /// Whether a call of `whenReady` has not been answered yet.
-    package var isWaiting: Bool { pace.continuation != nil }
+    /// Whether a call of `whenReady` or `whenResumed` has not been answered yet.
+    package var isWaiting: Bool { pace.continuation != nil || pace.isSuspended }
 
-    /// When the publisher last began to wait or was resumed.
-    package var lastProgress: Instant { pace.lastProgress }
+    /// When the publisher last began to wait or was resumed. A suspension has no time limit.
+    package var lastProgress: Instant { pace.isSuspended ? broker.now : pace.lastProgress }
 
     /// Calls `done` when the channel may go on, unless it has ended by then. The connection is not read meanwhile.
     package func whenReady(_ done: @escaping () -> Void) {
@@ -86,7 +90,7 @@ extension Publisher {
     }
 
     func endPacing() {
-        let wasWaiting = isWaiting
+        let wasWaiting = pace.continuation != nil
         pace = PublisherPace()
         if wasWaiting { connection.releaseReading() }
     }

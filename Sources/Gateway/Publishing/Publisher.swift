@@ -50,7 +50,7 @@ package final class Publisher {
     /// The exchange and the routing key that a link's next message is stored with.
     var linkOrigin: (exchange: Bytes, key: Bytes)?
     var head = EnvelopeHead()
-    var room = BodyRoom.none
+    var room = BodyRoom()
     var routes = RouteCache()
     var ledger = ConfirmLedger()
     var held = HeldPublishes()
@@ -60,8 +60,7 @@ package final class Publisher {
     private var timed = (tag: UInt64(0), since: Instant.zero)
     /// The adapter knows that there are confirms to take.
     private var isAdapterNotified = false
-    /// Queues that are too far behind for more publishes of this connection.
-    private var blockedOn: [ObjectIdentifier: QueueHandle] = [:]
+    package internal(set) var congestion = Congestion()
 
     init(_ channel: GatewayChannel) {
         self.channel = channel
@@ -75,9 +74,7 @@ package final class Publisher {
         releaseHeld()
         endPacing()
         giveRoomBack()
-        for handle in blockedOn.values { handle.forgetWaiter(self) }
-        for _ in blockedOn { connection.releaseReading() }
-        blockedOn.removeAll()
+        endCongestion()
         routes.removeAll()
     }
 
@@ -137,7 +134,11 @@ package final class Publisher {
     package var bodySize: Int { publish.bodySize }
 
     /// Takes the properties. A large body may have to wait for room: the connection is not read then.
-    package func describe(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int) throws(Refusal) {
+    ///
+    /// - Parameter hasBody: false if the body is still to come. The adapter then calls `reserve` as it arrives.
+    package func describe(
+        _ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int, hasBody: Bool = true
+    ) throws(Refusal) {
         if broker.needsTextCheck { try TextCheck.check(properties: properties) }
         publish.bodySize = bodySize
         broker.statistics.messageSizes[connection.clientProtocol].note(UInt64(bodySize))
@@ -155,7 +156,7 @@ package final class Publisher {
         } else {
             try finishMarkedHead(scan, properties)
         }
-        if bodySize >= LargeBodies.least { takeRoom(bodySize) }
+        if bodySize >= LargeBodies.least { takeRoom(hasBody ? bodySize : LargeBodies.least) }
     }
 
     /// Some headers are the broker's to set.
@@ -331,22 +332,5 @@ package final class Publisher {
             broker.statistics.confirmTimes.note(broker.node.instant - timed.since)
             timed.tag = 0
         }
-    }
-
-    // MARK: Back-pressure
-
-    /// Stops reading from the connection until the queue has caught up.
-    func block(on handle: QueueHandle) {
-        guard blockedOn.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil else { return }
-        handle.waiters.append(self)
-        connection.holdReading()
-    }
-
-    func isBlocked(on handle: QueueHandle) -> Bool { blockedOn[ObjectIdentifier(handle)] != nil }
-
-    /// The queue has caught up.
-    func unblock(from handle: QueueHandle) {
-        guard blockedOn.removeValue(forKey: ObjectIdentifier(handle)) != nil else { return }
-        connection.releaseReading()
     }
 }

@@ -6,6 +6,8 @@ import Topology
 
 /// One queue as this event loop uses it: the queue client and those who have sessions there.
 final class QueueHandle {
+    private static let stallTime = Interval.milliseconds(200)
+
     let group: GroupID
     let broker: BrokerLoop
     var client: QueueClient
@@ -23,8 +25,11 @@ final class QueueHandle {
     private var noted = 0
     /// Messages that the leader is to follow, in order.
     var followed: [FollowedMessage] = []
-    /// Publishers whose connections are not read until the client is relieved.
+    /// Publishers that wait until the client is relieved; see `Congestion`.
     var waiters: [Publisher] = []
+    /// When a sweep first saw them.
+    private var congestedSince: Instant?
+    private(set) var isStalled = false
     /// Who waits for the queue's counts, by request.
     private var countRequests: [UInt64: CountRequest] = [:]
 
@@ -100,13 +105,24 @@ final class QueueHandle {
         noted = bytes
     }
 
-    func forgetWaiter(_ publisher: Publisher) { waiters.removeAll { $0 === publisher } }
+    func forgetWaiter(_ publisher: Publisher) {
+        waiters.removeAll { $0 === publisher }
+        if waiters.isEmpty { (congestedSince, isStalled) = (nil, false) }
+    }
+
+    /// Lets the connections of the waiters go on once the queue has been behind for a while.
+    func checkWaiters(now: Instant) {
+        guard !waiters.isEmpty, !isStalled else { return }
+        guard let since = congestedSince else { return congestedSince = now }
+        isStalled = now - since >= QueueHandle.stallTime
+        for publisher in waiters where isStalled { publisher.updateCongestion() }
+    }
 
     /// To be called when the client may have less unanswered.
     func relieve() {
         guard !waiters.isEmpty, client.isRelieved || client.isGone else { return }
         let relieved = waiters
-        waiters.removeAll()
+        (waiters, congestedSince, isStalled) = ([], nil, false)
         for publisher in relieved { publisher.unblock(from: self) }
     }
 

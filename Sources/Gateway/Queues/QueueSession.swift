@@ -95,7 +95,7 @@ final class QueueSession: QueueUser {
             }
         }
         if body.count >= LargeBodies.least { handle.noteUnanswered() }
-        if handle.client.isBlocked { publisher.block(on: handle) }
+        if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
 
     private func beginRound(_ next: LinkRound?) {

@@ -11,6 +11,8 @@ struct Alarms {
     fileprivate(set) var reason: String?
     /// This node's memory and disk.
     var monitor: ResourceMonitor
+    /// Keeps slow clients from raising a memory alarm.
+    let clientBudget: ClientBudget
     /// What the nodes that can be reached have told of theirs.
     var peerResources: [NodeID: NodeResources] = [:]
     /// When the other nodes were last told of this one's.
@@ -122,6 +124,7 @@ extension BrokerLoop {
     package var alarmReason: String? { alarms.reason }
 
     var clientMemory: ClientMemory { connectionCount.memory }
+    package var clientBudget: ClientBudget { alarms.clientBudget }
 
     /// Whether this node's own memory alarm is raised.
     package var isShortOfMemory: Bool { clientMemory.isShort }

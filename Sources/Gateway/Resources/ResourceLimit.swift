@@ -78,6 +78,9 @@ package struct ResourceLimits: Hashable, Sendable {
     /// The bytes of answers that the node's clients may leave unread: an eighth of the memory limit.
     package var unreadAnswers: Int { max(ResourceLimits.leastShare, Int(clamping: memory / 8)) }
 
+    /// The bytes that may wait for the node's clients, or for their turn to be executed: a quarter of the memory limit.
+    package var clients: Int { max(ResourceLimits.leastShare, Int(clamping: memory / 4)) }
+
     /// The bytes of messages that the node's shovels and federation links may hold: an eighth of the memory limit.
     package var links: Int { max(ResourceLimits.leastShare, Int(clamping: memory / 8)) }
 

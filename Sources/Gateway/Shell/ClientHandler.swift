@@ -175,6 +175,10 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
 
     var isWritable: Bool { !isClosing && context?.channel.isWritable == true }
 
+    func setHighWater(_ bytes: Int) {
+        try? context?.channel.syncOptions?.setOption(.writeBufferWaterMark, value: .init(low: bytes / 2, high: bytes))
+    }
+
     var waitingBytes: Int { (try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
 
     var certificateSubject: CertificateSubject? {

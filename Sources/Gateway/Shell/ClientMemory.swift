@@ -4,6 +4,7 @@ import Synchronization
 final class ClientMemory: Sendable {
     private let transactions = Atomic<Int>(0)
     private let answers = Atomic<Int>(0)
+    private let held = Atomic<Int>(0)
     private let alarm = Atomic<Bool>(false)
 
     /// The bytes of open transactions.
@@ -11,6 +12,9 @@ final class ClientMemory: Sendable {
 
     /// The bytes of returns and other answers that clients have not read.
     var answerBytes: Int { answers.load(ordering: .relaxed) }
+
+    /// The bytes that are charged to the `ClientBudget` of any event loop.
+    var heldBytes: Int { held.load(ordering: .relaxed) }
 
     /// Whether this node's own memory alarm is raised.
     var isShort: Bool {
@@ -22,6 +26,8 @@ final class ClientMemory: Sendable {
         let total = transactions.add(change, ordering: .relaxed).newValue
         precondition(total >= 0)
     }
+
+    func addHeldBytes(_ change: Int) { held.add(change, ordering: .relaxed) }
 
     func addAnswerBytes(_ change: Int) {
         let total = answers.add(change, ordering: .relaxed).newValue

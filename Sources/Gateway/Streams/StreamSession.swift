@@ -57,7 +57,7 @@ package final class StreamSession: QueueUser {
         guard isOpen else { return }
         handle.markDirty()
         guard handle.client.isBlocked, !isSetAside else { return }
-        channel.publisher.block(on: handle)
+        channel.publisher.block(on: handle, size: 0)
         channel.connection.wake()
     }
 

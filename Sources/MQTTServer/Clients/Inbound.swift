@@ -47,7 +47,7 @@ final class Inbound {
 
     /// - Returns: false if the packet must be executed again, after an operation that it has started.
     func publish(_ packet: Publish) throws(MQTTError) -> Bool {
-        guard hasRoomOrWaits() else { return false }
+        guard !connection.waitsForAlarm(), hasRoomOrWaits() else { return false }
         if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
             let serial = expect(.pubrec, packet.packetID)
             (answers[serial - answered].isRepetition, hasRepetitions) = (true, true)

@@ -17,6 +17,7 @@ package final class MQTTConnection: ProtocolAdapter {
     package static let clientProtocol = ClientProtocol.mqtt
     /// The size from which a packet takes its share of the node's memory for large messages.
     private static let largePacket = 256 << 10
+    private static let shortWait = Interval.milliseconds(200)
 
     package let gateway: GatewayConnection
     let output: ConnectionOutput
@@ -32,6 +33,8 @@ package final class MQTTConnection: ProtocolAdapter {
     var userProperties: [Connect.UserProperty] = []
     /// When the pending operation fails. An operation that waits for other clients has no deadline.
     private var deadline = Instant.distantFuture
+    /// Since when the connection is not read because its messages are behind.
+    private var unreadSince: Instant?
     /// When the latest input arrived.
     private(set) var inputAge: MetadataAge
 
@@ -71,8 +74,19 @@ package final class MQTTConnection: ProtocolAdapter {
 
     package func resume() {
         input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
-        guard output.hasLostSocket && input.isDrained else { return }
+        guard output.hasLostSocket else { return }
+        guard input.isDrained else {
+            // Only a publisher that has left in order is worth waiting for. Others have a will, or get messages.
+            let mayStay = waitingDisconnect != nil && session?.subscriptions.isEmpty == true
+            return gateway.heldInput.isWaiting && !mayStay ? abandon() : ()
+        }
         if state == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        close(publishesWill: true)
+    }
+
+    /// Ends the connection of a client that is gone, without the packets that still wait.
+    private func abandon() {
+        if let packet = waitingDisconnect, (try? session?.disconnect(packet)) != nil { return }
         close(publishesWill: true)
     }
 
@@ -153,13 +167,39 @@ package final class MQTTConnection: ProtocolAdapter {
         resume()
     }
 
-    /// Stops executing and reading packets until `isReady` holds.
+    /// Stops executing packets until `isReady` holds. That is usually soon, so the connection is not read at first.
     func wait(in turns: Turns, until isReady: @escaping () -> Bool) {
         begin(limit: nil)
         gateway.holdReading()
+        unreadSince = gateway.broker.now
         turns.wait(until: { [self] in isClosed || isReady() }) { [self] in
-            gateway.releaseReading()
+            if unreadSince.take() != nil { gateway.releaseReading() }
             finish()
+        }
+    }
+
+    /// Holds a PUBLISH packet back during an alarm, and returns whether it has to be executed again afterwards.
+    @inline(__always)
+    func waitsForAlarm() -> Bool {
+        guard gateway.mustAwaitAlarm else { return false }
+        begin(limit: nil)
+        letAcknowledgementsPass()
+        gateway.awaitAlarm { [self] in finish() }
+        return true
+    }
+
+    /// A subscriber that also publishes has to go on acknowledging, which may be what ends the wait.
+    private func letAcknowledgementsPass() {
+        input.allowOvertaking { [self] bytes in
+            do throws(MQTTError) {
+                guard let size = try Packet.size(in: bytes), size <= bytes.count else { return .incomplete }
+                let packet = try Packet(UnsafeRawBufferPointer(rebasing: bytes[..<size]))
+                guard [.puback, .pubrec, .pubcomp, .pingreq].contains(packet.type) else { return .kept(size) }
+                _ = try session?.execute(packet)
+                return .executed(size)
+            } catch {
+                return .barrier
+            }
         }
     }
 
@@ -229,6 +269,7 @@ package final class MQTTConnection: ProtocolAdapter {
     }
 
     package func shutDown(_ reason: String) {
+        if output.hasLostSocket && state == .open { return abandon() }
         fail(
             MQTTError(gateway.broker.isShuttingDown ? .serverShuttingDown : .administrativeAction, reason), level: .info
         )
@@ -246,7 +287,13 @@ package final class MQTTConnection: ProtocolAdapter {
         if now > deadline {
             fail(MQTTError(.unspecifiedError, "the MQTT store has no leader, or the leader did not respond in time"))
         }
-        return (session?.tick(now: now) ?? false) || input.isPaused
+        if let since = unreadSince, now - since >= MQTTConnection.shortWait, input.isPaused {
+            unreadSince = nil
+            letAcknowledgementsPass()
+            gateway.releaseReading()
+            resume()
+        }
+        return input.isPaused
     }
 
     /// Many clients send and close without waiting for an answer, so the packets that were read are still executed.

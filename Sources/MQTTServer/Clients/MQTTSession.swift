@@ -121,7 +121,7 @@ final class MQTTSession {
         return new
     }
 
-    private func disconnect(_ packet: Disconnect) throws(MQTTError) {
+    func disconnect(_ packet: Disconnect) throws(MQTTError) {
         guard mayOutliveConnection || packet.sessionExpiry ?? 0 == 0 else {
             throw .violation("a DISCONNECT packet cannot keep a session whose CONNECT packet had no expiry interval")
         }
@@ -140,9 +140,6 @@ final class MQTTSession {
     }
 
     func flush() { deliveries?.drain() }
-
-    /// Returns whether a time limit is running.
-    func tick(now: Instant) -> Bool { deliveries?.tick(now: now) ?? false }
 
     // MARK: Subscriptions
 

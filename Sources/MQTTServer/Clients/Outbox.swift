@@ -10,7 +10,7 @@ import Topology
 ///
 /// *Live* messages come from gateways, and are lost with the connection. *Stored* messages come from the store, which
 /// sends only a bounded window of them.
-final class Outbox {
+final class Outbox: VolatileBacklog {
     private struct Delivery {
         /// Nil for a stored message that only needs its PUBREL.
         var message: MQTTMessage?
@@ -20,8 +20,12 @@ final class Outbox {
         /// Its age in milliseconds, at the time when it arrived here.
         var age: UInt64 = 0
         var arrival: Instant
+        /// Charges a large message once for all clients that wait for it.
+        var shared: SharedBody?
 
         var size: Int { 128 + (message?.bytes.count ?? 0) }
+        /// What it takes for this client alone, including the unused part of its queue.
+        var charge: Int { 128 + (shared == nil ? size : 128) }
     }
 
     private struct Flight {
@@ -35,8 +39,8 @@ final class Outbox {
 
     /// The most bytes of waiting messages.
     private static let byteLimit = 64 << 20
-    /// How long a client may take nothing from a large backlog while its node is short of memory.
-    private static let stallLimit = Interval.seconds(10)
+    /// The size from which a waiting message is charged only once.
+    private static let sharedSize = 1 << 10
 
     private let session: MQTTSession
     private let host: VirtualHostRouter
@@ -45,6 +49,8 @@ final class Outbox {
     /// The live messages that must not overtake the retained messages of a new subscription.
     private var held = Ring<Delivery>()
     private var bytes = 0
+    /// The size of the live messages among them.
+    private(set) var volatileBytes = 0
     private var inFlight: [UInt16: Flight] = [:]
     private var lastPacketID: UInt16 = 0
     private var aliases: [Bytes: UInt16] = [:]
@@ -60,12 +66,10 @@ final class Outbox {
     private var awaitsBackend = false
     /// The bytes that the socket had been given when it last had room.
     private var hadRoomAt: UInt64?
-    private var lastProgress: Instant
     private var dropped: UInt64 = 0
 
     init(_ session: MQTTSession) {
         (self.session, host, output) = (session, session.host, session.connection.output)
-        lastProgress = host.broker.now
     }
 
     func describe(_ snapshot: inout MQTTClientSnapshot) {
@@ -73,7 +77,10 @@ final class Outbox {
         snapshot.dropped = dropped
     }
 
-    func end() { (waiting, held, unfetched, bytes) = (Ring(), Ring(), Ring(), 0) }
+    func end() {
+        (waiting, held, unfetched, bytes, volatileBytes) = (Ring(), Ring(), Ring(), 0, 0)
+        (output.waitingForCredit, output.backlog) = (0, nil)
+    }
 
     // MARK: Arriving messages
 
@@ -128,11 +135,46 @@ final class Outbox {
     }
 
     private func enqueue(_ delivery: Delivery, isHeld: Bool = false) {
-        if bytes == 0 { lastProgress = host.broker.now }
-        bytes += delivery.size
+        var delivery = delivery
+        if let message = delivery.message, message.bytes.count >= Outbox.sharedSize {
+            let shared = host.broker.clientBudget.share(message.bytes)
+            (delivery.shared, delivery.message) = (shared, try? MQTTMessage(decoding: shared.bytes))
+        }
+        if bytes == 0 { output.backlog = self }
+        count(delivery, 1)
         if isHeld { held.append(delivery) } else { waiting.append(delivery) }
-        // A connection that is not written to gets no ticks.
-        if bytes > 1 << 20 && bytes - delivery.size <= 1 << 20 { session.connection.gateway.markDirty() }
+    }
+
+    /// - Parameter sign: 1 for a message that begins to wait, and -1 for one that no longer does.
+    private func count(_ delivery: Delivery, _ sign: Int) {
+        bytes += sign * delivery.size
+        if delivery.number == 0 { volatileBytes += sign * (delivery.size + 128) }
+        output.waitingForCredit += sign * delivery.charge
+    }
+
+    /// Gives up the live messages, because the node needs their memory. Stored ones are bounded by the store's window.
+    func shed() {
+        let mayDrop = host.broker.configuration.mqtt.dropsOverflow
+        var isLossless = true
+        func dropLive(from queue: inout Ring<Delivery>) {
+            var kept = Ring<Delivery>()
+            while let delivery = queue.popFirst() {
+                guard delivery.number == 0 else {
+                    kept.append(delivery)
+                    continue
+                }
+                count(delivery, -1)
+                dropped += 1
+                if delivery.header.qos != .atMostOnce && !mayDrop { isLossless = false }
+            }
+            queue = kept
+        }
+        let before = dropped
+        dropLive(from: &waiting)
+        dropLive(from: &held)
+        guard !isLossless else { return host.count { $0.overflowed += dropped - before } }
+        session.connection.fail(
+            MQTTError(.quotaExceeded, "the client does not keep up with its messages, and the node needs their memory"))
     }
 
     // MARK: Retained messages
@@ -186,8 +228,7 @@ final class Outbox {
         while let first = waiting.first, canSend(first) {
             guard let isAllowed = session.checksBacklog ? mayRead(first) : true else { return }
             waiting.popFirst()
-            bytes -= first.size
-            lastProgress = host.broker.now
+            count(first, -1)
             if isAllowed { send(first) } else { discard(first) }
         }
         guard waiting.isEmpty else { return }
@@ -272,7 +313,9 @@ final class Outbox {
         // A message that is too large for the client counts as delivered (MQTT-3.1.2-25).
         guard fits(message, header) else { return finish(delivery.number) }
         if session.receiver.topicAliasMaximum > 0 { useAlias(&header, for: message) }
-        output.bytes.writePublish(message, header, session.version)
+        let isLarge = message.bytes.count >= OutgoingBody.least
+        output.bytes.writePublish(message, header, session.version, withPayload: !isLarge)
+        if isLarge { output.write(message.bytes, message.payloadRange) }
         output.didWrite()
         host.count { $0.countDelivery(header, isStored: delivery.number != 0) }
         guard header.qos != .atMostOnce else { return finish(delivery.number) }
@@ -345,16 +388,6 @@ final class Outbox {
             inFlight[id]?.stage = .awaitingPubcomp
             release(id)
         }
-    }
-
-    /// Returns whether the client has a backlog that may have to be given up.
-    func tick(now: Instant) -> Bool {
-        guard bytes > 1 << 20 else { return false }
-        if host.broker.isShortOfMemory && now - lastProgress > Outbox.stallLimit {
-            session.connection.fail(
-                MQTTError(.quotaExceeded, "the client does not take its messages, and the node needs their memory"))
-        }
-        return true
     }
 }
 

@@ -1,0 +1,19 @@
+/// How many unconfirmed messages a publishing link may have, judged by its recent ones.
+struct CreditWindow {
+    /// Enough to keep a queue busy while earlier messages wait for the disks of its replicas.
+    private static let largest = 4_096
+    private static let bytes = 8 << 20
+    private static let smallest = 4
+
+    private var averageSize = 0
+    /// Whether an unconfirmed message has gone to a queue that is too far behind.
+    var isCongested = false
+
+    var size: Int {
+        guard averageSize > CreditWindow.bytes / CreditWindow.largest else { return CreditWindow.largest }
+        return max(CreditWindow.smallest, CreditWindow.bytes / averageSize)
+    }
+
+    @inline(__always)
+    mutating func note(messageSize: Int) { averageSize &+= (messageSize &- averageSize) / 4 }
+}

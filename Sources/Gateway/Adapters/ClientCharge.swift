@@ -1,0 +1,35 @@
+import Primitives
+
+/// What one connection has charged to the ``ClientBudget``, and whether its client reads.
+struct ClientCharge {
+    /// Smaller amounts are neither worth a query of the socket nor a sign of progress, as heartbeats are none.
+    private static let step = 16 << 10
+    /// How long a client may read nothing while the node needs the memory.
+    private static let timeout = Interval.seconds(10)
+
+    private(set) var bytes = 0
+    private(set) var hasUnread = false
+    /// The sum of the changes since the last update.
+    private var drift = 0
+    /// How much of the output the socket had accepted at the last progress, and when that was.
+    private var accepted = 0
+    private var lastProgress = Instant.zero
+
+    @inline(__always)
+    mutating func isOutdated(after change: Int) -> Bool {
+        drift &+= change
+        return drift.magnitude >= ClientCharge.step
+    }
+
+    /// - Parameters:
+    ///   - own: the bytes that are held for this connection alone.
+    ///   - unread: the bytes of its output that wait, including shared ones.
+    mutating func update(own: Int, unread: Int, accepted total: Int, now: Instant) {
+        if !hasUnread || total - accepted >= ClientCharge.step { (accepted, lastProgress) = (total, now) }
+        hasUnread = unread >= ClientCharge.step
+        // A charge keeps the connection among those that are recounted.
+        (bytes, drift) = (own == 0 && hasUnread ? 1 : own, 0)
+    }
+
+    func isStalled(now: Instant) -> Bool { hasUnread && now - lastProgress > ClientCharge.timeout }
+}

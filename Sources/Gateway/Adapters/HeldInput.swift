@@ -1,0 +1,59 @@
+import Primitives
+
+/// The input of one connection that has been read but cannot be executed yet, and the publishes that it waits behind.
+///
+/// A publish waits during an alarm, and for a queue that has stopped answering. The connection is still read then, so
+/// that its acknowledgements, pings and other channels go on, until too much waits.
+package final class HeldInput {
+    /// The limit while the node is short of memory.
+    private static let narrowLimit = 64 << 10
+
+    /// The connection owns this object, and everything that holds it also holds the connection.
+    private unowned(unsafe) let connection: GatewayConnection
+    private(set) var bytes = 0
+    private var holdsReading = false
+    private var waiters: [(isOver: () -> Bool, resume: () -> Void)] = []
+
+    init(_ connection: GatewayConnection) { self.connection = connection }
+
+    /// Counts input that an adapter keeps back, or with a negative count, that it has executed or dropped.
+    package func add(_ count: Int) {
+        guard count != 0 else { return }
+        bytes += count
+        connection.output.noteGrowth(count)
+        let broker = connection.broker
+        let isShort = isWaiting && (broker.clientMemory.isShort || broker.clientBudget.isTight)
+        let isFull = bytes > min(broker.configuration.deferredLimit, isShort ? HeldInput.narrowLimit : .max)
+        guard isFull != holdsReading else { return }
+        holdsReading = isFull
+        if isFull { connection.holdReading() } else { connection.releaseReading() }
+    }
+
+    package var isWaiting: Bool { !waiters.isEmpty }
+
+    /// Calls `resume` in a later turn, after `review` has found `isOver` true.
+    func wait(until isOver: @escaping () -> Bool, _ resume: @escaping () -> Void) {
+        waiters.append((isOver, resume))
+        connection.wake()
+    }
+
+    /// Looks at the waiters again, because an alarm has ended, a queue has caught up or a channel has closed.
+    func review() {
+        guard isWaiting else { return }
+        connection.broker.node.schedule(after: .zero) { [self, connection] in
+            defer { withExtendedLifetime(connection) {} }
+            while let index = waiters.firstIndex(where: { $0.isOver() }) { waiters.remove(at: index).resume() }
+        }
+    }
+
+    /// Whether the client is gone, and its messages are no longer kept until they can be executed. They never were
+    /// confirmed. Keeping them would hold up deliveries, or the connections of the consumers that can end an alarm.
+    var isAbandoned: Bool {
+        guard isWaiting, connection.output.hasLostSocket else { return false }
+        let broker = connection.broker
+        return broker.clientBudget.isTight || broker.connectionCount.isAbove(broker.configuration.connectionLimit / 2)
+            || connection.channels.values.contains { $0.subscriptions.holdsDeliveries }
+    }
+
+    func close() { waiters = [] }
+}

@@ -1,0 +1,123 @@
+package import Primitives
+
+/// A large body on its way into a connection's output. It is copied only if the socket cannot take it at once, and then
+/// once for all receivers.
+package struct OutgoingBody {
+    /// Smaller bodies are copied to the output.
+    package static let least = 256 << 10
+
+    package let bytes: UnsafeRawBufferPointer
+    private let owner: Bytes?
+    private var shared: SharedBody?
+
+    /// - Parameters:
+    ///   - bytes: must stay valid while this value is used.
+    ///   - owner: their memory, if that may be kept.
+    package init(_ bytes: UnsafeRawBufferPointer, owner: Bytes? = nil) { (self.bytes, self.owner) = (bytes, owner) }
+
+    package init(_ shared: SharedBody) {
+        self.init(shared.bytes.withUnsafeBytes { $0 })
+        self.shared = shared
+    }
+
+    package mutating func share(in budget: ClientBudget) -> SharedBody {
+        let body = shared ?? budget.share(bytes, owner: owner)
+        shared = body
+        return body
+    }
+}
+
+/// Hands a connection's output to its transport. The transport copies what it gets, so a large body goes there in
+/// slices, as the socket takes them, and later output waits behind it.
+struct SocketQueue {
+    private struct Segment {
+        var head: Bytes
+        var body: SharedBody?
+        var range = 0..<0
+    }
+
+    /// The high-water mark of a transport that is to hold little, and the size of a slice while memory is tight.
+    private static let narrowSize = 32 << 10
+    private static let sliceSize = 256 << 10
+
+    let transport: any ConnectionTransport
+    private let broker: BrokerLoop
+    private var segments = Ring<Segment>()
+    /// The bytes of all segments, and those of their heads.
+    private var queuedBytes = 0
+    private var headBytes = 0
+    private var isNarrow = false
+
+    init(_ transport: any ConnectionTransport, _ broker: BrokerLoop) {
+        (self.transport, self.broker) = (transport, broker)
+    }
+
+    var isEmpty: Bool { segments.isEmpty }
+    var isWritable: Bool { segments.isEmpty && transport.isWritable }
+    /// The bytes that the socket has not accepted, and those of them that belong to this connection alone.
+    var waitingBytes: Int { transport.waitingBytes + queuedBytes }
+    var ownBytes: Int { transport.waitingBytes + headBytes }
+
+    /// - Parameter ends: see ``ConnectionTransport/write(_:partsEndingAt:)``. Parts do not occur behind large bodies.
+    mutating func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) {
+        guard segments.isEmpty else { return append(Segment(head: Bytes(copying: bytes))) }
+        if ends.isEmpty { transport.write(bytes) } else { transport.write(bytes, partsEndingAt: ends) }
+    }
+
+    mutating func write(_ head: UnsafeRawBufferPointer, _ body: inout OutgoingBody, _ range: Range<Int>) {
+        var (head, range) = (head, range)
+        while !range.isEmpty, segments.isEmpty, mayWrite {
+            range = writeSlice(head, body.bytes, range)
+            head = UnsafeRawBufferPointer(start: nil, count: 0)
+        }
+        guard !range.isEmpty else { return }
+        append(Segment(head: Bytes(copying: head), body: body.share(in: broker.clientBudget), range: range))
+    }
+
+    private mutating func append(_ segment: Segment) {
+        segments.append(segment)
+        queuedBytes += segment.head.count + segment.range.count
+        headBytes += segment.head.count
+    }
+
+    private var mayWrite: Bool { broker.flushing.sliceAllowance > 0 && transport.isWritable }
+
+    /// - Returns: the rest of the range.
+    private mutating func writeSlice(
+        _ head: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer, _ range: Range<Int>
+    ) -> Range<Int> {
+        let slice = range.prefix(broker.clientBudget.isTight ? SocketQueue.narrowSize : SocketQueue.sliceSize)
+        transport.write(head, followedBy: UnsafeRawBufferPointer(rebasing: body[slice]))
+        broker.flushing.sliceAllowance -= slice.count
+        if !isNarrow && slice != range && transport.waitingBytes > 0 { setNarrow(true) }
+        return slice.upperBound..<range.upperBound
+    }
+
+    /// Continues with the waiting segments.
+    ///
+    /// - Returns: whether the socket would take more, but the event loop has written enough in this turn.
+    mutating func drain() -> Bool {
+        while mayWrite, let first = segments.first {
+            let rest = first.head.withUnsafeBytes { head in
+                guard let body = first.body else {
+                    transport.write(head)
+                    return first.range
+                }
+                return body.bytes.withUnsafeBytes { writeSlice(head, $0, first.range) }
+            }
+            queuedBytes -= first.head.count + first.range.count - rest.count
+            headBytes -= first.head.count
+            if rest.isEmpty { segments.popFirst() } else { (segments[0].head, segments[0].range) = (Bytes(), rest) }
+        }
+        return !segments.isEmpty && transport.isWritable
+    }
+
+    /// Makes the transport report early that it is not writable, or restores its usual high-water mark.
+    mutating func setNarrow(_ isNarrow: Bool) {
+        guard isNarrow != self.isNarrow else { return }
+        self.isNarrow = isNarrow
+        transport.setHighWater(isNarrow ? SocketQueue.narrowSize : broker.configuration.outputHighWater)
+    }
+
+    mutating func removeAll() { (segments, queuedBytes, headBytes) = (Ring(), 0, 0) }
+}

@@ -1,0 +1,71 @@
+import Primitives
+
+/// The queues that are too far behind for more messages of one publisher.
+///
+/// That usually passes within milliseconds, so the connection is simply not read. If a queue stays behind, it is
+/// *stalled*: the connection is read again, and only the publisher waits.
+package struct Congestion {
+    fileprivate var queues: [ObjectIdentifier: QueueHandle] = [:]
+    fileprivate var holdsReading = false
+    /// What a client with credit has sent to stalled queues, in bytes.
+    fileprivate var overdraft = 0
+    package fileprivate(set) var hasStalledQueue = false
+    /// The number of messages that went to a queue that was too far behind.
+    package fileprivate(set) var messageCount: UInt64 = 0
+}
+
+extension Publisher {
+    /// Whether the next message has to wait for the end of an alarm, or for a stalled queue. An adapter without credit
+    /// then calls `whenResumed` before it publishes.
+    @inline(__always)
+    package var mustSuspend: Bool { congestion.hasStalledQueue || connection.mustAwaitAlarm }
+
+    /// Calls `done` when the next message may follow, unless the channel has ended by then.
+    package func whenResumed(_ done: @escaping () -> Void) {
+        pace.isSuspended = true
+        connection.awaitAlarm(and: { [self] in !congestion.hasStalledQueue }) { [self, channel] in
+            pace.endSuspension(at: broker.now)
+            if !channel.hasEnded { done() }
+        }
+    }
+
+    /// A message of `size` bytes has gone to a queue that is too far behind.
+    func block(on handle: QueueHandle, size: Int) {
+        congestion.messageCount &+= 1
+        if handle.isStalled && connection.limitsPublishersByCredit { congestion.overdraft += size + 256 }
+        if congestion.queues.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil {
+            handle.waiters.append(self)
+        }
+        updateCongestion()
+    }
+
+    func isBlocked(on handle: QueueHandle) -> Bool { congestion.queues[ObjectIdentifier(handle)] != nil }
+
+    /// The queue has caught up.
+    func unblock(from handle: QueueHandle) {
+        if congestion.queues.removeValue(forKey: ObjectIdentifier(handle)) != nil { updateCongestion() }
+    }
+
+    func endCongestion() {
+        for handle in congestion.queues.values { handle.forgetWaiter(self) }
+        congestion.queues.removeAll()
+        updateCongestion()
+        connection.heldInput.review()
+    }
+
+    func updateCongestion() {
+        let isStalled = congestion.queues.values.contains(where: \.isStalled)
+        if !isStalled { congestion.overdraft = 0 }
+        let holdsReading =
+            congestion.overdraft > GatewayConnection.creditAllowance
+            || congestion.queues.values.contains { !$0.isStalled }
+        if holdsReading != congestion.holdsReading {
+            congestion.holdsReading = holdsReading
+            if holdsReading { connection.holdReading() } else { connection.releaseReading() }
+        }
+        guard isStalled != congestion.hasStalledQueue else { return }
+        congestion.hasStalledQueue = isStalled
+        if connection.limitsPublishersByCredit { channel.adapter?.congestionChanged() }
+        if !isStalled { connection.heldInput.review() }
+    }
+}

@@ -1,0 +1,127 @@
+package import Primitives
+
+/// Messages for one client that exist only in this node's memory, and that its adapter may give up.
+package protocol VolatileBacklog: AnyObject {
+    var volatileBytes: Int { get }
+    /// Drops the messages, or closes the connection if the client must not miss them unnoticed.
+    func shed()
+}
+
+/// One event loop's view of the bytes that the node holds for its clients, in all protocols: unread output, messages
+/// that wait for credit or for an acknowledgement, and input that waits behind a publish.
+///
+/// From half of the budget on, each connection gets less room. Beyond the budget, deliveries to slow clients return to
+/// their queues, and the largest volatile backlogs are given up. Only during a memory alarm is a client closed for
+/// what is already in its output.
+package final class ClientBudget {
+    private let memory: ClientMemory
+    private let limit: Int
+    private let loops: Int
+    /// The connections that have something charged, by ID.
+    private var holders: [UInt64: GatewayConnection] = [:]
+    /// The newest shared body of each fingerprint. A body removes itself when its last receiver has it.
+    private var bodies: [SharedBody.Fingerprint: Unmanaged<SharedBody>] = [:]
+    /// The growth since volatile backlogs were last looked at.
+    private var growth = 0
+
+    init(_ memory: ClientMemory, _ configuration: BrokerConfiguration) {
+        (self.memory, limit, loops) = (memory, configuration.resourceLimits.clients, max(1, configuration.eventLoops))
+    }
+
+    package var isTight: Bool { memory.heldBytes > limit / 2 }
+    package var isExhausted: Bool { memory.heldBytes > limit }
+
+    fileprivate func charge(_ change: Int) {
+        memory.addHeldBytes(change)
+        growth += max(0, change)
+    }
+
+    /// Replaces a connection's charge.
+    func charge(_ connection: GatewayConnection, from old: Int, to new: Int) {
+        charge(new - old)
+        if (old == 0) != (new == 0) { holders[connection.id] = new == 0 ? nil : connection }
+    }
+
+    /// Returns one copy of a body for all receivers that wait for the same bytes.
+    ///
+    /// - Parameter owner: the memory of `bytes`, if it may be kept instead of a copy.
+    func share(_ bytes: UnsafeRawBufferPointer, owner: Bytes?) -> SharedBody {
+        let fingerprint = SharedBody.Fingerprint(bytes)
+        if let known = bodies[fingerprint]?.takeUnretainedValue(), known.equals(bytes) { return known }
+        let kept = owner.flatMap { $0.heldByteCount <= 2 * $0.count ? $0 : nil } ?? Bytes(copying: bytes)
+        let body = SharedBody(kept, fingerprint, self)
+        bodies[fingerprint] = .passUnretained(body)
+        return body
+    }
+
+    package func share(_ bytes: Bytes) -> SharedBody { bytes.withUnsafeBytes { share($0, owner: bytes) } }
+
+    fileprivate func remove(_ body: SharedBody) {
+        charge(-body.bytes.count)
+        guard bodies[body.fingerprint]?.toOpaque() == Unmanaged.passUnretained(body).toOpaque() else { return }
+        bodies[body.fingerprint] = nil
+    }
+
+    /// A socket does not report that it has taken some of its output, so the charges are renewed regularly.
+    func recount() {
+        for connection in holders.values.sorted(by: { $0.id < $1.id }) { connection.output.updateCharge() }
+    }
+
+    /// Gives up the largest volatile backlogs, if the budget is exhausted and they have a large part in that.
+    func shedIfExhausted() {
+        guard growth > limit / 64, isExhausted else { return }
+        growth = 0
+        let backlogs = holders.values.compactMap { connection in
+            connection.output.backlog.map { (size: $0.volatileBytes, id: connection.id, backlog: $0) }
+        }
+        var total = backlogs.reduce(0) { $0 + $1.size }
+        for largest in backlogs.sorted(by: { ($0.size, $0.id) > ($1.size, $1.id) }) {
+            guard total > limit / 2 / loops, memory.heldBytes > limit / 4 * 3 else { return }
+            total -= largest.size
+            largest.backlog.shed()
+        }
+    }
+}
+
+/// Bytes that several receivers wait for. They are charged once, for as long as this object exists.
+package final class SharedBody {
+    /// Tells most different bodies apart without reading all of them.
+    fileprivate struct Fingerprint: Hashable {
+        private static let sampleSize = 256
+        private let count: Int
+        private var checksum: UInt32 = 0
+
+        init(_ bytes: UnsafeRawBufferPointer) {
+            count = bytes.count
+            for start in [0, count / 2, max(0, count - Fingerprint.sampleSize)] {
+                let sample = bytes[start...].prefix(Fingerprint.sampleSize)
+                checksum = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: sample), seed: checksum)
+            }
+        }
+    }
+
+    package let bytes: Bytes
+    fileprivate let fingerprint: Fingerprint
+    private let budget: ClientBudget
+
+    fileprivate init(_ bytes: Bytes, _ fingerprint: Fingerprint, _ budget: ClientBudget) {
+        (self.bytes, self.fingerprint, self.budget) = (bytes, fingerprint, budget)
+        budget.charge(bytes.count)
+    }
+
+    deinit { budget.remove(self) }
+
+    fileprivate func equals(_ other: UnsafeRawBufferPointer) -> Bool {
+        bytes.withUnsafeBytes { own in
+            guard own.baseAddress != other.baseAddress else { return true }
+            let words = own.count / 8
+            var difference: UInt64 = 0
+            for index in 0..<words {
+                difference |=
+                    own.loadUnaligned(fromByteOffset: index &* 8, as: UInt64.self)
+                    ^ other.loadUnaligned(fromByteOffset: index &* 8, as: UInt64.self)
+            }
+            return difference == 0 && own[(words * 8)...].elementsEqual(other[(words * 8)...])
+        }
+    }
+}

@@ -1,0 +1,300 @@
+"""Slow clients and waiting publishers take bounded memory and hold nobody up, in every protocol."""
+import contextlib
+import os
+import socket
+import time
+
+import pika
+import pytest
+from conftest import Management
+from protocols import PROTOCOLS, Ended, is_silent, publish
+from peers import wait_for
+from single import free_port
+
+pytest_plugins = ["protocols"]
+wait = Management.wait
+MIB = 1 << 20
+LIMIT = "vm_memory_high_watermark.absolute=256MiB"
+PERSISTENT = pika.BasicProperties(delivery_mode=2)
+plain_sockets = pytest.mark.parametrize(
+    "protocol", [each for each in PROTOCOLS if not each.subprotocol], ids=lambda each: each.name)
+
+
+@pytest.fixture
+def serve(node, protocol):
+    def start(*settings):
+        port = free_port()
+        server = node(*protocol.listener(port), *settings)
+        server.port = port
+        return server
+
+    return start
+
+
+def declare(server, protocol, queue, key=None):
+    assert server.put(f"queues/%2F/{queue}", protocol.queue)[0] == 201
+    assert server.ask("POST", f"bindings/%2F/e/amq.topic/q/{queue}", {"routing_key": key or queue})[0] == 201
+
+
+def peak(server):
+    with open(f"/proc/{server.process.pid}/status") as status:
+        return next(int(line.split()[1]) << 10 for line in status if line.startswith("VmHWM"))
+
+
+def resident(server):
+    with open(f"/proc/{server.process.pid}/status") as status:
+        return next(int(line.split()[1]) << 10 for line in status if line.startswith("RssAnon"))
+
+
+def stalled_readers(server, dial, protocol, count, key):
+    """Clients that each get all messages with a routing key, and have so small a socket that little leaves the node."""
+    if protocol.is_stream:
+        declare(server, protocol, key)
+    readers = []
+    for number in range(count):
+        reader = dial(server.port).log_in()
+        reader.stream.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
+        if protocol.is_mqtt:
+            reader.acknowledges = True
+            assert reader.wire.try_subscribe(key) == [1]
+        elif protocol.is_stream:
+            reader.subscribe(key)
+        else:
+            declare(server, protocol, f"{key}-{number}", key)
+            reader.subscribe(f"{key}-{number}")
+        readers.append(reader)
+    return readers
+
+
+def broadcast(server, key, *bodies):
+    with server.connect() as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for body in bodies:
+            channel.basic_publish("amq.topic", key, body, PERSISTENT)
+
+
+@plain_sockets
+def test_a_large_body_is_kept_once_for_all_slow_receivers(serve, dial, protocol):
+    server, body = serve(LIMIT), os.urandom(8 * MIB)
+    readers = stalled_readers(server, dial, protocol, 30, "all")
+    before = resident(server)
+    broadcast(server, "all", body)
+    # The first byte shows that the node has begun to send.
+    for reader in readers[:1 if protocol.is_stream else None]:
+        assert reader.stream.recv(1, socket.MSG_PEEK)
+    wait(lambda: resident(server) - before < 120 * MIB)
+    assert all(reader.receive().body == body for reader in readers[::6])
+
+
+@pytest.mark.long
+@plain_sockets
+@pytest.mark.parametrize("size", [1000, 300_000])
+def test_stalled_receivers_leave_a_node_within_its_limit(serve, dial, protocol, size):
+    """With `-s`, it also prints the rate of a healthy client before and beside them."""
+    server = serve(LIMIT)
+    declare(server, protocol, "healthy")
+    healthy = dial(server.port).log_in()
+    healthy.subscribe("healthy", prefetch=100)
+
+    def rate():
+        began = time.monotonic()
+        for _ in range(40):
+            publish(healthy, "healthy", *(os.urandom(100) for _ in range(100)))
+            for _ in range(100):
+                healthy.acknowledge(healthy.receive())
+        return 4000 / (time.monotonic() - began)
+
+    alone = rate()
+    stalled_readers(server, dial, protocol, 100, "all")
+    broadcast(server, "all", *(os.urandom(size) for _ in range(8_000_000 // size)))
+    wait(lambda: server.get("health/checks/alarms")[0] == 200)
+    print(f"\n{protocol.name}, {size} bytes: {rate() / alone:.2f} of the rate, peak {peak(server) // MIB} MiB")
+    assert peak(server) < 384 * MIB
+
+
+@pytest.fixture
+def alarmed(serve, protocol, dial, tmp_path):
+    """A node with a disk alarm, whose queue `q` has the messages 0 to 2 from before it."""
+    same = f"data_dir={tmp_path / 'kept'}", f"cluster_formation.classic_config.nodes.1=warren@127.0.0.1:{free_port()}"
+    server = serve(*same)
+    declare(server, protocol, "q")
+    client = dial(server.port).log_in()
+    if protocol.is_mqtt:
+        client.declare("q")
+    publish(client, "q", b"0", b"1", b"2")
+    client.stream.close()
+    server.stop()
+    server = serve(*same, "disk_free_limit.absolute=1PB")
+    wait(lambda: server.get("health/checks/alarms")[0] == 503)
+    return server
+
+
+def test_an_alarm_stores_nothing_of_short_connections(alarmed, dial):
+    for _ in range(3):
+        client = dial(alarmed.port).log_in()
+        client.send("q", b"during")
+        assert is_silent(client, client.await_confirms, 0.1)
+        client.stream.close()
+    assert alarmed.get("queues/%2F/q")[1]["messages"] == 3
+
+
+@pytest.mark.parametrize(
+    "protocol", [each for each in PROTOCOLS if each.name in ("amqp10", "stomp", "mqtt")], ids=lambda each: each.name)
+def test_a_consumer_that_has_published_goes_on_during_an_alarm(alarmed, dial):
+    client = dial(alarmed.port).log_in()
+    client.subscribe("q", prefetch=1)
+    client.send("q", b"status")
+    for body in (b"0", b"1", b"2"):
+        delivery = client.receive()
+        assert delivery.body == body
+        client.acknowledge(delivery)
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
+def test_other_channels_go_on_during_an_alarm(alarmed):
+    connection = alarmed.connect()
+    publisher, consumer = connection.channel(), connection.channel()
+    publisher.basic_publish("", "q", b"status")
+    consumer.basic_qos(prefetch_count=1)
+    for body, (method, _, received) in zip((b"0", b"1", b"2"), consumer.consume("q", inactivity_timeout=10)):
+        assert received == body
+        consumer.basic_ack(method.delivery_tag)
+    assert consumer.queue_declare("q", passive=True).method.message_count == 0
+
+
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_stream], ids=lambda each: each.name)
+def test_a_stream_reader_gets_credit_during_an_alarm(alarmed, dial):
+    client = dial(alarmed.port).log_in()
+    assert client.wire.subscribe(1, "q", credit=0) == 1
+    client.send("q", b"status")
+    client.wire.credit(1, 10)
+    assert [client.receive().body for _ in range(3)] == [b"0", b"1", b"2"]
+
+
+@plain_sockets
+def test_slow_senders_of_large_messages_hold_nobody_up(serve, dial, protocol):
+    server = serve(LIMIT, "stream.frame_max=16777216")
+    declare(server, protocol, "q")
+
+    class Interrupted(Exception):
+        pass
+
+    class Throttle:
+        """Passes on the first 300 KB."""
+
+        def __init__(self, stream):
+            self.stream, self.left = stream, 300_000
+
+        def __getattr__(self, name):
+            return getattr(self.stream, name)
+
+        def sendall(self, data):
+            self.stream.sendall(data[:self.left])
+            self.left -= len(data)
+            if self.left <= 0:
+                raise Interrupted
+
+    slow = [dial(server.port).stream for _ in range(16)]
+    for stream in slow:
+        with contextlib.suppress(Interrupted, Ended):
+            throttled = Throttle(stream)
+            client = protocol.client(throttled, None) if protocol.is_mqtt else protocol.client(throttled)
+            client.log_in().send("q", bytes(15 * MIB))
+    healthy = dial(server.port).log_in()
+    # The node admits a body that has no room only after 30 s.
+    healthy.stream.settimeout(15)
+    publish(healthy, "q", os.urandom(8 * MIB))
+
+
+@pytest.fixture
+def stalled_queue(warren_cluster, protocol):
+    """Returns a port of a cluster in which the queue `healthy` works, and the only replica of `slow` does not run."""
+    cluster = warren_cluster(3)
+    first, last, port = cluster[0], cluster[2], free_port()
+    first.kill()
+    first.command += [part for setting in protocol.listener(port) for part in ("--set", setting)]
+    first.start()
+    alone = {"x-quorum-initial-group-size": 1, "x-queue-leader-locator": "client-local"}
+    for node, queue in ((first, "healthy"), (last, "slow")):
+        node.declare(queue, {"x-queue-type": "quorum"} | alone)
+        node.require("POST", f"bindings/%2F/e/amq.topic/q/{queue}", {"routing_key": queue})
+    wait_for(lambda: len(first.get("exchanges/%2F/amq.topic/bindings/source")) == 2)
+    first.port, first.stall = port, last.kill
+    return first
+
+
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
+@pytest.mark.parametrize(("size", "count"), [
+    pytest.param(100, 4000, marks=pytest.mark.long), (64 << 10, 130), pytest.param(MIB, 12, marks=pytest.mark.long)])
+def test_a_stalled_queue_delays_only_its_own_links(stalled_queue, dial, size, count):
+    busy, other = dial(stalled_queue.port).log_in(), dial(stalled_queue.port).log_in()
+    for client in (busy, other):
+        publish(client, "slow", b"first")
+    stalled_queue.stall()
+    for client, bodies in ((busy, [bytes(size)] * count), (other, [b"short"])):
+        for body in bodies:
+            client.send("slow", body)
+        client.waiting.clear()
+        client.awaited.clear()
+        for _ in range(3):
+            publish(client, "healthy", b"x")
+
+
+@pytest.mark.parametrize(
+    "protocol", [each for each in PROTOCOLS if each.name in ("stomp", "mqtt")], ids=lambda each: each.name)
+def test_a_stalled_queue_delays_no_acknowledgement(stalled_queue, dial):
+    client = dial(stalled_queue.port).log_in()
+    client.subscribe("healthy", prefetch=1)
+    publish(client, "slow", b"first")
+    stalled_queue.stall()
+    for _ in range(132):
+        client.send("slow", bytes(64 << 10))
+    stalled_queue.publish("healthy", [b"0", b"1", b"2"], "amq.topic", delivery_mode=2)
+    for body in (b"0", b"1", b"2"):
+        delivery = client.receive()
+        assert delivery.body == body
+        client.acknowledge(delivery)
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
+def test_a_stalled_queue_delays_no_other_channel(stalled_queue):
+    connection = stalled_queue.connect()
+    slow, healthy = connection.channel(), connection.channel()
+    healthy.confirm_delivery()
+    stalled_queue.stall()
+    for _ in range(132):
+        slow.basic_publish("", "slow", bytes(64 << 10))
+    for _ in range(3):
+        healthy.basic_publish("", "healthy", b"x")
+    assert stalled_queue.depth("healthy") == 3
+
+
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)
+@pytest.mark.parametrize(("limit", "count"), [(128, 30_000), pytest.param(256, 400_000, marks=pytest.mark.long)])
+def test_the_largest_backlogs_of_clean_sessions_are_given_up(serve, dial, limit, count):
+    server = serve(f"vm_memory_high_watermark.absolute={limit}MiB")
+    slow = [dial(server.port).log_in() for _ in range(30)]
+    for client in slow:
+        assert client.wire.try_subscribe("t") == [1]
+    publisher = dial(server.port).log_in()
+    for _ in range(count // 1000):
+        publish(publisher, "t", *[b"xy"] * 1000)
+    assert "the node needs their memory" in server.text() and "memory alarm" not in server.text()
+    assert peak(server) < limit * MIB
+
+
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
+def test_sessions_with_closed_windows_keep_one_copy_of_a_message(serve, dial):
+    server = serve(LIMIT)
+    assert server.put("queues/%2F/log", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
+    client = dial(server.port).log_in()
+    wire, sessions = client.wire, []
+    for _ in range(32):
+        sessions.append(wire.begin(window=1))
+        sessions[-1].receiver("/queues/log", credit=1)
+    before = resident(server)
+    publish(dial(server.port).log_in(), "log", os.urandom(15_000_000))
+    wire.expect("transfer")
+    wait(lambda: resident(server) - before < 150 * MIB)
+    assert peak(server) < 384 * MIB
