@@ -2,6 +2,7 @@
 import time
 
 import pytest
+from single import free_port
 
 
 @pytest.mark.parametrize("setting, reason, resource", [
@@ -9,14 +10,20 @@ import pytest
     ("vm_memory_high_watermark.absolute=1MiB", "low on memory", "memory"),
 ])
 def test_an_alarm_blocks_publishers_and_nobody_else(node, setting, reason, resource):
-    server = node(setting)
+    # Both nodes have the same data directory.
+    member = f"cluster_formation.classic_config.nodes.1=warren@127.0.0.1:{free_port()}"
+    before = node(member)
+    channel = before.connect().channel()
+    channel.confirm_delivery()
+    channel.queue_declare("q", durable=True)
+    channel.basic_publish("", "q", b"one")
+    before.stop()
+    server = node(member, setting)
     publisher, consumer = server.connect(), server.connect()
     reasons = []
     publisher.add_on_connection_blocked_callback(lambda _, frame: reasons.append(frame.method.reason))
     channel = publisher.channel()
-    channel.queue_declare("q", durable=True)
-    # The first one goes through, and shows that the connection publishes.
-    channel.basic_publish("", "q", b"one")
+    channel.basic_publish("", "q", b"blocked")
     deadline = time.monotonic() + 10
     while not reasons and time.monotonic() < deadline:
         publisher.process_data_events(0.1)
@@ -26,7 +33,7 @@ def test_an_alarm_blocks_publishers_and_nobody_else(node, setting, reason, resou
     method, _, body = other.basic_get("q")
     assert body == b"one"
     other.basic_ack(method.delivery_tag)
-    other.queue_purge("q")
+    assert other.queue_purge("q").method.message_count == 0
     assert other.queue_declare("q", durable=True, passive=True).method.message_count == 0
     other.queue_delete("q")
 

@@ -97,6 +97,11 @@ def test_mqtt_js_exchanges_messages(site, scheme, version, qos):
     assert report == {"errors": [], "acknowledged": 100, "received": list(range(100))}
 
 
+def test_a_burst_of_mqtt_js_may_exceed_the_receive_maximum(site):
+    report = run_mqtt_js(f"mqtt://127.0.0.1:{site.cluster[0].mqtt}", site.user, V5, 1, 5_000)
+    assert report == {"errors": [], "acknowledged": 5_000, "received": list(range(5_000))}
+
+
 # Other clients
 
 @pytest.mark.parametrize("is_persistent", [False, True], ids=["clean", "persistent"])
