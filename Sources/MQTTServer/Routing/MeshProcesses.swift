@@ -52,9 +52,9 @@ final class MeshProcesses {
     }
 
     func forget(_ session: MQTTSession) {
-        for node in processes.filter({ $0.value.unannounced.contains(session.id) }).keys {
-            processes[node]?.unannounced.remove(session.id)
-        }
+        // A filtered copy of the dictionary would share the sets, and each removal would then copy one.
+        let nodes = Array(processes.keys)
+        for node in nodes { processes[node]?.unannounced.remove(session.id) }
     }
 
     /// A frame has arrived.

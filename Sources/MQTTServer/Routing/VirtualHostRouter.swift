@@ -89,7 +89,9 @@ final class VirtualHostRouter {
     ///
     /// - Parameter connections: nil for all.
     func closeReliableSubscribers(among connections: Set<UInt64>?) {
-        for session in sessionsInOrder where connections?.contains(session.id) != false && session.needsReliableMesh {
+        // The newest go first, because they are at the ends of their filters' lists of subscribers.
+        for session in sessionsInOrder.reversed()
+        where connections?.contains(session.id) != false && session.needsReliableMesh {
             closeAfterGap(session)
         }
     }
