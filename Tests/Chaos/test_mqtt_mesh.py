@@ -138,3 +138,17 @@ def test_a_subscription_that_skipped_a_running_node_is_ended(connect):
     finally:
         run("Cluster/node", 1, "resume")
     assert subscriber.ending() == 0x80
+
+
+@pytest.mark.long
+def test_subscribers_are_disconnected_when_a_node_stays_silent(connect):
+    subscriber = connect(2).subscribe("silent")
+    subscriber.stream.settimeout(40)
+    run("Cluster/node", 1, "pause")
+    try:
+        assert subscriber.ending() == 0x80
+        successor = connect(2).subscribe("silent")
+        publish_all(connect(3), "silent")
+        assert successor.payloads(len(BODIES)) == BODIES
+    finally:
+        run("Cluster/node", 1, "resume")

@@ -312,7 +312,7 @@ final class Mesh {
             peers.insert(peer, at: position)
             beginStream(to: peer)
             peer.isReachable = isResponsive(peer)
-            if !peer.isReachable { lastLoss = broker.now }
+            noteReachability(of: peer)
             nextRenewal = .zero
         }
     }
@@ -369,8 +369,13 @@ final class Mesh {
         let isReachable = isResponsive(peer) || peer.isReachable && !maySkip(peer)
         guard isReachable != peer.isReachable else { return }
         peer.isReachable = isReachable
-        if !isReachable { lastLoss = broker.now }
+        noteReachability(of: peer)
         markDirty()
+    }
+
+    private func noteReachability(of peer: MeshPeer) {
+        if !peer.isReachable { lastLoss = broker.now }
+        peer.givenUpAt = peer.isReachable ? nil : broker.now + MeshProcesses.patience
     }
 
     /// A node has come up or gone down, or its link has been reset.
@@ -392,6 +397,9 @@ final class Mesh {
         for peer in peers {
             if isProbeDue(peer) { probe(peer) }
             review(peer)
+            guard let due = peer.givenUpAt, due <= broker.now else { continue }
+            peer.givenUpAt = nil
+            if peer.gateway.node != broker.gateway.node { processes.giveUp(on: peer.gateway.node) }
         }
         if isRenewalDue { markDirty() }
         reviewHolds()
@@ -402,7 +410,7 @@ final class Mesh {
         let quiet = broker.now - max(peer.lastProgress, peer.lastProbe)
         guard !broker.node.isUp(peer.gateway.node) else { return peer.isAwaited && quiet >= Mesh.probeInterval }
         let isLongGone = !peer.isReachable && lastLoss.map { broker.now - $0 > Mesh.stallLimit } == true
-        return relay.isEnabled && !processes.hasEnded(peer.gateway.node)
+        return relay.isEnabled && processes.mayBeRunning(peer.gateway.node)
             && quiet >= (isLongGone ? Mesh.searchInterval : Mesh.probeInterval)
     }
 

@@ -35,6 +35,8 @@ final class MeshPeer {
     var lastProbe = Instant.zero
     /// When a frame last arrived although its node counted as down, usually through a relay.
     var heardWhileDownAt: Instant?
+    /// When it will have been unreachable for `MeshProcesses.patience`. Nil while it is reachable, and after that time.
+    var givenUpAt: Instant?
     var lease: MeshLease
 
     // MARK: The outgoing stream

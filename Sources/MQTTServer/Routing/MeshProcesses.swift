@@ -25,6 +25,9 @@ final class MeshProcesses {
         var hasEnded = false
         /// The first later process that the metadata has shown.
         var registered: Incarnation?
+        /// The last such process, and the time until which it may stay unheard. The time is nil once it has passed.
+        var newest: Incarnation?
+        var newestIsDueAt: Instant?
         /// Whether this node has been paused or in a minority since the end, and may have overlooked a later process.
         var mayHaveOverlooked = false
         /// Until then, frames with a lower incarnation come from its predecessor.
@@ -33,6 +36,8 @@ final class MeshProcesses {
         var unannounced: Set<UInt64> = []
     }
 
+    /// How long a process may stay unheard before its report of a gap is no longer waited for.
+    static let patience = Interval.seconds(10)
     /// How long after a restart a relay may still deliver frames of the previous process.
     private static let relayDelay = Interval.seconds(5)
 
@@ -45,6 +50,15 @@ final class MeshProcesses {
     func incarnation(of node: NodeID) -> Incarnation? { processes[node]?.incarnation }
 
     func hasEnded(_ node: NodeID) -> Bool { processes[node]?.hasEnded ?? false }
+
+    /// False if the node's process has ended, and the metadata shows no later one.
+    func mayBeRunning(_ node: NodeID) -> Bool { !hasEnded(node) || processes[node]?.registered != nil }
+
+    /// A gateway of this node has been unreachable for `patience`, and may never report what it has skipped.
+    func giveUp(on node: NodeID) {
+        guard !hasEnded(node), incarnation(of: node) != nil || router.voters.contains(node) else { return }
+        disconnect(nil)
+    }
 
     /// A subscription has been confirmed although this node may not know it.
     func skipped(_ node: NodeID, for session: MQTTSession) {
@@ -88,9 +102,16 @@ final class MeshProcesses {
         var process = processes[node] ?? Process()
         if let known = process.incarnation, let latest = broker.node.topology.incarnation(of: node), latest > known {
             process.registered = process.registered ?? latest
+            if process.newest != latest {
+                process.newest = latest
+                process.newestIsDueAt = process.newestIsDueAt ?? broker.now + MeshProcesses.patience
+            }
         }
         if !broker.node.hasEnded(node) { process.canEnd = true }
+        let isOverdue = process.newestIsDueAt.map { $0 <= broker.now } ?? false
+        if isOverdue { process.newestIsDueAt = nil }
         processes[node] = process
+        if isOverdue { disconnect(nil) }
         if broker.node.hasEnded(node) && process.canEnd && !process.hasEnded { end(node) }
     }
 
@@ -101,8 +122,11 @@ final class MeshProcesses {
 
     /// A node has left the cluster.
     func remove(_ node: NodeID) {
-        if !hasEnded(node) { end(node) }
+        let process = processes[node] ?? Process()
+        if !process.hasEnded { end(node) }
         processes[node] = nil
+        // A later process that was never heard may have acknowledged messages.
+        if process.registered != nil || process.mayHaveOverlooked { disconnect(nil) }
     }
 
     private func end(_ node: NodeID) {
