@@ -18,6 +18,8 @@ final class MQTTSession {
         let isBridge: Bool
     }
 
+    private static let removalsPerTurn = 2_048
+
     /// The number of its connection.
     let id: UInt64
     let clientID: Bytes
@@ -318,9 +320,18 @@ final class MQTTSession {
                     connection: id, expiry: finalExpiry, publishesWill: publishesWill && mayPublishWill,
                     sentThrough: deliveries?.sentThrough ?? 0))
         }
-        for filter in subscriptions.keys.sorted(by: { $0.precedes($1) }) { set(nil, for: filter) }
+        removeSubscriptions()
         host.remove(self)
         deliveries.take()?.end()
         inbound = nil
+    }
+
+    /// Many subscriptions take several turns. Messages that match the remaining ones find the connection closed.
+    private func removeSubscriptions() {
+        let filters: [Bytes] = subscriptions.keys.prefix(MQTTSession.removalsPerTurn).sorted { $0.precedes($1) }
+        for filter in filters { set(nil, for: filter) }
+        host.router.turns.charge(Turns.filterChange * filters.count)
+        guard !subscriptions.isEmpty else { return }
+        host.router.turns.wait { [self] in removeSubscriptions() }
     }
 }

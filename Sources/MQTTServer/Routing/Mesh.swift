@@ -280,6 +280,7 @@ final class Mesh {
         case .interest(let vhost, let filter, let interest):
             let host = router.host(vhost)
             host.interests.set(interest, in: filter, of: peer)
+            router.turns.charge(Turns.filterChange)
             peer.hasSubscribed = true
             // The subscriber reads the retained messages next, and has not been forwarded those that are on their way.
             if !interest.isEmpty { hold(for: host.store, host.store.lastRetained) }

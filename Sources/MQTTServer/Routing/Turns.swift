@@ -8,6 +8,8 @@ import Primitives
 final class Turns {
     /// One unit is a delivery of a small message, so a turn takes about ten milliseconds.
     private static let limit = 65_536
+    /// The work of adding or removing a filter.
+    static let filterChange = 16
     /// The time in which the event loop polls its sockets.
     private static let pause = Interval.microseconds(200)
     /// The time between two checks of waiters that could not continue.
