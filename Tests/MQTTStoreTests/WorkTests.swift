@@ -31,6 +31,26 @@ import Testing
         #expect(store.summary.messageBytes == 0)
     }
 
+    @Test func anEndedSessionLosesManySubscriptionsInSteps() throws {
+        let store = TestStore(rules: .second(workPerStep: 20_000))
+        store.connect("a", 1, to: subscription("$share/g/s"))
+        store.send(.subscribe(connection: 1, (0..<4_200).map { subscription("t\($0)") }))
+        store.connect("b", 2, to: subscription("t999"))
+        store.send(.discard(clientID: Bytes("a"), stamp: nil))
+        #expect(store.machine.work < 30_000 && store.summary.subscriptions > 2_000 && store.summary.shared.isEmpty)
+
+        var (copy, effects) = (try StoreMachine(snapshot: store.machine.snapshot), [StoreEffect]())
+        #expect(copy.room == store.machine.room)
+        // The ended session still has this filter in the index, and must not count as a full one.
+        #expect(store.publish(message("t999", "x")) == .done)
+        copy.apply(store.log[store.log.count - 1], into: &effects)
+        #expect(effects == store.effects && copy.snapshot == store.machine.snapshot)
+
+        store.finishJobs()
+        #expect(store.summary.subscriptions == 1 && store.machine.queues.index.interests.count == 1)
+        #expect(store.queued("b") == "x")
+    }
+
     @Test func theExpirySweepTakesSteps() {
         for number: UInt64 in 1...60 {
             store.connect("c\(number)", number, to: subscription(number == 1 ? "$share/g/t" : number == 2 ? "t" : "u"))

@@ -36,11 +36,12 @@ package struct SessionQueues: Sendable {
     var abandoned: [UInt64] = []
     /// The sessions of lost nodes that may still hold messages of shared subscriptions.
     var returning = Ring<UInt64>()
+    var retired = RetiredSubscriptions()
 
     /// The rows of all queues.
     var rows: Int { sessions.rows + sharedBacklog }
     /// Whether `cleanUp` has something to do.
-    var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty }
+    var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty || !retired.isEmpty }
 
     /// Adds work that version 1 does not count. Its count decides how many sessions an entry ends, and must not change.
     mutating func charge(_ added: Int) {
@@ -58,6 +59,13 @@ package struct SessionQueues: Sendable {
             work += StoreWork.delivery
             messages.release(message)
             if abandoned.isEmpty { abandoned = [] }
+        }
+        while work < limit, let part = retired.take(atMost: (limit - work) / StoreWork.topic + 1) {
+            work += StoreWork.topic * part.filters.count + StoreWork.scan(part.compared)
+            for filter in part.filters {
+                count(filter, by: -1)
+                note(index.set(nil, for: filter, of: part.session))
+            }
         }
     }
 
@@ -124,6 +132,7 @@ package struct SessionQueues: Sendable {
     ) -> (recipients: Int, full: Int) {
         var (recipients, filters) = index.recipients(of: topic, isKept: message.isKeptForSessions, from: publisher)
         if !message.isKeptForSessions { filters.removeAll { !hasConnectedMember($0) } }
+        if !retired.isEmpty { recipients.removeAll { retired.contains($0.session) } }
         let count = recipients.count + filters.count
         work += count
         charge((StoreWork.delivery - 1) * count)
@@ -212,6 +221,27 @@ package struct SessionQueues: Sendable {
         }
     }
 
+    /// Enters what `RetiredSubscriptions.encode` has written. The sessions must have been restored.
+    mutating func restoreRetired(_ reader: inout ByteReader) throws(DecodingFailure) {
+        for _ in 0..<(try reader.count()) {
+            let number: UInt64 = try reader.number()
+            guard number <= sessions.lastNumber, sessions[number] == nil, !retired.contains(number) else {
+                throw .invalid("ended session")
+            }
+            var subscriptions: [Bytes: MQTTSubscription] = [:]
+            for subscription in try reader.subscriptions() {
+                guard !subscription.isShared, subscriptions[subscription.filter] == nil else {
+                    throw .invalid("subscription of an ended session")
+                }
+                subscriptions[subscription.filter] = subscription
+                count(subscription.filter, by: 1)
+                _ = index.set(subscription, for: subscription.filter, of: number)
+            }
+            retired.add(subscriptions, of: number)
+        }
+        guard !retired.isEmpty else { throw .invalid("bytes after the snapshot") }
+    }
+
     mutating func unsubscribe(_ filter: Bytes, for number: UInt64) {
         guard sessions.update(number, { $0.subscriptions.removeValue(forKey: filter) != nil }) == true else { return }
         count(filter, by: -1)
@@ -229,10 +259,17 @@ package struct SessionQueues: Sendable {
     /// Removes an offline session with all that it holds.
     mutating func remove(_ number: UInt64) {
         returnBorrowed(of: number)
-        for subscription in sessions[number]?.sortedSubscriptions ?? [] {
-            unsubscribe(subscription.filter, for: number)
+        let total: Int = sessions.read(number) { $0.subscriptions.count } ?? 0
+        if rules.isSecond && total > RetiredSubscriptions.threshold {
+            charge(StoreWork.scan(total))
+            for filter in sharedFilters(of: number) { unsubscribe(filter, for: number) }
+        } else {
+            for subscription in sessions[number]?.sortedSubscriptions ?? [] {
+                unsubscribe(subscription.filter, for: number)
+            }
         }
         guard let session = sessions.remove(number) else { return }
+        retired.add(session.subscriptions, of: number)
         for delivery in session.queue.first..<session.queue.next {
             if let item = session.queue[delivery], item.state == .waiting { abandon(item.message) }
         }

@@ -31,6 +31,7 @@ extension StoreMachine {
         writer.put(queues.abandoned) { $0.put($1) }
         writer.put(Array(queues.returning)) { $0.put($1) }
         sweep.encodePosition(into: &writer)
+        if !queues.retired.isEmpty { queues.retired.encode(into: &writer) }
     }
 
     /// Version 1 orders them by topic. Version 2 orders them by ID, for which the topics need not be in memory at once.
@@ -82,6 +83,7 @@ extension StoreMachine {
             for id in queues.abandoned { try queues.messages.restoreReference(to: id) }
             for number in try reader.numbers() { queues.returning.append(number) }
             try sweep.decodePosition(&reader)
+            if !reader.isAtEnd { try queues.restoreRetired(&reader) }
         }
         try queues.messages.finishDecoding()
         guard reader.isAtEnd else { throw .invalid("bytes after the snapshot") }

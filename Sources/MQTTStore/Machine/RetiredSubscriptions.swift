@@ -1,0 +1,41 @@
+import MQTT
+import Primitives
+
+/// The subscriptions of ended sessions that had too many for one entry to remove. They are still in the store's index,
+/// but get no messages. None of them is shared.
+struct RetiredSubscriptions: Sendable {
+    /// The most subscriptions that a session takes with it when it ends.
+    static let threshold = StoreWork.limit / StoreWork.topic
+
+    /// By session number. No value is empty.
+    private var sessions: [UInt64: [Bytes: MQTTSubscription]] = [:]
+
+    var isEmpty: Bool { sessions.isEmpty }
+
+    func contains(_ number: UInt64) -> Bool { sessions[number] != nil }
+
+    mutating func add(_ subscriptions: [Bytes: MQTTSubscription], of number: UInt64) {
+        if !subscriptions.isEmpty { sessions[number] = subscriptions }
+    }
+
+    /// Takes the first filters of the oldest session, because the order of a dictionary differs between replicas.
+    ///
+    /// - Returns: also the number of filters that were compared.
+    mutating func take(atMost limit: Int) -> (session: UInt64, filters: [Bytes], compared: Int)? {
+        guard let number = sessions.keys.min(), var rest = sessions.removeValue(forKey: number) else { return nil }
+        let compared = rest.count
+        let filters: [Bytes] = rest.keys.least(min(limit, compared), by: { $0.precedes($1) })
+        for filter in filters { rest[filter] = nil }
+        add(rest, of: number)
+        return (session: number, filters: filters, compared: compared)
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.put(sessions.count)
+        for (number, subscriptions) in sessions.sorted(by: { $0.key < $1.key }) {
+            let ordered: [MQTTSubscription] = subscriptions.values.sorted { $0.filter.precedes($1.filter) }
+            writer.put(number)
+            writer.put(ordered)
+        }
+    }
+}
