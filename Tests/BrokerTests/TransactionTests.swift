@@ -185,9 +185,9 @@ import Topology
     }
 
     /// The queue's rules change although the metadata that the commit has checked do not show that yet.
-    @Test func aLimitThatOvertakesACommitDoesNotLoseItsJob() {
+    @Test(arguments: [false, true]) func aLimitThatOvertakesACommitDoesNotLoseItsJob(isUpgraded: Bool) {
         let cluster = FakeCluster()
-        cluster.change(.raiseFeatureLevel(.newest))
+        if isUpgraded { cluster.change(.raiseFeatureLevel(.newest)) }
         let client = start(cluster)
         let other = TestClient.open(cluster)
         for body in ["job", "filler"] { other.publish(body, key: "q") }
@@ -197,7 +197,9 @@ import Topology
         client.publish("result", key: "q")
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == ["tx.commit-ok"])
+        let refusal = "channel.close 406 PRECONDITION_FAILED - \(Transaction.partialCommit.text)"
+        #expect(client.hear() == [isUpgraded ? "tx.commit-ok" : refusal])
+        // The filler, and either the result or the job.
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
     }

@@ -73,12 +73,14 @@ extension Publisher {
             return commit(isOne: broker.planted(.settlesBeforeStored))
         }
         guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isOne: true) }
-        // So it is with one that may refuse, which this node may not have heard yet.
+        // While older nodes remain, a queue cannot be forbidden to refuse the result of a settled job.
+        guard broker.node.topology.isEnabled(.orderedRetries) else { return commit(isOne: false) }
+        // The settlements also wait for a queue that may refuse, which this node may not have heard yet.
         broker.confirmMetadata { [self, channel] isKnown in
             guard !channel.hasEnded else { return }
             let isOne = isKnown && !shares.contains { mayRefuse($0.session.handle.group) }
             // A policy that reaches the queue before the entry would otherwise refuse the result of a settled job.
-            if isOne && broker.node.topology.isEnabled(.orderedRetries) { held.admitAll() }
+            if isOne { held.admitAll() }
             commit(isOne: isOne)
         }
     }
