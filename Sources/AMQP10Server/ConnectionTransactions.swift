@@ -155,7 +155,7 @@ final class ConnectionTransactions {
         case Transaction.partialCommit:
             AMQP10Error(
                 .preconditionFailed,
-                "\(refusal.text): a queue refused a message, and other messages may have been stored")
+                "\(refusal.text): a queue refused a message or was deleted, and other messages may have been stored")
         case Transaction.uncertainCommit: AMQP10Error(.preconditionFailed, refusal.text)
         default: AMQP10Error(.transactionRollback, refusal.text)
         }

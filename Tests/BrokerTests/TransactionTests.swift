@@ -175,6 +175,19 @@ import Topology
         #expect(readyCounts(cluster) == (deleted == "q" ? [nil, 1] : [1, nil]))
     }
 
+    @Test func aJobStaysIfItsTargetIsDeletedDuringTheCommit() throws {
+        let cluster = FakeCluster()
+        let client = startJob(cluster)
+        client.send(.basicAck(BasicAck(deliveryTag: 1)))
+        let group = try #require(cluster.group("r"))
+        cluster.depose(group)
+        client.send(.txCommit(TxCommit()))
+        #expect(client.hear() == [])
+        cluster.change(.deleteQueue(vhost: "/", name: "r", expected: nil))
+        #expect(client.hear() == ["channel.close 406 PRECONDITION_FAILED - \(Transaction.partialCommit.text)"])
+        #expect(readyCounts(cluster) == [1, nil])
+    }
+
     @Test(arguments: ["q", "r"]) func aLostQueueSessionEndsTheTransaction(queue: String) {
         let cluster = FakeCluster()
         let client = startJob(cluster)

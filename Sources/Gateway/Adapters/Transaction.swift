@@ -62,12 +62,15 @@ package final class Transaction {
         let sessions = parts.flatMap(\.settlingSessions)
         let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
         let replacedBefore = replacedConsumers()
+        let namedQueues: [GroupID] = parts.flatMap { Array($0.channel.publisher.held.namedQueues) }
         var (awaited, isComplete) = (parts.count, true)
         for part in parts where !part.channel.hasEnded {
             part.store(settlingIn: parts.count == 1 ? sessions : nil) { isStored in
                 (awaited, isComplete) = (awaited - 1, isComplete && isStored)
                 guard awaited == 0 else { return }
-                guard isComplete else { return done(partialCommit) }
+                // A queue that is deleted before it has stored a message does not count as having refused it.
+                let losesResult = parts.contains { !$0.removals.isEmpty && $0.isAnyDeleted(namedQueues) }
+                guard isComplete, !losesResult else { return done(partialCommit) }
                 for part in parts { part.settle() }
                 var seen: Set<ObjectIdentifier> = []
                 QueueSession.whenCommitted(sessions.filter { seen.insert(ObjectIdentifier($0)).inserted }) {
@@ -92,9 +95,11 @@ package final class Transaction {
         return removals.contains { table.unacked.heldTags[$0].contains { table.wasRevoked($0...$0) } }
     }
 
-    private var addressesDeletedQueue: Bool {
+    private var addressesDeletedQueue: Bool { hasLostQueue || isAnyDeleted(Array(channel.publisher.held.namedQueues)) }
+
+    private func isAnyDeleted(_ queues: [GroupID]) -> Bool {
         let topology = channel.broker.node.topology
-        return hasLostQueue || channel.publisher.held.namedQueues.contains { topology.queue(group: $0) == nil }
+        return queues.contains { topology.queue(group: $0) == nil }
     }
 
     /// The session of each command that `settle` gives.
