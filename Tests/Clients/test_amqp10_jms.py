@@ -12,7 +12,7 @@ from proton import UNDESCRIBED, Array, Data, Described, byte, int32, symbol, ulo
 from stomp_wire import Stomp
 
 pytest_plugins = ["amqp10", "amqp10_wire"]
-QUEUE, TOPIC, TEMPORARY_TOPIC = 0, 1, 3
+QUEUE, TOPIC, TEMPORARY_QUEUE, TEMPORARY_TOPIC = 0, 1, 2, 3
 CAPABILITIES = {QUEUE: "queue", TOPIC: "topic", TEMPORARY_TOPIC: "temporary-topic"}
 FAILED = composite("modified", delivery_failed=True)
 SELECTOR, NO_LOCAL = ulong(0x468C00000004), ulong(0x468C00000003)
@@ -155,6 +155,14 @@ def test_only_a_jms_message_makes_the_relay_look_for_its_queue(jms, management, 
     assert client.send(f"/queues/{name}", b"x", QUEUE).error.condition == "amqp:not-found"
     assert client.relay.outcome(data(b"x", address=name)).kind == "released"
     assert queues(management(), name) == []
+
+
+def test_a_reply_to_a_deleted_temporary_queue_does_not_fail_its_transaction(jms, name):
+    client, address = jms(), f"/queues/amq.gen-{name}"
+    assert client.send(address, b"reply", TEMPORARY_QUEUE).kind == "released"
+    state, commit = client.transaction()
+    assert client.send(address, b"reply", TEMPORARY_QUEUE, state=state).outcome.kind == "accepted"
+    assert commit().kind == "accepted"
 
 
 def test_a_topic_without_subscribers_accepts_messages(jms, name):

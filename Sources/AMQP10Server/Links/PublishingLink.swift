@@ -56,7 +56,10 @@ final class PublishingLink: IncomingLink {
                 try ArrivedMessage(message, now: session.broker.node.wallTime)
             }
             let address = try address(of: arrived)
-            if route == nil, arrived.jmsDestination != nil, try relay.lacksQueue(in: session) {
+            // A reply to a requester that has left is only unroutable, or its transaction could never commit.
+            if route == nil, arrived.jmsDestination != nil, !arrived.isForTemporaryJMSQueue,
+                try relay.lacksQueue(in: session)
+            {
                 return awaitQueue(for: Bytes(copying: message), delivery, transaction: transaction)
             }
             if let transaction { try session.transactions.check(transaction) }

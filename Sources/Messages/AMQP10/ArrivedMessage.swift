@@ -18,6 +18,7 @@ package struct ArrivedMessage {
     /// temporary kinds.
     package private(set) var jmsDestination: UInt8?
     package var isForJMSTopic: Bool { jmsDestination == 1 || jmsDestination == 3 }
+    package var isForTemporaryJMSQueue: Bool { jmsDestination == 2 }
     /// The annotations `x-exchange` and `x-routing-key`, if they fit into an envelope.
     private(set) var exchange: UnsafeRawBufferPointer?
     private(set) var routingKey: UnsafeRawBufferPointer?
