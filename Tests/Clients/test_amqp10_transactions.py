@@ -1,7 +1,7 @@
 """AMQP 1.0 local transactions."""
 import pytest
 from amqp10 import data
-from amqp10_wire import ACCEPTED, REJECTED, RELEASED, bodies, composite, encode, frame
+from amqp10_wire import ACCEPTED, RECEIVER, REJECTED, RELEASED, bodies, composite, encode, frame
 from proton import Described, symbol, ulong
 from proton.handlers import TransactionHandler
 
@@ -365,6 +365,24 @@ def test_the_end_of_a_session_rolls_its_transactions_back(wire_session, new_queu
         assert coordinator.refusal(txn_id) == ROLLBACK
     source.await_counts(ready=1)
     assert wire_session.receiver(target.address).drain() == []
+
+
+def test_a_commit_is_rejected_if_its_consumer_is_replaced_meanwhile(wire_session, coordinator, new_queue):
+    source, target, txn_id = new_queue(), new_queue(), coordinator.declare()
+    # A consumer with the identity of a shovel replaces an earlier one with the same identity.
+    identity, successor = {symbol("warren:link"): 7}, wire_session.wire.begin()
+    receiver, job = take_job(wire_session, source, properties=identity)
+    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    wire_session.wire.begin().sender(target.address).outcome(b"result", state=within(txn_id))
+    with wire_session.wire.one_write():
+        commit = coordinator.link.start(encode(Described(ulong(0x77), composite("discharge", txn_id=txn_id))))
+        successor.send(
+            "attach", name="successor", handle=0, role=RECEIVER, source=composite("source", address=source.address),
+            target=composite("target"), properties=identity)
+    receiver.failure()
+    assert coordinator.session.disposition(commit).state.error.condition == "amqp:precondition-failed"
+    source.await_counts(ready=1)
+    target.await_counts(ready=1)
 
 
 def test_a_commit_settles_only_what_the_client_has_left_unsettled(wire_session, coordinator, new_queue):
