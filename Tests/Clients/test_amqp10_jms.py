@@ -25,11 +25,11 @@ def symbol_array(*names):
 class Client:
     """A JMS connection with one session. Without a client ID, its shared subscriptions are global."""
 
-    def __init__(self, wire, client_id, user):
+    def __init__(self, wire, client_id, user, product="QpidJMS"):
         self.wire, self.client_id = wire, client_id
         assert wire.authenticate(response=f"\0{user}\0{user}".encode()) == 0
         wire.exchange_headers(AMQP_HEADER)
-        wire.send("open", container_id=client_id or f"ID:{uuid.uuid4()}")
+        wire.send("open", container_id=client_id or f"ID:{uuid.uuid4()}", properties=symbols({"product": product}))
         assert "SHARED-SUBS" in wire.expect("open").offered_capabilities
         self.session = wire.begin()
         self.relay = self.session.sender(None)
@@ -115,7 +115,7 @@ def queues(api, name):
 @pytest.fixture
 def jms(wire_connect, management, name):
     """Opens a `Client`. The queues that have the test's name in theirs are deleted afterwards."""
-    yield lambda client_id=None, node=1, user="guest": Client(wire_connect(node), client_id, user)
+    yield lambda client_id=None, node=1, user="guest", **more: Client(wire_connect(node), client_id, user, **more)
     for queue in queues(management(), name):
         management().delete(f"queues/%2F/{urllib.parse.quote(queue, safe='')}")
 
@@ -155,6 +155,14 @@ def test_only_a_jms_message_makes_the_relay_look_for_its_queue(jms, management, 
     assert client.send(f"/queues/{name}", b"x", QUEUE).error.condition == "amqp:not-found"
     assert client.relay.outcome(data(b"x", address=name)).kind == "released"
     assert queues(management(), name) == []
+
+
+@pytest.mark.parametrize(("product", "kind"), [("QpidJMS", TOPIC), ("another client", QUEUE)])
+def test_only_a_jms_client_forwards_by_the_annotation(jms, name, product, kind):
+    client = jms(product=product)
+    consumers = {each: client.consumer(name, each) for each in (QUEUE, TOPIC)}
+    assert client.send(name, b"x", annotations={"x-routing-key": "former"}).kind == "accepted"
+    assert take(consumers[kind]) == [b"x"]
 
 
 def test_a_reply_to_a_deleted_temporary_queue_does_not_fail_its_transaction(jms, name):

@@ -1,3 +1,4 @@
+import AMQP
 import AMQP10
 import Gateway
 import Messages
@@ -50,10 +51,20 @@ final class PublishingLink: IncomingLink {
         if case .declaredQueue(let name) = address { declareIfMissing(name, then: check) } else { check() }
     }
 
+    /// Qpid JMS, and its port to .NET, name themselves in `open`.
+    private var isJMSClient: Bool {
+        guard case .string(let product)? = session.connection.gateway.clientProperties["product"] else { return false }
+        return ["JMS", "NMS"].contains { product.firstRange(of: $0) != nil }
+    }
+
     override func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {
         do throws(AMQP10Error) {
-            let arrived = try decoding { () throws(DecodingFailure) in
+            var arrived = try decoding { () throws(DecodingFailure) in
                 try ArrivedMessage(message, now: session.broker.node.wallTime)
+            }
+            // Another client that forwards a JMS message leaves the annotation of its former destination in it.
+            if arrived.jmsDestination != nil && arrived.routingKey != nil && !isJMSClient {
+                arrived.jmsDestination = nil
             }
             let address = try address(of: arrived)
             // A reply to a requester that has left is only unroutable, or its transaction could never commit.

@@ -16,12 +16,12 @@ package struct ArrivedMessage {
     package private(set) var subject: UnsafeRawBufferPointer?
     /// The annotation `x-opt-jms-dest`, which says what `to` names: 0 for a queue, 1 for a topic, and 2 and 3 for their
     /// temporary kinds.
-    package private(set) var jmsDestination: UInt8?
+    package var jmsDestination: UInt8?
     package var isForJMSTopic: Bool { jmsDestination == 1 || jmsDestination == 3 }
     package var isForTemporaryJMSQueue: Bool { jmsDestination == 2 }
     /// The annotations `x-exchange` and `x-routing-key`, if they fit into an envelope.
     private(set) var exchange: UnsafeRawBufferPointer?
-    private(set) var routingKey: UnsafeRawBufferPointer?
+    package private(set) var routingKey: UnsafeRawBufferPointer?
     private var isDurable = false
     private var priority: UInt8?
     private var ttl: UInt32?
