@@ -51,6 +51,10 @@ class AMQPClient:
         self._call(1, 85, 10, b"\0")
         return self
 
+    def reopen_channel(self):
+        self._call(1, 20, 40, struct.pack(">HBHH", 200, 0, 0, 0))
+        self._call(1, 20, 10, b"\0")
+
     def declare(self, queue):
         """Creates a durable queue of the default type."""
         self._call(1, 50, 10, b"\0\0" + short(queue.encode()) + b"\2" + long(b""))

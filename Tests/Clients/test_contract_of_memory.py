@@ -139,6 +139,15 @@ def test_an_alarm_stores_nothing_of_short_connections(alarmed, dial):
     assert alarmed.get("queues/%2F/q")[1]["messages"] == 3
 
 
+@plain_sockets
+def test_a_client_that_leaves_during_an_alarm_frees_its_place(alarmed, dial):
+    client = dial(alarmed.port).log_in()
+    assert alarmed.put("vhost-limits/%2F/max-connections", {"value": 1})[0] < 300
+    client.send("q", b"during")
+    client.stream.close()
+    wait(lambda: not alarmed.get("connections")[1])
+
+
 @pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.name in ("amqp10", "stomp", "mqtt")], ids=lambda each: each.name)
 def test_a_consumer_that_has_published_goes_on_during_an_alarm(alarmed, dial):
@@ -268,6 +277,19 @@ def test_a_stalled_queue_delays_no_other_channel(stalled_queue):
     for _ in range(3):
         healthy.basic_publish("", "healthy", b"x")
     assert stalled_queue.depth("healthy") == 3
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
+def test_a_stalled_queue_stops_a_client_with_a_channel_for_each_message(stalled_queue, dial):
+    first, client = (dial(stalled_queue.port).log_in() for _ in range(2))
+    stalled_queue.stall()
+    for _ in range(132):
+        first.send("slow", bytes(64 << 10))
+    client.stream.settimeout(3)
+    with pytest.raises(TimeoutError):
+        for _ in range(1000):
+            client.send("slow", bytes(100_000))
+            client.reopen_channel()
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)

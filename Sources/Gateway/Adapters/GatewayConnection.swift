@@ -26,7 +26,7 @@ package final class GatewayConnection {
     }
 
     /// What a client may have sent before it learned that its credit was withdrawn, in bytes.
-    static let creditAllowance = 16 << 20
+    private static let creditAllowance = 16 << 20
 
     /// Unique on this node in this incarnation.
     package let id: UInt64
@@ -202,6 +202,7 @@ package final class GatewayConnection {
 
     /// Tells an adapter that limits its publishers by credit that `isPublishingSuspended` may have changed.
     func announceAlarm() {
+        if heldInput.isWaiting, let reason = alarmReason { enter(.waiting, reason) }
         guard limitsPublishersByCredit, isOpen else { return }
         publishedDuringAlarm = 0
         adapter?.alarmChanged(to: isInMinority ? GatewayConnection.minorityReason : alarmReason)

@@ -1,4 +1,5 @@
 import Primitives
+import Topology
 
 /// The input of one connection that has been read but cannot be executed yet, and the publishes that it waits behind.
 ///
@@ -11,6 +12,8 @@ package final class HeldInput {
     /// The connection owns this object, and everything that holds it also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
     private(set) var bytes = 0
+    /// The bytes that the connection has published to stalled queues; see ``Congestion``.
+    var overdraft = 0
     private var holdsReading = false
     private var waiters: [(isOver: () -> Bool, resume: () -> Void)] = []
 
@@ -47,12 +50,17 @@ package final class HeldInput {
     }
 
     /// Whether the client is gone, and its messages are no longer kept until they can be executed. They never were
-    /// confirmed. Keeping them would hold up deliveries, or the connections of the consumers that can end an alarm.
+    /// confirmed. Keeping them would hold up deliveries or the client's successor, or take the place of a consumer that
+    /// can end the alarm.
     var isAbandoned: Bool {
         guard isWaiting, connection.output.hasLostSocket else { return false }
         let broker = connection.broker
-        return broker.clientBudget.isTight || broker.connectionCount.isAbove(broker.configuration.connectionLimit / 2)
-            || connection.channels.values.contains { $0.subscriptions.holdsDeliveries }
+        let isLimited = [UsageOwner.virtualHost(connection.vhost), .user(connection.user)].contains {
+            broker.node.topology.limits(of: $0).most(.connections) != nil
+        }
+        return isLimited || broker.connectionCount.isAbove(broker.configuration.connectionLimit / 2)
+            || broker.clientBudget.isTight || connection.ownsExclusiveQueues
+            || connection.channels.values.contains { $0.subscriptions.holdsDeliveries || $0.streams != nil }
     }
 
     func close() { waiters = [] }

@@ -110,6 +110,11 @@ final class QueueHandle {
         if waiters.isEmpty { (congestedSince, isStalled) = (nil, false) }
     }
 
+    /// Whether even the messages that were on their way when the queue stalled should have arrived by now.
+    var isOverfull: Bool {
+        client.unansweredBytes >= 3 * QueueClient.byteLimit || client.unansweredCommands >= 3 * QueueClient.commandLimit
+    }
+
     /// Lets the connections of the waiters go on once the queue has been behind for a while.
     func checkWaiters(now: Instant) {
         guard !waiters.isEmpty, !isStalled else { return }
