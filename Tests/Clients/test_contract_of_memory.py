@@ -87,6 +87,22 @@ def test_a_large_body_is_kept_once_for_all_slow_receivers(serve, dial, protocol)
     assert all(reader.receive().body == body for reader in readers[::6])
 
 
+@pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
+def test_a_large_body_is_shared_in_small_frames_too(serve, protocol):
+    server, body = serve(LIMIT), os.urandom(12 * MIB)
+    parameters = pika.ConnectionParameters("127.0.0.1", server.port, frame_max=8192, heartbeat=0)
+    channels = [pika.BlockingConnection(parameters).channel() for _ in range(20)]
+    for number, channel in enumerate(channels):
+        declare(server, protocol, f"all-{number}", "all")
+        channel.basic_consume(f"all-{number}", lambda _, *delivery: received.append(delivery[-1]))
+    before, received = resident(server), []
+    broadcast(server, "all", body)
+    wait(lambda: sum(each["messages_unacknowledged"] for each in server.get("queues")[1]) == 20)
+    wait(lambda: not channels[-1].connection.process_data_events(0.1) and received)
+    wait(lambda: resident(server) - before < 120 * MIB)
+    assert received == [body]
+
+
 @pytest.mark.long
 @plain_sockets
 @pytest.mark.parametrize("size", [1000, 300_000])

@@ -33,7 +33,7 @@ package final class ConnectionOutput {
     /// Subscriptions that are throttled until the client reads again.
     var throttled: [Subscription] = []
 
-    private var socket: SocketQueue
+    private let socket: SocketQueue
     /// The connection owns this object, and everything that holds the output also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
     private let broker: BrokerLoop
@@ -78,7 +78,8 @@ package final class ConnectionOutput {
     /// Appends a part of a large body, without passing it through `bytes`. It must not lie within a WebSocket message
     /// that `endPart` ends.
     package func write(_ body: inout OutgoingBody, _ range: Range<Int>) {
-        guard range.count >= ConnectionOutput.directSize, partEnds.isEmpty, !hasLostSocket else {
+        let mustShare = body.bytes.count >= OutgoingBody.least && !socket.isWritable
+        guard range.count >= ConnectionOutput.directSize || mustShare, partEnds.isEmpty, !hasLostSocket else {
             bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[range]))
             if bytes.count >= ConnectionOutput.spillSize { spill() }
             return

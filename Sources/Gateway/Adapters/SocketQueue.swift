@@ -29,7 +29,7 @@ package struct OutgoingBody {
 
 /// Hands a connection's output to its transport. The transport copies what it gets, so a large body goes there in
 /// slices, as the socket takes them, and later output waits behind it.
-struct SocketQueue {
+final class SocketQueue {
     private struct Segment {
         var head: Bytes
         var body: SharedBody?
@@ -39,6 +39,8 @@ struct SocketQueue {
     /// The high-water mark of a transport that is to hold little, and the size of a slice while memory is tight.
     private static let narrowSize = 32 << 10
     private static let sliceSize = 256 << 10
+    /// About what a segment takes besides its bytes.
+    private static let overhead = 160
 
     let transport: any ConnectionTransport
     private let broker: BrokerLoop
@@ -56,15 +58,15 @@ struct SocketQueue {
     var isWritable: Bool { segments.isEmpty && transport.isWritable }
     /// The bytes that the socket has not accepted, and those of them that belong to this connection alone.
     var waitingBytes: Int { transport.waitingBytes + queuedBytes }
-    var ownBytes: Int { transport.waitingBytes + headBytes }
+    var ownBytes: Int { transport.waitingBytes + headBytes + segments.count * SocketQueue.overhead }
 
     /// - Parameter ends: see ``ConnectionTransport/write(_:partsEndingAt:)``. Parts do not occur behind large bodies.
-    mutating func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) {
+    func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) {
         guard segments.isEmpty else { return append(Segment(head: Bytes(copying: bytes))) }
         if ends.isEmpty { transport.write(bytes) } else { transport.write(bytes, partsEndingAt: ends) }
     }
 
-    mutating func write(_ head: UnsafeRawBufferPointer, _ body: inout OutgoingBody, _ range: Range<Int>) {
+    func write(_ head: UnsafeRawBufferPointer, _ body: inout OutgoingBody, _ range: Range<Int>) {
         var (head, range) = (head, range)
         while !range.isEmpty, segments.isEmpty, mayWrite {
             range = writeSlice(head, body.bytes, range)
@@ -74,7 +76,7 @@ struct SocketQueue {
         append(Segment(head: Bytes(copying: head), body: body.share(in: broker.clientBudget), range: range))
     }
 
-    private mutating func append(_ segment: Segment) {
+    private func append(_ segment: Segment) {
         segments.append(segment)
         queuedBytes += segment.head.count + segment.range.count
         headBytes += segment.head.count
@@ -83,7 +85,7 @@ struct SocketQueue {
     private var mayWrite: Bool { broker.flushing.sliceAllowance > 0 && transport.isWritable }
 
     /// - Returns: the rest of the range.
-    private mutating func writeSlice(
+    private func writeSlice(
         _ head: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer, _ range: Range<Int>
     ) -> Range<Int> {
         let slice = range.prefix(broker.clientBudget.isTight ? SocketQueue.narrowSize : SocketQueue.sliceSize)
@@ -96,7 +98,7 @@ struct SocketQueue {
     /// Continues with the waiting segments.
     ///
     /// - Returns: whether the socket would take more, but the event loop has written enough in this turn.
-    mutating func drain() -> Bool {
+    func drain() -> Bool {
         while mayWrite, let first = segments.first {
             let rest = first.head.withUnsafeBytes { head in
                 guard let body = first.body else {
@@ -113,11 +115,11 @@ struct SocketQueue {
     }
 
     /// Makes the transport report early that it is not writable, or restores its usual high-water mark.
-    mutating func setNarrow(_ isNarrow: Bool) {
+    func setNarrow(_ isNarrow: Bool) {
         guard isNarrow != self.isNarrow else { return }
         self.isNarrow = isNarrow
         transport.setHighWater(isNarrow ? SocketQueue.narrowSize : broker.configuration.outputHighWater)
     }
 
-    mutating func removeAll() { (segments, queuedBytes, headBytes) = (Ring(), 0, 0) }
+    func removeAll() { (segments, queuedBytes, headBytes) = (Ring(), 0, 0) }
 }
