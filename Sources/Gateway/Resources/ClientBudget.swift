@@ -23,6 +23,8 @@ package final class ClientBudget {
     private var bodies: [SharedBody.Fingerprint: Unmanaged<SharedBody>] = [:]
     /// The growth since volatile backlogs were last looked at.
     private var growth = 0
+    /// What giving up all of them would free.
+    package var volatileBytes = 0
 
     init(_ memory: ClientMemory, _ configuration: BrokerConfiguration) {
         (self.memory, limit, loops) = (memory, configuration.resourceLimits.clients, max(1, configuration.eventLoops))
@@ -69,15 +71,13 @@ package final class ClientBudget {
 
     /// Gives up the largest volatile backlogs, if the budget is exhausted and they have a large part in that.
     func shedIfExhausted() {
-        guard growth > limit / 64, isExhausted else { return }
+        guard growth > limit / 64, isExhausted, volatileBytes > limit / 2 / loops else { return }
         growth = 0
         let backlogs = holders.values.compactMap { connection in
             connection.output.backlog.map { (size: $0.volatileBytes, id: connection.id, backlog: $0) }
         }
-        var total = backlogs.reduce(0) { $0 + $1.size }
         for largest in backlogs.sorted(by: { ($0.size, $0.id) > ($1.size, $1.id) }) {
-            guard total > limit / 2 / loops, memory.heldBytes > limit / 4 * 3 else { return }
-            total -= largest.size
+            guard volatileBytes > limit / 2 / loops, memory.heldBytes > limit / 4 * 3 else { return }
             largest.backlog.shed()
         }
     }
@@ -103,6 +103,10 @@ package final class SharedBody {
     package let bytes: Bytes
     fileprivate let fingerprint: Fingerprint
     private let budget: ClientBudget
+    /// The number of places that it has in volatile backlogs.
+    package var volatileUses = 0 {
+        didSet { budget.volatileBytes += bytes.count * (volatileUses.signum() - oldValue.signum()) }
+    }
 
     fileprivate init(_ bytes: Bytes, _ fingerprint: Fingerprint, _ budget: ClientBudget) {
         (self.bytes, self.fingerprint, self.budget) = (bytes, fingerprint, budget)

@@ -78,8 +78,8 @@ final class Outbox: VolatileBacklog {
     }
 
     func end() {
-        (waiting, held, unfetched, bytes, volatileBytes) = (Ring(), Ring(), Ring(), 0, 0)
-        (output.waitingForCredit, output.backlog) = (0, nil)
+        while let delivery = waiting.popFirst() ?? held.popFirst() { count(delivery, -1) }
+        (waiting, held, unfetched, output.backlog) = (Ring(), Ring(), Ring(), nil)
     }
 
     // MARK: Arriving messages
@@ -135,6 +135,7 @@ final class Outbox: VolatileBacklog {
     }
 
     private func enqueue(_ delivery: Delivery, isHeld: Bool = false) {
+        guard !session.connection.isClosed else { return }
         var delivery = delivery
         if let message = delivery.message, message.bytes.count >= Outbox.sharedSize {
             let shared = host.broker.clientBudget.share(message.bytes)
@@ -148,8 +149,11 @@ final class Outbox: VolatileBacklog {
     /// - Parameter sign: 1 for a message that begins to wait, and -1 for one that no longer does.
     private func count(_ delivery: Delivery, _ sign: Int) {
         bytes += sign * delivery.size
-        if delivery.number == 0 { volatileBytes += sign * (delivery.size + 128) }
         output.waitingForCredit += sign * delivery.charge
+        guard delivery.number == 0 else { return }
+        volatileBytes += sign * delivery.size
+        host.broker.clientBudget.volatileBytes += sign * delivery.charge
+        delivery.shared?.volatileUses += sign
     }
 
     /// Gives up the live messages, because the node needs their memory. Stored ones are bounded by the store's window.
