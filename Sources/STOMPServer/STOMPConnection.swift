@@ -125,7 +125,8 @@ package final class STOMPConnection: ProtocolAdapter {
             do { next = try scout.next(bytes, at: &size) } catch { return .barrier }
             // Heart-beats may precede an incomplete frame.
             guard let next else { return size > 0 ? .executed(size) : .incomplete }
-            guard next.command != .send else { return .kept(size) }
+            // A client without receipts relies on the order, so that a job is not acknowledged before its result.
+            guard next.command != .send else { return next["receipt"] == nil ? .barrier : .kept(size) }
             guard next.command == .ack || next.command == .nack, next["transaction"] == nil, next["receipt"] == nil
             else { return .barrier }
             do throws(STOMPFailure) { _ = try session.execute(next) } catch { fail(error) }
