@@ -322,6 +322,16 @@ def test_the_largest_backlogs_of_clean_sessions_are_given_up(serve, dial, limit,
     assert peak(server) < limit * MIB
 
 
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)
+def test_a_backlog_of_few_large_messages_is_given_up_too(serve, dial):
+    server = serve("vm_memory_high_watermark.absolute=128MiB")
+    slow = dial(server.port).log_in()
+    slow.subscribe("unused", prefetch=1)
+    assert slow.wire.try_subscribe("t") == [1]
+    publish(dial(server.port).log_in(), "t", b"never acknowledged", *(os.urandom(MIB) for _ in range(50)))
+    wait(lambda: "the node needs their memory" in server.text())
+
+
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
 def test_sessions_with_closed_windows_keep_one_copy_of_a_message(serve, dial):
     server = serve(LIMIT)

@@ -78,7 +78,7 @@ package final class ConnectionOutput {
     /// Appends a part of a large body, without passing it through `bytes`. It must not lie within a WebSocket message
     /// that `endPart` ends.
     package func write(_ body: inout OutgoingBody, _ range: Range<Int>) {
-        let mustShare = body.bytes.count >= OutgoingBody.least && !socket.isWritable
+        let mustShare = body.bytes.count >= OutgoingBody.least && !range.isEmpty && !socket.isWritable
         guard range.count >= ConnectionOutput.directSize || mustShare, partEnds.isEmpty, !hasLostSocket else {
             bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[range]))
             if bytes.count >= ConnectionOutput.spillSize { spill() }
@@ -211,7 +211,7 @@ package final class ConnectionOutput {
     // MARK: The budget
 
     @inline(__always)
-    func noteGrowth(_ count: Int) { if charge.isOutdated(after: count) { updateCharge() } }
+    package func noteGrowth(_ count: Int) { if charge.isOutdated(after: count) { updateCharge() } }
 
     func updateCharge() {
         let budget = broker.clientBudget

@@ -143,6 +143,8 @@ final class Outbox: VolatileBacklog {
         }
         if bytes == 0 { output.backlog = self }
         count(delivery, 1)
+        // The budget finds a backlog only through its connection's charge.
+        if delivery.shared != nil { output.noteGrowth(delivery.size) }
         if isHeld { held.append(delivery) } else { waiting.append(delivery) }
     }
 
