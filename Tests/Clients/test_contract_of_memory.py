@@ -297,14 +297,12 @@ def test_a_stalled_queue_delays_no_other_channel(stalled_queue):
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
 def test_a_stalled_queue_stops_a_client_with_a_channel_for_each_message(stalled_queue, dial):
-    first, client = (dial(stalled_queue.port).log_in() for _ in range(2))
+    client = dial(stalled_queue.port).log_in()
     stalled_queue.stall()
-    for _ in range(132):
-        first.send("slow", bytes(64 << 10))
     client.stream.settimeout(3)
     with pytest.raises(TimeoutError):
-        for _ in range(1000):
-            client.send("slow", bytes(100_000))
+        for _ in range(40):
+            client.send("slow", bytes(MIB))
             client.reopen_channel()
 
 

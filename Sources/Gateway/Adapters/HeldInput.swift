@@ -12,7 +12,7 @@ package final class HeldInput {
     /// The connection owns this object, and everything that holds it also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
     private(set) var bytes = 0
-    /// The bytes that the connection has published to stalled queues; see ``Congestion``.
+    /// The bytes that the connection has published to overfull queues; see ``Congestion``.
     var overdraft = 0
     private var holdsReading = false
     private var waiters: [(isOver: () -> Bool, resume: () -> Void)] = []
@@ -54,9 +54,12 @@ package final class HeldInput {
     /// can end the alarm.
     var isAbandoned: Bool {
         guard isWaiting, connection.output.hasLostSocket else { return false }
+        // A commit has to reach all of its queues.
+        guard connection.channels.values.allSatisfy({ $0.publisher.pace.distribution == nil }) else { return false }
         let broker = connection.broker
-        let isLimited = [UsageOwner.virtualHost(connection.vhost), .user(connection.user)].contains {
-            broker.node.topology.limits(of: $0).most(.connections) != nil
+        let isLimited = [UsageOwner.virtualHost(connection.vhost), .user(connection.user)].contains { owner in
+            let limit = broker.node.topology.limits(of: owner).most(.connections)
+            return limit.map { Int64(broker.usage.total(Usage(.connections, of: owner))) > $0 / 2 } ?? false
         }
         return isLimited || broker.connectionCount.isAbove(broker.configuration.connectionLimit / 2)
             || broker.clientBudget.isTight || connection.ownsExclusiveQueues

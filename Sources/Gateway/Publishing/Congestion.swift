@@ -7,8 +7,6 @@ import Primitives
 package struct Congestion {
     fileprivate var queues: [ObjectIdentifier: QueueHandle] = [:]
     fileprivate var holdsReading = false
-    /// Whether the connection has gone on publishing to a stalled queue that can take no more.
-    fileprivate var isOverdrawn = false
     package fileprivate(set) var hasStalledQueue = false
     /// The number of messages that went to a queue that was too far behind.
     package fileprivate(set) var messageCount: UInt64 = 0
@@ -33,8 +31,8 @@ extension Publisher {
     func block(on handle: QueueHandle, size: Int) {
         congestion.messageCount &+= 1
         // The count is the connection's, because a client may use a new channel for each message.
-        connection.heldInput.overdraft = handle.isStalled ? connection.heldInput.overdraft + size + 256 : 0
-        if handle.isOverfull && connection.heldInput.overdraft > LargeBodies.least { congestion.isOverdrawn = true }
+        connection.heldInput.overdraft = handle.isOverfull ? connection.heldInput.overdraft + size + 256 : 0
+        if connection.heldInput.overdraft > LargeBodies.least { handle.hold(connection) }
         if congestion.queues.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil {
             handle.waiters.append(self)
         }
@@ -57,8 +55,7 @@ extension Publisher {
 
     func updateCongestion() {
         let isStalled = congestion.queues.values.contains(where: \.isStalled)
-        if !isStalled { congestion.isOverdrawn = false }
-        let holdsReading = congestion.isOverdrawn || congestion.queues.values.contains { !$0.isStalled }
+        let holdsReading = congestion.queues.values.contains { !$0.isStalled }
         if holdsReading != congestion.holdsReading {
             congestion.holdsReading = holdsReading
             if holdsReading { connection.holdReading() } else { connection.releaseReading() }

@@ -27,6 +27,8 @@ final class QueueHandle {
     var followed: [FollowedMessage] = []
     /// Publishers that wait until the client is relieved; see `Congestion`.
     var waiters: [Publisher] = []
+    /// Connections that are not read until then, whatever becomes of their channels.
+    private var heldConnections: [GatewayConnection] = []
     /// When a sweep first saw them.
     private var congestedSince: Instant?
     private(set) var isStalled = false
@@ -115,6 +117,12 @@ final class QueueHandle {
         client.unansweredBytes >= 3 * QueueClient.byteLimit || client.unansweredCommands >= 3 * QueueClient.commandLimit
     }
 
+    func hold(_ connection: GatewayConnection) {
+        guard heldConnections.last !== connection else { return }
+        heldConnections.append(connection)
+        connection.holdReading()
+    }
+
     /// Lets the connections of the waiters go on once the queue has been behind for a while.
     func checkWaiters(now: Instant) {
         guard !waiters.isEmpty, !isStalled else { return }
@@ -125,7 +133,8 @@ final class QueueHandle {
 
     /// To be called when the client may have less unanswered.
     func relieve() {
-        guard !waiters.isEmpty, client.isRelieved || client.isGone else { return }
+        guard !waiters.isEmpty || !heldConnections.isEmpty, client.isRelieved || client.isGone else { return }
+        while let connection = heldConnections.popLast() { connection.releaseReading() }
         let relieved = waiters
         (waiters, congestedSince, isStalled) = ([], nil, false)
         for publisher in relieved { publisher.unblock(from: self) }

@@ -19,6 +19,10 @@ package final class UsageCount: Sendable {
     private struct State {
         var own: [Usage: Int] = [:]
         var others: [NodeID: [Usage: Int]] = [:]
+
+        func total(_ usage: Usage) -> Int {
+            others.values.reduce(own[usage, default: 0]) { $0 + $1[usage, default: 0] }
+        }
     }
 
     private let state = Mutex(State())
@@ -28,14 +32,13 @@ package final class UsageCount: Sendable {
     /// Counts one more, unless there are `most` in the cluster.
     package func enter(_ usage: Usage, most: Int64?) -> Bool {
         state.withLock { state in
-            if let most {
-                let count = state.others.values.reduce(state.own[usage, default: 0]) { $0 + $1[usage, default: 0] }
-                guard Int64(count) < most else { return false }
-            }
+            if let most, Int64(state.total(usage)) >= most { return false }
             state.own[usage, default: 0] += 1
             return true
         }
     }
+
+    func total(_ usage: Usage) -> Int { state.withLock { $0.total(usage) } }
 
     /// Counts some less.
     package func leave(_ usage: Usage, _ count: Int = 1) {
