@@ -26,24 +26,31 @@ extension GatewayMessage {
     package func encode(into writer: inout ByteWriter) {
         switch self {
         case .resources(let resources):
+            writer.write(UInt8(14))
+            writer.writeVarint(UInt64(resources.alarms.rawValue))
             // The highest number stands for what could not be measured.
-            writer.put(
-                14, UInt64(resources.alarms.rawValue), resources.reading.memoryUsed ?? .max, resources.limits.memory,
-                resources.reading.diskFree ?? .max, resources.limits.diskFree)
+            let (reading, limits) = (resources.reading, resources.limits)
+            for number in [reading.memoryUsed ?? .max, limits.memory, reading.diskFree ?? .max, limits.diskFree] {
+                writer.writeVarint(number)
+            }
         case .directReply(let message):
-            writer.put(15)
+            writer.write(UInt8(15))
             message.encode(into: &writer)
         case .usage(let counts):
-            writer.put(16, UInt64(counts.count))
+            writer.write(UInt8(16))
+            writer.writeVarint(UInt64(counts.count))
             for (usage, count) in counts { usage.encode(count, into: &writer) }
         case .question(.question(let number, let text)):
-            writer.put(17, number)
+            writer.write(UInt8(17))
+            writer.writeVarint(number)
             writer.writeLengthPrefixed(text)
         case .question(.answer(let number, let text)):
-            writer.put(18, number)
+            writer.write(UInt8(18))
+            writer.writeVarint(number)
             writer.writeLengthPrefixed(text)
         case .trace(let trace, let group):
-            writer.put(19, group.rawValue)
+            writer.write(UInt8(19))
+            writer.writeVarint(group.rawValue)
             writer.writeLengthPrefixed(trace)
         }
     }
@@ -69,22 +76,14 @@ extension Usage {
     fileprivate func encode(_ count: Int, into writer: inout ByteWriter) {
         switch owner {
         case .virtualHost(let name):
-            writer.put(1)
+            writer.write(UInt8(1))
             writer.writeLengthPrefixed(name)
         case .user(let name):
-            writer.put(2)
+            writer.write(UInt8(2))
             writer.writeLengthPrefixed(name)
         }
         writer.writeLengthPrefixed(limit.rawValue)
         writer.writeVarint(UInt64(count))
-    }
-}
-
-extension ByteWriter {
-    /// A kind and numbers.
-    fileprivate mutating func put(_ kind: UInt8, _ numbers: UInt64...) {
-        write(kind)
-        for number in numbers { writeVarint(number) }
     }
 }
 
