@@ -182,7 +182,9 @@ def test_other_channels_go_on_during_an_alarm(alarmed):
     publisher, consumer = connection.channel(), connection.channel()
     publisher.basic_publish("", "q", b"status")
     consumer.basic_qos(prefetch_count=1)
-    for body, (method, _, received) in zip((b"0", b"1", b"2"), consumer.consume("q", inactivity_timeout=10)):
+    deliveries = consumer.consume("q", inactivity_timeout=10)
+    for body in (b"0", b"1", b"2"):
+        method, _, received = next(deliveries)
         assert received == body
         consumer.basic_ack(method.delivery_tag)
     assert consumer.queue_declare("q", passive=True).method.message_count == 0
@@ -296,14 +298,17 @@ def test_a_stalled_queue_delays_no_other_channel(stalled_queue):
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
-def test_a_stalled_queue_stops_a_client_with_a_channel_for_each_message(stalled_queue, dial):
+@pytest.mark.parametrize("scope", ["channel", pytest.param("connection", marks=pytest.mark.long)])
+def test_a_stalled_queue_stops_a_client_that_begins_anew_for_each_message(stalled_queue, dial, scope):
     client = dial(stalled_queue.port).log_in()
     stalled_queue.stall()
-    client.stream.settimeout(3)
     with pytest.raises(TimeoutError):
-        for _ in range(40):
-            client.send("slow", bytes(MIB))
+        for _ in range(200):
+            client.stream.settimeout(3)
+            client.send("slow", bytes(MIB if scope == "channel" else 200_000))
             client.reopen_channel()
+            if scope == "connection":
+                client = dial(stalled_queue.port).log_in()
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)

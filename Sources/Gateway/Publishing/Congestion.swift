@@ -30,9 +30,12 @@ extension Publisher {
     /// A message of `size` bytes has gone to a queue that is too far behind.
     func block(on handle: QueueHandle, size: Int) {
         congestion.messageCount &+= 1
-        // The count is the connection's, because a client may use a new channel for each message.
-        connection.heldInput.overdraft = handle.isOverfull ? connection.heldInput.overdraft + size + 256 : 0
-        if connection.heldInput.overdraft > LargeBodies.least { handle.hold(connection) }
+        // A client may use a new channel for each message. That of the stream protocol has only one.
+        if handle.isOverfull && channel.streams == nil {
+            connection.heldInput.overdraft += size + 256
+            let allowance = connection.limitsPublishersByCredit ? LargeBodies.least : 0
+            if connection.heldInput.overdraft > allowance { handle.hold(connection) }
+        }
         if congestion.queues.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil {
             handle.waiters.append(self)
         }

@@ -134,7 +134,10 @@ final class QueueHandle {
     /// To be called when the client may have less unanswered.
     func relieve() {
         guard !waiters.isEmpty || !heldConnections.isEmpty, client.isRelieved || client.isGone else { return }
-        while let connection = heldConnections.popLast() { connection.releaseReading() }
+        while let connection = heldConnections.popLast() {
+            connection.heldInput.overdraft = 0
+            connection.releaseReading()
+        }
         let relieved = waiters
         (waiters, congestedSince, isStalled) = ([], nil, false)
         for publisher in relieved { publisher.unblock(from: self) }
