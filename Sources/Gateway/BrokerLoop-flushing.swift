@@ -81,9 +81,9 @@ extension BrokerLoop {
         endTurn()
         admitBodies()
         swap(&messages, &flushing.spareMessages)
-        connections.removeAll(keepingCapacity: true)
+        if !connections.isEmpty { connections.removeAll(keepingCapacity: true) }
         if flushing.dirtyConnections.isEmpty { swap(&connections, &flushing.dirtyConnections) }
-        handles.removeAll(keepingCapacity: true)
+        if !handles.isEmpty { handles.removeAll(keepingCapacity: true) }
         if flushing.dirtyQueues.isEmpty { swap(&handles, &flushing.dirtyQueues) }
         flushGateways()
     }

@@ -35,6 +35,8 @@ struct LargeBodies {
         limit = Int(min(max(share, LargeBodies.bounds.lowerBound), LargeBodies.bounds.upperBound)) / max(1, loops)
     }
 
+    var hasWaiters: Bool { !waiters.isEmpty }
+
     /// Whether the unanswered commands alone exceed the limit.
     var isFull: Bool { unanswered &+ unflushed > limit }
 
@@ -138,7 +140,10 @@ extension Publisher {
 
 extension BrokerLoop {
     /// Goes on reading large bodies as far as there is room.
-    func admitBodies() {
+    @inline(__always)
+    func admitBodies() { if largeBodies.hasWaiters { admitWaitingBodies() } }
+
+    private func admitWaitingBodies() {
         while let publisher = largeBodies.nextAdmitted(now: now) {
             publisher.noteReserved()
             publisher.connection.releaseReading()
