@@ -58,7 +58,7 @@ class CostClient: ConnectionTransport {
 
     func write(_ bytes: UnsafeRawBufferPointer) {
         guard !bytes.starts(with: ProtocolHeader.octets) else { return }
-        if !bytes.forEachMethod(heard) { trouble = "the broker wrote half a frame" }
+        if bytes.forEachMethod(heard) < bytes.count { trouble = "the broker wrote half a frame" }
     }
 
     private func heard(_ payload: UnsafeRawBufferPointer) {

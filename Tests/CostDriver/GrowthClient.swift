@@ -17,6 +17,8 @@ final class GrowthClient: ConnectionTransport {
     /// What the node reads next.
     private var socket = Bytes()
     private var isPolled = false
+    /// What is still to come of a body frame.
+    private var missingBytes = 0
     private var isReading = true
     private var unanswered = 0
     private var published = 0
@@ -111,7 +113,16 @@ final class GrowthClient: ConnectionTransport {
 
     func write(_ bytes: UnsafeRawBufferPointer) {
         if isSlow { waitingBytes += bytes.count }
-        if !bytes.forEachMethod(heard) { bench.trouble = "the broker wrote half a frame" }
+        let rest = UnsafeRawBufferPointer(rebasing: bytes.dropFirst(missingBytes))
+        missingBytes -= min(missingBytes, bytes.count)
+        let start = rest.forEachMethod(heard)
+        guard start < rest.count else { return }
+        // A large body is written in slices.
+        guard rest.count - start >= FrameFormat.headerLength, rest[start] == FrameType.body.rawValue else {
+            return bench.trouble = "the broker wrote half a frame"
+        }
+        let size = Int(rest.loadUnaligned(fromByteOffset: start + 3, as: UInt32.self).bigEndian)
+        missingBytes = start + size + FrameFormat.overhead - rest.count
     }
 
     private func heard(_ payload: UnsafeRawBufferPointer) {

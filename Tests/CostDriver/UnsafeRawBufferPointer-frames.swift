@@ -1,7 +1,7 @@
 // The least parsing that lets a client follow what the broker wrote, so that clients add little to a measurement.
 extension UnsafeRawBufferPointer {
-    /// Calls `body` with the payload of each method frame. Returns whether the bytes end with a whole frame.
-    func forEachMethod(_ body: (UnsafeRawBufferPointer) -> Void) -> Bool {
+    /// Calls `body` with the payload of each method frame. Returns the size of the frames that were complete.
+    func forEachMethod(_ body: (UnsafeRawBufferPointer) -> Void) -> Int {
         var offset = 0
         while offset + 8 <= count {
             let size = Int(loadUnaligned(fromByteOffset: offset + 3, as: UInt32.self).bigEndian)
@@ -9,7 +9,7 @@ extension UnsafeRawBufferPointer {
             if self[offset] == 1 { body(UnsafeRawBufferPointer(rebasing: self[offset + 7..<offset + 7 + size])) }
             offset += 8 + size
         }
-        return offset == count
+        return offset
     }
 
     /// Whether this payload of a method frame is a `basic.deliver`.
