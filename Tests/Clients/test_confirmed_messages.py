@@ -101,8 +101,8 @@ def test_a_dead_letter_is_in_each_queue_once_though_another_is_full(connect, nam
     # What is refused is tried again each second.
     time.sleep(3.5)
     assert sorted(bodies(channel, archive)) == [b"%d" % number for number in range(10)]
-    bodies(channel, small)
-    found = []
+    # The first letter can arrive as soon as there is room.
+    found = [body for body in bodies(channel, small) if body != b"full"]
     wait_for(lambda: found.extend(bodies(channel, small)) or len(found) >= 10, "the letters that had no room", 30)
     assert sorted(found) == [b"%d" % number for number in range(10)]
     for queue in (source, archive, small):
