@@ -276,7 +276,7 @@ extension Shard {
     }
 
     func receive(_ message: RaftMessage, _ entries: [Entry], _ replica: Replica, from node: NodeID) {
-        if case .append = message {
+        if case .append(let append) = message {
             // Nothing comes between a snapshot's last record and its effect.
             guard !replica.reception.isInstalling else {
                 replica.reception.hold(message, entries, from: node)
@@ -285,7 +285,10 @@ extension Shard {
             if !entries.isEmpty {
                 // The metadata have extra room, so that busy queues cannot keep this node from following them.
                 let limit = configuration.backlogLimit + (replica.group == .topology ? configuration.catchUpLimit : 0)
-                guard barriers.entryBytes <= limit else { return }
+                // Repeated entries take no room, and the leader does not tell their append's commit index again.
+                guard barriers.entryBytes <= limit || replica.term(at: append.lastIndex) == append.entriesTerm else {
+                    return
+                }
                 activate(replica)
             }
         } else if case .timeoutNow = message {
