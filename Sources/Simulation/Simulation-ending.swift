@@ -194,10 +194,10 @@ extension Simulation {
             let processes = processes.filter { intended.contains($0.node) }
             let states = processes.map { $0.shard(of: group).replicaState(of: group) }
             guard let first = states.first, let first else { return "\(group) has no replica" }
-            for state in states {
+            for (process, state) in zip(processes, states) {
                 guard let state else { return "\(group) lacks a replica" }
                 if state.applied != first.applied {
-                    return "\(group) is applied to \(first.applied) and \(state.applied)"
+                    return "\(group) is applied to \(first.applied), but \(process.node) has \(state)"
                 }
                 if state.leader == nil || state.leader != first.leader {
                     return "the replicas disagree about the leader of \(group)"
