@@ -68,7 +68,7 @@ class Run:
         print(f"{stall:7.0f} ms {peak_mebibytes(self.node):6} MiB {seconds:6.1f} s  {step}", flush=True)
 
     def await_store(self, field: str, value: int) -> None:
-        wait_for(lambda: self.node.get(STORE)[field] == value, 60)
+        wait_for(lambda: self.node.get(STORE).get(field) == value, 60)
 
     def retain(self, count: int) -> int:
         topics = (f"site/{number // 1000}/device-{number}/state" for number in range(self.scaled(count)))
