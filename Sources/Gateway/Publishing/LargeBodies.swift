@@ -141,10 +141,8 @@ extension Publisher {
 extension BrokerLoop {
     /// Goes on reading large bodies as far as there is room.
     @inline(__always)
-    func admitBodies() { if largeBodies.hasWaiters { admitWaitingBodies() } }
-
-    private func admitWaitingBodies() {
-        while let publisher = largeBodies.nextAdmitted(now: now) {
+    func admitBodies() {
+        while largeBodies.hasWaiters, let publisher = largeBodies.nextAdmitted(now: now) {
             publisher.noteReserved()
             publisher.connection.releaseReading()
         }
