@@ -116,7 +116,7 @@ def test_stalled_receivers_leave_a_node_within_its_limit(serve, dial, protocol, 
     def rate():
         began = time.monotonic()
         for _ in range(40):
-            publish(healthy, "healthy", *(os.urandom(100) for _ in range(100)))
+            publish(healthy, "healthy", *(b"x" + os.urandom(99) for _ in range(100)))
             for _ in range(100):
                 healthy.acknowledge(healthy.receive())
         return 4000 / (time.monotonic() - began)
