@@ -26,7 +26,7 @@ package final class ConnectionOutput {
     var autoAcks: [Subscription] = []
     /// The bytes of the messages that wait on this node for the client's credit or acknowledgements.
     package var waitingForCredit = 0 { didSet { noteGrowth(waitingForCredit - oldValue) } }
-    /// The part of them that the node may give up.
+    /// The waiting messages that the node may drop when it is short of memory.
     package var backlog: (any VolatileBacklog)?
     /// The bytes of messages that the client's flow control has stopped halfway. They are charged as shared bodies.
     package var interruptedBytes = 0 { didSet { noteGrowth(interruptedBytes - oldValue) } }

@@ -12,7 +12,7 @@ package protocol ConnectionTransport: AnyObject {
     func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer)
     /// False while more than `BrokerConfiguration.outputHighWater` bytes wait for the socket.
     var isWritable: Bool { get }
-    /// Changes that mark. A lower one takes effect with the next write.
+    /// Changes the high-water mark of `isWritable`. A lower mark takes effect with the next write.
     func setHighWater(_ bytes: Int)
     /// The bytes that were written and that the socket has not accepted yet.
     var waitingBytes: Int { get }

@@ -29,7 +29,7 @@ final class QueueHandle {
     var waiters: [Publisher] = []
     /// Connections that are not read until then, whatever becomes of their channels.
     private var heldConnections: [GatewayConnection] = []
-    /// When a sweep first saw them.
+    /// When a sweep first saw publishers waiting for this queue.
     private var congestedSince: Instant?
     private(set) var isStalled = false
     /// Who waits for the queue's counts, by request.

@@ -23,7 +23,7 @@ package final class ClientBudget {
     private var bodies: [SharedBody.Fingerprint: Unmanaged<SharedBody>] = [:]
     /// The growth since volatile backlogs were last looked at.
     private var growth = 0
-    /// What giving up all of them would free.
+    /// The bytes that dropping all volatile backlogs would free.
     package var volatileBytes = 0
 
     init(_ memory: ClientMemory, _ configuration: BrokerConfiguration) {
