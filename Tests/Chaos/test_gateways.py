@@ -147,9 +147,11 @@ def test_the_next_exclusive_consumer_need_not_wait_for_a_dead_one(queue):
     run("Cluster/node", second, "start")
     successor.close()
     silent, cancelled = wait_for(lambda: consume_alone(third, queue), what="a free queue")
-    pause = start("Chaos/pause-node", third, "--for", 8)[0]
-    successor, others = wait_for(lambda: consume_alone(leading, queue), 30, "the next consumer")
-    pause.communicate(timeout=30)
+    run("Cluster/node", third, "pause")
+    try:
+        successor, others = wait_for(lambda: consume_alone(leading, queue), 30, "the next consumer")
+    finally:
+        run("Cluster/node", third, "resume")
     wait_for(lambda: silent.process_data_events(0.1) or cancelled, what="word of the other consumer")
     successor.process_data_events(0)
     assert not others
