@@ -33,7 +33,8 @@ struct Attachment: Sendable {
     var deliveries: [Delivery] = []
     /// Progress that waits for its session's deliveries.
     var applied: [(session: UInt64, through: UInt64)] = []
-    /// Consumers that were replaced: their gateway hears of it after the attach that made them.
+    /// Replaced consumers, which are reported a second time after their sessions' progress. A gateway ignores the first
+    /// report if it has not heard yet that the consumer was attached.
     var replaced: [(session: UInt64, consumer: UInt32)] = []
     /// Deliveries of earlier ticks whose bodies were not there, or whose link was full, in order. Bounded by the
     /// prefetch of the gateway's consumers.

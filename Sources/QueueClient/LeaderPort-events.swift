@@ -30,6 +30,8 @@ extension LeaderPort {
                 gateways[place].events.append(.sessionClosed(session: id.number))
             case .consumerGone(let id):
                 guard let place = streaming(id.session) else { continue }
+                // A commit must not count as complete before its gateway knows that its messages were taken back.
+                gateways[place].events.append(.consumerGone(session: id.session.number, consumer: id.number))
                 gateways[place].replaced.append((id.session.number, id.number))
             case .deliver(let delivery):
                 guard let place = streaming(delivery.consumer.session) else { continue }

@@ -163,6 +163,20 @@ extension CommandEncoder {
         #expect(!host.port.needsFlush)
     }
 
+    @Test func aReplacedConsumerIsReportedBeforeItsLateSettlement() {
+        let host = leading()
+        var options = ConsumerOptions()
+        options.link = 7
+        _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.enqueue("job") })
+        _ = host.receive(commands(1, 3, batch: 3, at: 3) { $0.attach(consumer: 1, options: options) })
+        _ = host.flush()
+        host.isCold = true
+        _ = host.receive(commands(1, 4, batch: 4, session: 6, at: 1) { $0.open() })
+        _ = host.receive(commands(1, 5, batch: 5, session: 6, at: 2) { $0.attach(consumer: 1, options: options) })
+        _ = host.receive(commands(1, 6, batch: 6, at: 4) { $0.settle(consumer: 1, 1...1) })
+        #expect(host.flush() == ["#3 s5 c1 gone, s5 applied 4, s5 c1 gone"])
+    }
+
     @Test func aBatchIsTakenOnceATermAndOnlyInTurn() {
         let host = leading()
         let second = commands(1, 2, batch: 2, at: 2) { $0.enqueue("a") }
