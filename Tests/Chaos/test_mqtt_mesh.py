@@ -4,6 +4,8 @@ import sys
 
 import pytest
 from conftest import NODES, ROOT, ask, run, wait_for
+from conftest import connect as connect_amqp
+from test_chaos import drain
 from test_failover import needs_root
 from test_mqtt_clients import await_all_nodes, keep, port, running, store_leader  # noqa: F401
 
@@ -152,3 +154,21 @@ def test_subscribers_are_disconnected_when_a_node_stays_silent(connect):
         assert successor.payloads(len(BODIES)) == BODIES
     finally:
         run("Cluster/node", 1, "resume")
+
+
+def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(connect):
+    with contextlib.closing(connect_amqp(3)) as owner:
+        channel = owner.channel()
+        channel.queue_declare("wills", durable=True, arguments={"x-quorum-initial-group-size": 1})
+        channel.queue_bind("wills", "amq.topic", "stuck.#")
+    first = connect(1, "stuck", will=Will("stuck/state", b"Offline"))
+    run("Cluster/node", 3, "stop")
+    first.close()
+    device = connect(2, "stuck").subscribe("commands")
+    device.send("stuck/state", b"Online")
+    assert connect(1, "other").publish("commands", b"reboot") == 0
+    assert device.take().payload == b"reboot"
+    run("Cluster/node", 3, "start")
+    assert device.expect(PUBACK).code == 0
+    assert drain("wills", 1) == [b"Offline", b"Online"]
+    connect_amqp(1).channel().queue_delete("wills")

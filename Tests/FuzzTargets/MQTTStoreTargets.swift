@@ -206,7 +206,7 @@ extension StoreInput {
         let records: [MeshRecord] = [
             .stateBegins(hasMissed: true), .interest(vhost: name, filter: name, .kept),
             .claim(vhost: name, clientID: name, stamp: 1), .storeFilters(vhost: name, store: GroupID(1), version: 1),
-            .message(vhost: name, nil, message),
+            .message(vhost: name, nil, message), .forwarded(MessageOrigin(publisher: 1, number: 1)),
         ]
         // Every field of both headers is a small number. The mesh's third field is the number of event loops.
         let (storeHeader, meshHeader): ([UInt8], [UInt8]) = ([1, 0, 1, 1, 1], [1, 0, 2, 0, 1, 1, 1, 1, 1, 1])

@@ -207,7 +207,7 @@ final class Handshake {
     /// The client's first message must not overtake the will of its previous connection.
     private func acceptAfterWills(_ session: MQTTSession, isPresent: Bool) {
         guard !isIDAssigned else { return accept(session, isPresent: isPresent) }
-        session.host.wills.whenForwarded(for: session) { [self] in accept(session, isPresent: isPresent) }
+        session.host.wills.admit(session) { [self] in accept(session, isPresent: isPresent) }
     }
 
     private func accept(_ session: MQTTSession, isPresent: Bool) {

@@ -47,7 +47,7 @@ final class Inbound {
 
     /// - Returns: false if the packet must be executed again, after an operation that it has started.
     func publish(_ packet: Publish) throws(MQTTError) -> Bool {
-        guard !connection.waitsForAlarm(), hasRoomOrWaits() else { return false }
+        guard !connection.waitsForAlarm(), !waitsForWill(), hasRoomOrWaits() else { return false }
         if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
             let serial = expect(.pubrec, packet.packetID)
             (answers[serial - answered].isRepetition, hasRepetitions) = (true, true)
@@ -169,6 +169,12 @@ final class Inbound {
     }
 
     // MARK: Waiting
+
+    private func waitsForWill() -> Bool {
+        guard session.isBehindWill else { return false }
+        connection.wait(in: host.router.turns) { [session] in !session.isBehindWill }
+        return true
+    }
 
     /// Not all clients keep to the Receive Maximum, and repeated packets do not count towards it.
     private func hasRoomOrWaits() -> Bool {

@@ -52,6 +52,8 @@ final class MQTTSession {
     var hasForeignBacklog = false
     /// Whether messages may wait that the user may not read, under subscriptions that no longer exist.
     var checksBacklog = false
+    /// Whether its messages have to wait for the will of an earlier connection.
+    var isBehindWill = false
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
         (id, clientID, stamp) = (connection.gateway.id, Bytes(request.clientID), host.router.nextStamp())

@@ -296,6 +296,7 @@ final class Mesh {
                 origin != nil && peer.gateway.node != broker.gateway.node && subscriptions > 0
                 && peer.lease.hasLapsed(at: broker.node.instant)
             router.host(vhost).receive(message.compacted(), origin: origin, mayBeLate: mayBeLate)
+        case .forwarded(let origin): _ = router.forwarded.admit(origin)
         }
     }
 

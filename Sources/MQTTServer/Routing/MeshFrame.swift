@@ -8,12 +8,21 @@ package struct MessageOrigin: Hashable, Sendable {
     let publisher: UInt64
     let number: UInt64
 
-    init(publisher: UInt64, number: UInt64) { (self.publisher, self.number) = (publisher, number) }
+    package init(publisher: UInt64, number: UInt64) { (self.publisher, self.number) = (publisher, number) }
 
     /// A QoS 2 message or a will that a store has recorded.
     init(store: GroupID, session: UInt64, number: UInt64) {
         var random = SeededRandom(seed: store.rawValue)
         self.init(publisher: random.next() &+ session, number: number)
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(publisher: try reader.read(), number: try reader.number())
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(publisher)
+        writer.put(number)
     }
 
     func isWill(of store: GroupID) -> Bool {
@@ -36,6 +45,8 @@ package enum MeshRecord: Hashable, Sendable {
     /// A client has been told of a subscription that is in this version of the store's filters.
     case storeFilters(vhost: Bytes, store: GroupID, version: UInt64)
     case message(vhost: Bytes, MessageOrigin?, MQTTMessage)
+    /// A will has been sent to all gateways that wanted it, so any later copy is a repetition.
+    case forwarded(MessageOrigin)
 
     package func encode(into writer: inout ByteWriter) {
         func begin(_ tag: UInt8, _ vhost: Bytes) {
@@ -59,17 +70,17 @@ package enum MeshRecord: Hashable, Sendable {
             writer.put(version)
         case .message(let vhost, let origin, let message):
             begin(origin == nil ? 6 : 7, vhost)
-            if let origin {
-                writer.write(origin.publisher)
-                writer.put(origin.number)
-            }
+            origin?.encode(into: &writer)
             writer.put(message.bytes)
+        case .forwarded(let origin):
+            writer.write(UInt8(8))
+            origin.encode(into: &writer)
         }
     }
 
     package init(decoding reader: inout ByteReader, in source: Bytes) throws(DecodingFailure) {
         let tag = try reader.read(UInt8.self)
-        let vhost = tag > 2 ? try reader.readSlice(of: source, limit: 255) : Bytes()
+        let vhost = (3...7).contains(tag) ? try reader.readSlice(of: source, limit: 255) : Bytes()
         switch tag {
         case 1: self = .stateBegins(hasMissed: try reader.flag())
         case 2: self = .stateEnds
@@ -77,8 +88,9 @@ package enum MeshRecord: Hashable, Sendable {
         case 4: self = .claim(vhost: vhost, clientID: try reader.name(), stamp: try reader.number())
         case 5: self = .storeFilters(vhost: vhost, store: GroupID(try reader.number()), version: try reader.number())
         case 6, 7:
-            let origin = tag == 6 ? nil : MessageOrigin(publisher: try reader.read(), number: try reader.number())
+            let origin = tag == 6 ? nil : try MessageOrigin(decoding: &reader)
             self = .message(vhost: vhost, origin, try reader.message(in: source))
+        case 8: self = .forwarded(try MessageOrigin(decoding: &reader))
         default: throw .invalid("MQTT mesh record")
         }
     }

@@ -263,7 +263,9 @@ final class StoreClient {
 
     private func setLink(_ new: Link) {
         (link, linkChangedAt) = (new, broker.now)
-        if !isAttached { kept = [:] }
+        guard !isAttached else { return }
+        kept = [:]
+        host.wills.detached()
     }
 
     private func attach(to node: NodeID) {

@@ -7,63 +7,74 @@ import Topology
 /// Forwards the wills that a store has published to the subscribers that the store does not serve: clean sessions and
 /// queues. The main event loop of the store's leader does this, and the store keeps each will until it is done.
 final class WillForwarder {
-    /// The longest time between two questions whether a will has been forwarded.
-    private static let longestPause = Interval.milliseconds(250)
+    /// How long CONNACK waits for a will, and the longest time between two questions whether it has been forwarded.
+    private static let connackDelay = Interval.seconds(1)
 
     private unowned let host: VirtualHostRouter
     private var waiting: [(delivery: StoreDelivery, message: MQTTMessage)] = []
-    /// The last will that has arrived. A leader sends the unfinished ones again after each attachment.
+    /// The last will that has been forwarded. A leader sends the unfinished ones again after each attachment.
     private var last: (store: GroupID, number: UInt64)?
+    /// Counts the attachments to the store that have ended.
+    private var detachments = 0
     private var isPreparing = false
 
     init(_ host: VirtualHostRouter) { self.host = host }
 
-    /// Calls `done` once the wills of the client's earlier connections have been forwarded, by whichever gateway. It is
-    /// not called if the connection closes first.
-    func whenForwarded(for session: MQTTSession, pause: Interval = .milliseconds(2), _ done: @escaping () -> Void) {
+    /// Calls `accept` once the wills of the client's earlier connections have been forwarded, by whichever gateway. If
+    /// an unavailable queue delays that, the client is accepted all the same, and only its messages wait.
+    func admit(_ session: MQTTSession, waited: Interval = .zero, _ accept: @escaping () -> Void) {
         guard !session.connection.isClosed else { return }
         guard host.broker.node.topology.isEnabled(.mqttStore2), !host.router.planted(.acceptsBeforeWill) else {
-            return done()
+            return accept()
         }
         session.host.store.ask(.hasPendingWill(clientID: session.clientID)) { [self] answer in
-            guard answer == .hasPendingWill(true) else { return done() }
-            host.broker.node.schedule(after: pause) { [self] in
-                whenForwarded(for: session, pause: min(pause + pause, WillForwarder.longestPause), done)
-            }
+            let (isPending, wasAccepted) = (answer == .hasPendingWill(true), session.isBehindWill)
+            session.isBehindWill = isPending && waited >= WillForwarder.connackDelay
+            if !wasAccepted && (!isPending || session.isBehindWill) { accept() }
+            guard isPending else { return }
+            let pause = min(max(waited, .milliseconds(2)), WillForwarder.connackDelay)
+            host.broker.node.schedule(after: pause) { [self] in admit(session, waited: waited + pause, accept) }
         }
     }
 
     func take(_ delivery: StoreDelivery, _ message: MQTTMessage) {
-        guard let store = host.store.group else { return }
-        if last?.store != store { waiting = [] } else if delivery.number <= last?.number ?? 0 { return }
-        last = (store, delivery.number)
+        guard last?.store != host.store.group || delivery.number > last?.number ?? 0 else { return }
         waiting.append((delivery, message))
         prepare()
     }
 
-    /// A node that has just started may lead the store before it knows all bindings and subscribers.
+    /// The next leader forwards the waiting wills. Their clients may be back before this node could do so.
+    func detached() { (waiting, detachments) = ([], detachments + 1) }
+
+    /// A node that has just started may lead the store before it knows all bindings and subscribers. The read at the
+    /// end shows that it has not been deposed in the meantime.
     private func prepare() {
-        guard !isPreparing, !waiting.isEmpty, let store = last?.store else { return }
+        guard !isPreparing, !waiting.isEmpty else { return }
         isPreparing = true
-        let count = waiting.count
+        let (count, before) = (waiting.count, detachments)
         host.broker.confirmMetadata { [self, host] isCurrent in
-            host.router.mesh.whenKnown { [self] in
-                guard host.store.group == store else { return finish(store: store, count: 0) }
-                guard isCurrent else {
-                    return host.broker.node.schedule(after: .milliseconds(100)) { [self, host] in
-                        withExtendedLifetime(host) { finish(store: store, count: 0) }
-                    }
+            guard isCurrent else {
+                return host.broker.node.schedule(after: .milliseconds(100)) { [self, host] in
+                    withExtendedLifetime(host) { finish(count: 0) }
                 }
-                finish(store: store, count: count)
+            }
+            host.router.mesh.whenKnown { [self] in
+                host.store.ask(.hasSession(clientID: Bytes())) { [self] _ in
+                    finish(count: detachments == before ? count : 0)
+                }
             }
         }
     }
 
-    private func finish(store: GroupID, count: Int) {
-        if host.store.group != last?.store { waiting = [] }
+    private func finish(count: Int) {
         let ready = waiting.prefix(count)
         waiting.removeFirst(ready.count)
-        for (delivery, message) in ready { forward(message, delivery, of: store) }
+        if let store = host.store.group {
+            for (delivery, message) in ready {
+                last = (store, delivery.number)
+                forward(message, delivery, of: store)
+            }
+        }
         isPreparing = false
         prepare()
     }
@@ -79,6 +90,17 @@ final class WillForwarder {
         let route = try? host.route(message, targets, for: nil)
         let origin = MessageOrigin(store: store, session: StoredSession.wills, number: delivery.number)
         host.forward(message, to: targets, route, from: nil, origin: origin, confirmation)
+        announce(origin, confirmation)
         confirmation.seal()
+    }
+
+    /// A gateway without subscribers may have some by the time that an earlier leader's copy of the will arrives.
+    private func announce(_ origin: MessageOrigin, _ confirmation: Confirmation) {
+        _ = host.router.forwarded.admit(origin)
+        guard host.broker.node.topology.isEnabled(.mqttStore2) else { return }
+        let mesh = host.router.mesh
+        for peer in mesh.peers { mesh.send(.forwarded(origin), to: peer, isReliable: false) }
+        confirmation.expect()
+        mesh.whenKnown { confirmation.answer(.unroutable) }
     }
 }
