@@ -146,7 +146,7 @@ import Testing
         #expect(store.queued("a") == "x" && store.summary.connected == 1)
     }
 
-    @Test func aWillIsPendingForItsOwnClientUntilItIsForwarded() {
+    @Test func aWillIsPendingForItsOwnClientUntilItIsForwarded() throws {
         let store = TestStore()
         func isPending(_ client: String) -> Bool {
             store.answer(.hasPendingWill(clientID: Bytes(client))) == .hasPendingWill(true)
@@ -154,6 +154,8 @@ import Testing
         store.connect("lamp", 1, expiry: 0, will: Will(message("lamp", "Offline")))
         #expect(!isPending("lamp"))
         store.disconnect(1, will: true)
+        #expect(isPending("lamp") && !isPending("fan"))
+        store.machine = try StoreMachine(snapshot: store.machine.snapshot)
         #expect(isPending("lamp") && !isPending("fan"))
         #expect(store.answer(.hasSession(clientID: Bytes("lamp"))) == .hasSession(true))
         store.send(.acknowledge(connection: StoreCommand.noConnection, number: 1))

@@ -1,23 +1,53 @@
 import Primitives
 
-/// The client identifiers of the wills that have been published and not yet forwarded.
+/// The clients whose wills have been published and not yet forwarded.
 ///
-/// Only reads use it, so it is not part of a snapshot. A will from a snapshot may belong to any client.
+/// A client is known by the checksum of its identifier, which may be long. A collision only makes another client wait.
+/// Version 1 of a store does not record the clients, so its wills may belong to any.
 struct PendingWills: Sendable {
-    /// By delivery number in the session `StoredSession.wills`.
-    private var owners: [UInt64: Bytes] = [:]
-    private var counts: [Bytes: Int] = [:]
+    /// The most bytes that one of them takes in a snapshot.
+    static let snapshotSize = 16
 
-    mutating func add(_ delivery: UInt64, of clientID: Bytes) {
-        owners[delivery] = clientID
-        counts[clientID, default: 0] += 1
+    /// By delivery number in the session `StoredSession.wills`.
+    private var owners: [UInt64: UInt32] = [:]
+    private var counts: [UInt32: Int] = [:]
+
+    var count: Int { owners.count }
+
+    private static func key(_ clientID: Bytes) -> UInt32 { CRC32C.checksum(clientID) }
+
+    mutating func add(_ delivery: UInt64, of clientID: Bytes) { add(delivery, key: PendingWills.key(clientID)) }
+
+    private mutating func add(_ delivery: UInt64, key: UInt32) {
+        owners[delivery] = key
+        counts[key, default: 0] += 1
     }
 
     mutating func remove(_ delivery: UInt64) {
-        guard let clientID = owners.removeValue(forKey: delivery), let count = counts[clientID] else { return }
-        counts[clientID] = count > 1 ? count - 1 : nil
+        guard let key = owners.removeValue(forKey: delivery), let count = counts[key] else { return }
+        counts[key] = count > 1 ? count - 1 : nil
     }
 
-    /// - Parameter total: the number of all pending wills, including those from a snapshot.
-    func mayContain(_ clientID: Bytes, total: Int) -> Bool { counts[clientID] != nil || total > owners.count }
+    /// - Parameter total: the number of all pending wills, including those without a known client.
+    func mayContain(_ clientID: Bytes, total: Int) -> Bool {
+        total > owners.count || !counts.isEmpty && counts[PendingWills.key(clientID)] != nil
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.put(owners.sorted { $0.key < $1.key }) { writer, owner in
+            writer.put(owner.key)
+            writer.write(owner.value)
+        }
+    }
+}
+
+extension PendingWills {
+    /// - Parameter queue: that of the session `StoredSession.wills`.
+    init(decoding reader: inout ByteReader, in queue: DeliveryQueue?) throws(DecodingFailure) {
+        for _ in 0..<(try reader.count()) {
+            let delivery: UInt64 = try reader.number()
+            guard queue?[delivery] != nil, owners[delivery] == nil else { throw .invalid("pending will") }
+            add(delivery, key: try reader.read())
+        }
+    }
 }

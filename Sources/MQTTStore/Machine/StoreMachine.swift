@@ -19,7 +19,7 @@ package struct StoreMachine: Sendable {
     package internal(set) var faults: UInt64 = 0
     var restoration = Restoration()
     var sweep = ExpirySweep()
-    private var pendingWills = PendingWills()
+    var pendingWills = PendingWills()
     package var planted = BugSwitch<MQTTBug>()
 
     package init() {}
@@ -38,6 +38,7 @@ package struct StoreMachine: Sendable {
     package var approximateSnapshotSize: Int {
         256 + queues.sessions.size + queues.subscriptionSize + 8 * (queues.rows + queues.abandoned.count)
             + StoredMessage.snapshotSize * queues.messages.count + retained.topicBytes + 8 * retained.count
+            + PendingWills.snapshotSize * pendingWills.count
     }
 
     /// The bytes that may still be added before messages are refused; negative while the reserves are in use. A level
@@ -292,7 +293,7 @@ package struct StoreMachine: Sendable {
             let message = queues.messages.restart(will.message, at: time)
         else { return }
         _ = distribute(message, topic: will.topic, isEmpty: will.isEmpty, from: number, isAtomic: false, isWill: true)
-        if let delivery = queues.sessions.read(StoredSession.wills, { $0.queue.next }),
+        if rules.isSecond, let delivery = queues.sessions.read(StoredSession.wills, { $0.queue.next }),
             let clientID = queues.sessions.read(number, { $0.clientID })
         {
             pendingWills.add(delivery, of: clientID)

@@ -31,6 +31,7 @@ extension StoreMachine {
         writer.put(queues.abandoned) { $0.put($1) }
         writer.put(Array(queues.returning)) { $0.put($1) }
         sweep.encodePosition(into: &writer)
+        pendingWills.encode(into: &writer)
         if !queues.retired.isEmpty { queues.retired.encode(into: &writer) }
     }
 
@@ -83,6 +84,7 @@ extension StoreMachine {
             for id in queues.abandoned { try queues.messages.restoreReference(to: id) }
             for number in try reader.numbers() { queues.returning.append(number) }
             try sweep.decodePosition(&reader)
+            pendingWills = try PendingWills(decoding: &reader, in: queues.sessions[StoredSession.wills]?.queue)
             if !reader.isAtEnd { try queues.restoreRetired(&reader) }
         }
         try queues.messages.finishDecoding()
