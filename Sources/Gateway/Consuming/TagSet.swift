@@ -1,3 +1,5 @@
+import Primitives
+
 /// A set of delivery tags, kept as ordered ranges. A lookup takes logarithmic time.
 package struct TagSet {
     /// Ascending. No two ranges overlap or touch.
@@ -29,15 +31,7 @@ package struct TagSet {
 
     /// Returns the positions of the ranges that overlap `tags`. If there are none, it is where `tags` belongs.
     private func places(of tags: ClosedRange<UInt64>) -> Range<Int> {
-        firstPlace { $0.upperBound >= tags.lowerBound }..<firstPlace { $0.lowerBound > tags.upperBound }
-    }
-
-    private func firstPlace(where isReached: (ClosedRange<UInt64>) -> Bool) -> Int {
-        var (low, high) = (0, ranges.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if isReached(ranges[middle]) { high = middle } else { low = middle + 1 }
-        }
-        return low
+        let first = ranges.partitioningIndex { $0.upperBound >= tags.lowerBound }
+        return first..<ranges.partitioningIndex { $0.lowerBound > tags.upperBound }
     }
 }

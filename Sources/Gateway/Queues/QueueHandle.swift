@@ -117,6 +117,7 @@ final class QueueHandle {
         client.unansweredBytes >= 3 * QueueClient.byteLimit || client.unansweredCommands >= 3 * QueueClient.commandLimit
     }
 
+    /// Stops reading a connection until the queue has caught up.
     func hold(_ connection: GatewayConnection) {
         guard heldConnections.last !== connection else { return }
         heldConnections.append(connection)
