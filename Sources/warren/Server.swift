@@ -207,6 +207,7 @@ final class RunningNode {
         var brokerConfiguration = configuration.broker
         // A node without an MQTT listener has publishers whose messages are for the MQTT clients of other nodes.
         brokerConfiguration.topicBridge = MQTTRouter.self
+        brokerConfiguration.mqtt.hasListener = configuration.clientListeners.contains { $0.clientProtocol == .mqtt }
         broker = NodeBroker(
             replication: replication, configuration: brokerConfiguration, record: record,
             defaults: definitions?.founder ?? defaults, loops: loops, logger: logger,

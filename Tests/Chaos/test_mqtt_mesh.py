@@ -2,8 +2,9 @@
 import contextlib
 import sys
 
+import amqp
 import pytest
-from conftest import NODES, ROOT, ask, run, wait_for
+from conftest import NODES, OFFSET, ROOT, ask, run, wait_for
 from conftest import connect as connect_amqp
 from test_chaos import drain
 from test_failover import needs_root
@@ -172,3 +173,31 @@ def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(conn
     assert device.expect(PUBACK).code == 0
     assert drain("wills", 1) == [b"Offline", b"Online"]
     connect_amqp(1).channel().queue_delete("wills")
+
+
+@needs_root
+def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, connect):
+    """The node has a queue of its own for the message, and has never heard of an MQTT client."""
+    with amqp.Connection(f"127.0.0.1:{5672 + OFFSET}") as connection:
+        channel, confirmed = connection.channel(), set()
+        own = channel.queue_declare(exclusive=True).queue
+        channel.queue_bind(own, "amq.topic", "news")
+        channel.events["basic_ack"].add(lambda tag, multiple: confirmed.update(range(1 if multiple else tag, tag + 1)))
+        channel.confirm_select()
+        channel.basic_publish(amqp.Message("before", delivery_mode=2), "amq.topic", "news")
+        connection.drain_events(timeout=10)
+        with cut(1, 2, 3):
+            await_absence(1, seen_from=2)
+            subscriber = connect(2).subscribe("news", options=0x21)
+            blocked = []
+            connection.on_blocked = blocked.append
+            while not blocked:
+                connection.drain_events(timeout=15)
+            channel.basic_publish(amqp.Message("missed", delivery_mode=2), "amq.topic", "news")
+            channel.basic_publish(amqp.Message("direct", delivery_mode=2), "", own)
+            while 3 not in confirmed:
+                connection.drain_events(timeout=15)
+            assert confirmed == {1, 3}
+        while 2 not in confirmed:
+            connection.drain_events(timeout=15)
+        assert subscriber.ending() == 0x80

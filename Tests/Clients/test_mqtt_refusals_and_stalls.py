@@ -1,6 +1,7 @@
 """MQTT's guarantees where a queue refuses, a node stalls, a permission is missing or a client asks for too much."""
 import signal
 
+import pika
 import pytest
 from mqtt_clients import metric
 from mqtt_wire import PINGREQ, PUBACK, PUBCOMP, PUBREC, PUBREL, V311, Will, packet
@@ -94,6 +95,21 @@ def test_a_failover_of_the_store_does_not_bypass_the_alternate_exchange(own_site
                 leader.process.kill()
             channel.basic_publish("amq.topic", "nobody", b"x", mandatory=True)
         assert channel.queue_declare("rest", passive=True).method.message_count == 40
+
+
+def test_a_mandatory_message_without_a_subscriber_is_returned_while_a_node_is_down(own_site):
+    site = own_site(size=3)
+    site.resume(0, "device").subscribe("known").disconnect()
+    survivor, _, lost = site.cluster.nodes
+    lost.process.kill()
+    with survivor.channel() as channel:
+        channel.confirm_delivery()
+        for number in range(100):
+            channel.basic_publish("amq.topic", "known", b"x", mandatory=True)
+            with pytest.raises(pika.exceptions.UnroutableError) as refusal:
+                channel.basic_publish("amq.topic", "nobody", b"%d" % number, mandatory=True)
+            [returned] = refusal.value.messages
+            assert (returned.method.routing_key, returned.body) == ("nobody", b"%d" % number)
 
 
 @pytest.mark.parametrize("is_persistent", [True, False])

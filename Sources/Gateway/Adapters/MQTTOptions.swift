@@ -2,6 +2,8 @@ package import Primitives
 
 /// The `mqtt.*` settings. The defaults are RabbitMQ's where it has the same setting.
 package struct MQTTOptions: Sendable {
+    /// Whether this node accepts MQTT clients, in which case the others are expected to as well.
+    package var hasListener = false
     /// Whether a client without a user name is logged in as the anonymous user.
     package var allowsAnonymous = true
     /// Nil if there is none.

@@ -185,9 +185,8 @@ final class DeadLetterPublisher {
                 if queue == DeadLetterPublisher.bridge {
                     // Repeating a refused letter would repeat it for all other subscribers too.
                     source.letters[id.number]?.expectAnswer(of: queue)
-                    broker.publishToBridge(head, envelope.body, in: record.vhost, from: nil) { [self] _ in
-                        stored(id, by: queue)
-                    }
+                    let message = head.message(body: envelope.body)
+                    broker.publishToBridge(message, in: record.vhost, from: nil) { [self] _ in stored(id, by: queue) }
                     continue
                 }
                 if broker.planted(.buriesEarly) {

@@ -53,6 +53,8 @@ package final class LoopLease {
         snapshotIndex = broker.node.topology.lastApplied
     }
 
+    package var isInMinority: Bool { status.isInMinority }
+
     /// Returns whether the commands that clients have sent so far may go to their queues.
     package func admitsCommands() -> Bool {
         // The time of the last tick will not do, because the process may have been paused since.

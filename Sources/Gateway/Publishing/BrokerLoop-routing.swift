@@ -12,12 +12,14 @@ package struct Routing {
     package let queues: [GroupID]
     /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
     let histories: [GroupID]
-    /// Whether the bridge may have subscribers for the message.
-    let reachesBridge: Bool
+    let bridgeSubscribers: BridgeSubscribers
     /// Whether every message with the same exchange and routing key has these targets until the topology changes.
     package let isCacheable: Bool
     /// The cost of routing, in the units of `TurnBudget`.
     let work: Int
+
+    /// Whether the bridge may have subscribers for the message.
+    var reachesBridge: Bool { bridgeSubscribers != .absent }
 }
 
 extension BrokerLoop {
@@ -91,7 +93,7 @@ extension BrokerLoop {
         }
         return Routing(
             exchange: exchange, exchangeName: name, queues: queues, histories: buffer.histories,
-            reachesBridge: subscribers != .absent,
+            bridgeSubscribers: subscribers,
             isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge
                 && !isFiltered, work: work)
     }

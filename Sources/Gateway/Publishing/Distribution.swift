@@ -108,7 +108,7 @@ extension Publisher {
         message.body.withUnsafeBytes { body in
             if message.targetCount == 0 { giveUp(body) }
             if let requester = message.requester { reply(body, to: requester, tag: tag) }
-            if message.reachesBridge { publishToBridge(body, tag: tag) }
+            if message.reachesBridge { publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
         }
         if publish.trace != nil { channel.follow([], tag: tag) }
     }

@@ -49,7 +49,7 @@ extension Publisher {
         }
         broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
         // A message that will be routed again keeps its `BCC` header.
-        let isRouted = !routing.queues.isEmpty || routing.reachesBridge || isLast
+        let isRouted = !routing.queues.isEmpty || routing.bridgeSubscribers == .present || isLast
         if isRouted, let copies = headers?["BCC"] {
             let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
             head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
@@ -57,7 +57,7 @@ extension Publisher {
         if isRouted { for group in routing.histories { broker.notices.store(head, body, in: group) } }
         var targets = routing.queues.map { RouteTarget.queue(channel.session(for: $0)) }
         if routing.exchangeName.isEmpty, let requester = requester() { targets.append(requester) }
-        if routing.reachesBridge { targets.append(.bridge) }
+        if routing.reachesBridge && isRouted { targets.append(.bridge) }
         let generation = broker.topologyGeneration
         publish.tally = broker.statistics.exchanges.place(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)

@@ -262,7 +262,7 @@ package final class Publisher {
                 session.publish(self, body, tag: tag)
                 if broker.largeBodies.isFull { overdraw(head.count + body.count, at: session) }
             case .requester(let address): reply(body, to: address, tag: tag)
-            case .bridge: publishToBridge(body, tag: tag)
+            case .bridge: publishToBridge(body, tag: tag, isOnlyTarget: targets.count == 1)
             }
         }
         if publish.trace != nil { channel.follow(targets, tag: tag) }

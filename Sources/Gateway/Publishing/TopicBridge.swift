@@ -7,7 +7,8 @@ package import Topology
 /// Whether a routing key has subscribers behind the bridge.
 package enum BridgeSubscribers {
     case absent, present
-    /// The message goes to the bridge, and also to the alternate exchange, so that it is lost in neither case.
+    /// The message goes to the bridge, and is otherwise treated as if there were none: it also goes to the alternate
+    /// exchange, and waits for current metadata if it has no queue.
     case unknown
 }
 
@@ -26,10 +27,10 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
     ///
     /// - Parameters:
     ///   - connection: is not read while the subscribers' nodes are too far behind.
-    ///   - done: may be called at once.
+    ///   - done: may be called at once. Nil if nobody waits for the outcome.
     func publish(
-        _ message: MessageView, in vhost: String, from connection: GatewayConnection?,
-        done: @escaping (PublishOutcome) -> Void)
+        _ message: MessageView, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
+    )
 
     /// Takes ticks, changes of leaders and links, and the payloads that `GatewayPayload` addresses to the bridge.
     func take(_ news: NodeNews)
@@ -42,11 +43,10 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
 
 extension BrokerLoop {
     func publishToBridge(
-        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in vhost: String,
-        from connection: GatewayConnection?, done: @escaping (PublishOutcome) -> Void
+        _ envelope: Bytes, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
     ) {
-        head.message(body: body).withUnsafeBytes { bytes in
-            guard let bridge, let message = try? MessageView(bytes) else { return done(.unroutable) }
+        envelope.withUnsafeBytes { bytes in
+            guard let bridge, let message = try? MessageView(bytes) else { return done?(.unroutable) ?? () }
             message.withAMQP091 { bridge.publish($0, in: vhost, from: connection, done: done) }
         }
     }
@@ -54,9 +54,24 @@ extension BrokerLoop {
 
 extension Publisher {
     /// Hands the present message to the bridge, which counts as one of its targets.
-    func publishToBridge(_ body: UnsafeRawBufferPointer, tag: UInt64) {
-        broker.publishToBridge(head, body, in: connection.vhost, from: connection) { [self, channel] outcome in
-            guard tag != 0, !channel.hasEnded else { return }
+    ///
+    /// - Parameter isOnlyTarget: a mandatory message is then returned if it turns out to have no subscriber.
+    func publishToBridge(_ body: UnsafeRawBufferPointer, tag: UInt64, isOnlyTarget: Bool) {
+        let envelope = head.message(body: body)
+        let returnable = publish.mandatory && isOnlyTarget ? envelope : nil
+        guard tag != 0 || returnable != nil else {
+            return broker.publishToBridge(envelope, in: connection.vhost, from: connection, done: nil)
+        }
+        let (bodyStart, addressEnd) = (envelope.count - body.count, head.addressEnd)
+        broker.publishToBridge(envelope, in: connection.vhost, from: connection) { [self, channel] outcome in
+            guard !channel.hasEnded else { return }
+            if outcome == .unroutable, let returnable {
+                var head = EnvelopeHead()
+                head.restore(returnable[0..<bodyStart], addressEnd: addressEnd)
+                channel.earlierTraffic.returned &+= 1
+                returnable[bodyStart..<returnable.count].withUnsafeBytes { channel.adapter?.returned(head, $0) }
+            }
+            guard tag != 0 else { return }
             if case .refused(let reason) = outcome {
                 refuse(tag...tag, reason)
             } else {

@@ -51,7 +51,7 @@ final class NoticePublisher {
         Bytes(exchange).withUnsafeBytes { name in key.withUnsafeBytes { head.begin(exchange: name, routingKey: $0) } }
         message().encoded().withUnsafeBytes { head.finish(properties: $0) }
         for group in groups { store(head, body, in: group) }
-        if routing.reachesBridge { broker.publishToBridge(head, body, in: vhost, from: nil) { _ in } }
+        if routing.reachesBridge { broker.publishToBridge(head.message(body: body), in: vhost, from: nil, done: nil) }
     }
 
     func store(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in group: GroupID) {

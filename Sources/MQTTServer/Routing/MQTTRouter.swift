@@ -23,6 +23,7 @@ package final class MQTTRouter: TopicBridge {
     private(set) lazy var mesh = Mesh(self, broker)
     let turns: Turns
     let queues: PooledPublisher
+    let isolation: IsolationGate
     var forwarded = ForwardedMessages()
     /// Whether a node was unreachable at the last tick. It may still reach the stores and add subscriptions, which it
     /// cannot announce to this gateway.
@@ -56,7 +57,7 @@ package final class MQTTRouter: TopicBridge {
     package init(_ broker: BrokerLoop) {
         self.broker = broker
         (turns, lastAwake) = (Turns(broker), broker.node.wallTime)
-        queues = PooledPublisher(broker)
+        (queues, isolation) = (PooledPublisher(broker), IsolationGate(broker))
         discoveryEnd = broker.node.instant + MQTTRouter.discoveryTime
     }
 
@@ -161,29 +162,42 @@ package final class MQTTRouter: TopicBridge {
 
     // MARK: Messages of other protocols
 
+    /// Whether any node may have MQTT clients, even if this one has not heard of them.
+    private var expectsClients: Bool { mesh.isActive || broker.configuration.mqtt.hasListener }
+
     /// A new process also asks for its first message, because subscribers that it does not know yet may miss it.
-    package func isActive(in vhost: String) -> Bool { existingHost(vhost) != nil || discoveryEnd != nil && !hasRouted }
+    package func isActive(in vhost: String) -> Bool {
+        existingHost(vhost) != nil || expectsClients || discoveryEnd != nil && !hasRouted
+    }
 
     package func subscribers(
         for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String
     ) -> BridgeSubscribers {
         hasRouted = true
-        guard let host = existingHost(vhost), let topic = MQTTConversion.topic(forRoutingKey: key, headers: headers)
+        let isIsolated = expectsClients && isolation.isClosed
+        guard let host = existingHost(vhost) ?? (isIsolated ? host(Bytes(vhost)) : nil),
+            let topic = MQTTConversion.topic(forRoutingKey: key, headers: headers)
         else { return .absent }
         let targets = topic.withUnsafeBytes { host.targets(of: $0, isKept: true) }
-        return targets.hasSubscribers ? .present : targets.isEmpty ? .absent : .unknown
+        return targets.hasSubscribers ? .present : targets.isEmpty && !isIsolated ? .absent : .unknown
     }
 
     package func publish(
-        _ view: MessageView, in vhost: String, from connection: GatewayConnection?,
-        done: @escaping (PublishOutcome) -> Void
+        _ view: MessageView, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
     ) {
         guard let host = existingHost(vhost), let message = MQTTConversion.message(from: view) else {
-            return done(.unroutable)
+            return done?(.unroutable) ?? ()
         }
         // The broker's own messages cannot be slowed down.
-        guard connection != nil || !host.isCongested || view.deaths > 0 else { return done(.refused(.queueFull)) }
-        host.publish(message, to: host.targets(of: message), nil, from: nil, Confirmation(done))
+        guard connection != nil || !host.isCongested || view.deaths > 0 else {
+            return done?(.refused(.queueFull)) ?? ()
+        }
+        let confirmation = done.map(Confirmation.init)
+        if let confirmation, message.qos != .atMostOnce, isolation.isClosed {
+            confirmation.expect()
+            isolation.wait { confirmation.answer(.unroutable) }
+        }
+        host.publish(message, to: host.targets(of: message), nil, from: nil, confirmation)
         guard let connection, turns.isSpent || host.isCongested, heldConnections.insert(connection.id).inserted else {
             return
         }
@@ -276,6 +290,7 @@ package final class MQTTRouter: TopicBridge {
         let isIsolated = hasPaused || (!hosts.isEmpty && !hasMajority)
         if hasPaused || (isIsolated && !isCutOff) { reconnectingUntil = now + MeshLease.duration }
         if isIsolated { mesh.processes.noteIsolation() }
+        isolation.tick(hasPaused: hasPaused)
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         (lastTick, lastAwake) = (now, broker.node.wallTime)
         if isIsolated { lastIsolation = broker.metadataAge }

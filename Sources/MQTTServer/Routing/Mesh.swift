@@ -54,6 +54,7 @@ final class Mesh {
     func activate() {
         guard !isActive else { return }
         isActive = true
+        broker.invalidateRoutes()
         _ = processes.heard(broker.node.incarnation, of: broker.gateway.node)
         addPeers(of: broker.gateway.node, loops: UInt16(clamping: broker.configuration.eventLoops))
         followMembers()

@@ -138,7 +138,7 @@ final class VirtualHostRouter {
     // MARK: Publishing
 
     /// Whether publishers have to wait before their next message.
-    var isCongested: Bool { store.isCongested || router.mesh.isCongested }
+    var isCongested: Bool { store.isCongested || router.mesh.isCongested || router.isolation.isFull }
 
     func targets(of topic: UnsafeRawBufferPointer, isKept: Bool) -> MessageTargets {
         var targets = interests.targets(of: topic, isKept: isKept)
