@@ -37,6 +37,8 @@ package struct PeerLinkConfiguration: Sendable {
     /// of its family leave from it, so that one firewall rule cuts a pair of nodes. With a host name, which may stand
     /// for something else on the node's own machine, it listens on all interfaces. Port 0 lets the system choose.
     package var listen: PeerAddress
+    /// The port to listen on instead, if a proxy forwards that of `listen` to it. Peers are not told of it.
+    package var bindPort: UInt16?
     /// What the node found in its data directory when it started; nil where nobody looked.
     package var found: StoreMark?
     /// The other nodes; this node itself is ignored when listed.

@@ -4,6 +4,8 @@ package import Gateway
 package struct PeerOptions: Sendable {
     /// `distribution.listener.interface`: the only address on which a node with a host name listens for its peers.
     package var interface: String?
+    /// `cluster.bind_port`: the port on which the node listens, if a proxy forwards its peer port to it.
+    package var bindPort: UInt16?
     /// `cluster.secret`: what the nodes prove to each other.
     package var secret: String?
     /// `cluster.secret_file`: the file that holds the secret, and perhaps others.

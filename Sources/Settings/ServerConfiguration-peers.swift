@@ -22,6 +22,10 @@ extension ServerConfiguration {
             configuration.failureTimeout = .milliseconds(milliseconds)
             return nil
         },
+        "cluster.bind_port": { configuration, value in
+            configuration.peers.bindPort = UInt16(value)
+            return configuration.peers.bindPort ?? 0 > 0 ? nil : "a port from 1 to 65535"
+        },
         "cluster.allow_unencrypted": flag(\.peers.allowsUnencrypted),
         interfaceKey: optionalText(\.peers.interface),
     ]

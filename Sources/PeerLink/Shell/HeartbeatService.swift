@@ -141,8 +141,11 @@ package final class HeartbeatService: Sendable {
     /// - Returns: the port listened on.
     /// - Throws: `SocketFailure` when the address cannot be resolved or bound.
     package func start(_ handlers: Handlers) throws(SocketFailure) -> UInt16 {
-        let listener = try SystemSocket.listen(for: configuration.listen)
-        let port = SocketAddressBytes(boundTo: listener)?.port ?? configuration.listen.port
+        var bound = configuration.listen
+        bound.port = configuration.bindPort ?? bound.port
+        let listener = try SystemSocket.listen(for: bound)
+        let actualPort = configuration.bindPort == nil ? SocketAddressBytes(boundTo: listener)?.port : nil
+        let port = actualPort ?? configuration.listen.port
         let start = HeartbeatThread.Start(
             service: self, handlers: handlers, listener: listener, port: port, wakeUp: wakeUp)
         let failure = HeartbeatThread.spawn(start)

@@ -10,6 +10,8 @@ package struct NodeConfiguration: Sendable {
     package var directory: String
     /// Where this node listens for its peers.
     package var listen: PeerAddress
+    /// See `PeerLinkConfiguration.bindPort`.
+    package var bindPort: UInt16?
     /// The other nodes.
     package var peers: [PeerEndpoint]
     /// What peers prove to each other: the first is used, all are accepted.

@@ -202,6 +202,7 @@ extension ReplicationNode {
             identity: PeerIdentity(node: configuration.node, store: shard.store, incarnation: shard.incarnation),
             cluster: clusterID, listen: configuration.listen, peers: endpoints,
             secrets: configuration.secrets)
+        link.bindPort = configuration.bindPort
         link.features = FeatureLevel.newest.bits
         link.found = found
         link.liveness = configuration.liveness
