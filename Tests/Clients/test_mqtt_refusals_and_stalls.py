@@ -112,6 +112,23 @@ def test_a_mandatory_message_without_a_subscriber_is_returned_while_a_node_is_do
             assert (returned.method.routing_key, returned.body) == ("nobody", b"%d" % number)
 
 
+def test_a_dead_letter_without_a_subscriber_stays_while_a_node_is_down(own_site):
+    site = own_site(size=3)
+    site.resume(0, "device").subscribe("known").disconnect()
+    survivor, _, lost = site.cluster.nodes
+    survivor.declare("jobs", {
+        "x-message-ttl": 1, "x-dead-letter-exchange": "amq.topic", "x-dead-letter-strategy": "at-least-once",
+        "x-overflow": "reject-publish"})
+    survivor.declare("rescue")
+    lost.process.kill()
+    wait_for(lambda: not all(node["running"] for node in survivor.get("nodes")))
+    bodies = [b"%d" % number for number in range(20)]
+    survivor.publish("jobs", bodies, delivery_mode=2)
+    wait_for(lambda: "dead letter" in survivor.get("queues/%2F/jobs/why")["sentence"].replace("-", " "))
+    survivor.require("POST", "bindings/%2F/e/amq.topic/q/rescue", {"routing_key": "jobs"})
+    wait_for(lambda: survivor.depth("rescue") == len(bodies))
+
+
 @pytest.mark.parametrize("is_persistent", [True, False])
 def test_the_search_for_retained_messages_is_bounded(site, is_persistent):
     publisher = site.connect()

@@ -147,9 +147,10 @@ final class DeadLetterPublisher {
             guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
             let way = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
             let isNowhere = known.takers.isEmpty && known.pending.isEmpty
+            let needsTarget = isNowhere && arguments["dead-letter-strategy"] == .string("at-least-once")
             if isNowhere {
-                guard isSure || !way.queues.isEmpty && source.unsure.isEmpty else { return publishWhenSure(id) }
-                if way.queues.isEmpty, case .string("at-least-once")? = arguments["dead-letter-strategy"] {
+                guard isSure || way.hasKnownTarget && source.unsure.isEmpty else { return publishWhenSure(id) }
+                if way.queues.isEmpty && needsTarget {
                     noteIncomplete(id)
                     source.backlog.noteUnroutable(id.number, keys: keys)
                     return
@@ -183,10 +184,9 @@ final class DeadLetterPublisher {
             let isFetched = source.backlog.numbers.contains(id.number)
             for queue in way.queues where !known.takers.contains(queue) && !known.pending.contains(queue) {
                 if queue == DeadLetterPublisher.bridge {
-                    // Repeating a refused letter would repeat it for all other subscribers too.
-                    source.letters[id.number]?.expectAnswer(of: queue)
                     let message = head.message(body: envelope.body)
-                    broker.publishToBridge(message, in: record.vhost, from: nil) { [self] _ in stored(id, by: queue) }
+                    let isLastTarget = needsTarget && way.queues.count == 1
+                    publishToBridge(id, message, in: record.vhost, keysIfUnroutable: isLastTarget ? keys : nil)
                     continue
                 }
                 if broker.planted(.buriesEarly) {
@@ -200,6 +200,25 @@ final class DeadLetterPublisher {
                     postpone(id, for: queue)
                 }
             }
+        }
+    }
+
+    /// - Parameter keys: nil unless the letter has to stay in its queue if it turns out to have no subscriber.
+    private func publishToBridge(_ id: DeadLetterID, _ message: Bytes, in vhost: String, keysIfUnroutable keys: [Bytes]?) {
+        let (source, generation) = (id.source, broker.node.topology.generation)
+        source.letters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
+        broker.publishToBridge(message, in: vhost, from: nil) { [self] outcome in
+            // Repeating a refused letter would repeat it for all other subscribers too.
+            guard outcome == .unroutable else { return stored(id, by: DeadLetterPublisher.bridge) }
+            if let keys, id.unsettled != nil {
+                if generation == broker.node.topology.generation {
+                    source.letters[id.number]?.isIncomplete = true
+                    source.backlog.noteUnroutable(id.number, keys: keys)
+                } else {
+                    publishWhenSure(id)
+                }
+            }
+            answered(id, by: DeadLetterPublisher.bridge)
         }
     }
 
@@ -255,21 +274,25 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// Routes a letter. A queue to which it would return in an endless cycle is left out and named in `circle`.
     private func route(
         _ letter: DeadLetter, of envelope: MessageView, _ keys: [Bytes], to exchange: String, vhost: String
-    ) -> (queues: [GroupID], histories: [GroupID], circle: String?) {
+    ) -> LetterRoute {
         let routing = broker.routeInternally(to: exchange, in: vhost, key: keys[0], otherKeys: Array(keys[1...])) {
             letter.routingProperties(of: envelope)
         }
-        guard let routing else { return ([], [], nil) }
-        var groups = routing.reachesBridge ? [DeadLetterPublisher.bridge] : []
-        var circle: String?
+        guard let routing else { return LetterRoute() }
+        var route = LetterRoute(hasKnownTarget: routing.bridgeSubscribers == .present, histories: routing.histories)
+        if routing.reachesBridge { route.queues.append(DeadLetterPublisher.bridge) }
         for group in routing.queues {
             guard let name = broker.node.topology.queue(group: group)?.name else { continue }
-            if letter.isCycling(to: name) { circle = name } else { groups.append(group) }
+            if letter.isCycling(to: name) {
+                route.circle = name
+            } else {
+                route.queues.append(group)
+                route.hasKnownTarget = true
+            }
         }
-        return (groups, routing.histories, circle)
+        return route
     }
 
     /// A newer release may have stored it, and its nodes can read it.

@@ -39,6 +39,17 @@ struct UnsettledLetter {
     var bodyLength: Int { message.withUnsafeBytes { (try? MessageView($0))?.body.count ?? $0.count } }
 }
 
+/// Where the topology sends a dead letter.
+struct LetterRoute {
+    /// They include `DeadLetterPublisher.bridge` if it may have subscribers.
+    var queues: [GroupID] = []
+    /// Whether there is a queue, or a subscriber that is known to match.
+    var hasKnownTarget = false
+    var histories: [GroupID] = []
+    /// A queue that is left out, because the letter would return to it in an endless cycle.
+    var circle: String?
+}
+
 /// A dead letter in the form in which it is published.
 struct RoutedLetter {
     let head: Bytes
