@@ -152,11 +152,10 @@ extension QueueClient {
     }
 
     private mutating func gone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
-        // One whose attach is still to come, or whose detach is, was not replaced.
-        guard let place = find(number), let slot = sessions[place].consumer(consumer),
-            sessions[place].consumers[slot].attachSequence <= sessions[place].knownApplied,
-            sessions[place].consumers[slot].detachSequence == 0
-        else { return }
+        guard let place = find(number), let slot = sessions[place].consumer(consumer) else { return }
+        // The leader also reports a consumer that it lacks because its attach is still to come, or it was detached.
+        let (known, applied) = (sessions[place].consumers[slot], sessions[place].knownApplied)
+        guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else { return }
         endFlow(of: sessions[place].consumers.remove(at: slot), in: number)
         guard !sessions[place].isClosing else { return }
         events.append(.consumerGone(id(number), consumer: consumer))

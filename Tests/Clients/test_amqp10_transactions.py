@@ -367,7 +367,8 @@ def test_the_end_of_a_session_rolls_its_transactions_back(wire_session, new_queu
     assert wire_session.receiver(target.address).drain() == []
 
 
-def test_a_commit_is_rejected_if_its_consumer_is_replaced_meanwhile(wire_session, coordinator, new_queue):
+@pytest.mark.parametrize("detaches", [False, True])
+def test_a_commit_is_rejected_if_its_consumer_is_replaced_meanwhile(wire_session, coordinator, new_queue, detaches):
     source, target, txn_id = new_queue(), new_queue(), coordinator.declare()
     # A consumer with the identity of a shovel replaces an earlier one with the same identity.
     identity, successor = {symbol("warren:link"): 7}, wire_session.wire.begin()
@@ -379,7 +380,9 @@ def test_a_commit_is_rejected_if_its_consumer_is_replaced_meanwhile(wire_session
         successor.send(
             "attach", name="successor", handle=0, role=RECEIVER, source=composite("source", address=source.address),
             target=composite("target"), properties=identity)
-    receiver.failure()
+        if detaches:
+            wire_session.send("detach", handle=receiver.handle, closed=True)
+    wire_session.expect("detach") if detaches else receiver.failure()
     assert coordinator.session.disposition(commit).state.error.condition == "amqp:precondition-failed"
     source.await_counts(ready=1)
     target.await_counts(ready=1)
