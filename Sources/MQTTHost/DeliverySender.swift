@@ -55,7 +55,10 @@ final class DeliverySender {
         cursor.noteFinished(in: queue, now: store.service.host.now)
         var hasSkipped = cursor.next < queue.first && cursor.next > 0
         cursor.next = max(cursor.next, queue.first)
-        let (start, end) = (cursor.next, min(queue.next, queue.first + DeliveryQueue.window))
+        // Wills need no packet identifiers, and one for an unavailable queue must not hold up those behind it.
+        let isWills = cursor.session == StoredSession.wills
+        let (start, end) = (cursor.next, isWills ? queue.next : min(queue.next, queue.first + DeliveryQueue.window))
+        if isWills && queue.hasGaps { work += Int(start - queue.first) / 16 }
         while cursor.next < end {
             guard let item = queue[cursor.next] else {
                 cursor.noteSent(nil)
@@ -69,7 +72,7 @@ final class DeliverySender {
                 attachment.position(of: message.id, isKept: isKept) { entries.content(of: message) }
             }
             guard let position = position ?? 0 else {
-                awaitEntries(of: cursor, queue, below: end)
+                awaitEntries(of: cursor, queue, below: min(end, cursor.next + DeliveryQueue.window))
                 break
             }
             let delivery = StoreDelivery(

@@ -169,9 +169,22 @@ def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(conn
     device.send("stuck/state", b"Online")
     assert connect(1, "other").publish("commands", b"reboot") == 0
     assert device.take().payload == b"reboot"
+    monitor = connect(1).subscribe("other/#", options=0)
+    # More wills than a session has packet identifiers in use.
+    for number in range(1_100):
+        connect(1, f"bystander-{number}", will=Will("other/will")).close()
+    assert len(monitor.payloads(1_100)) == 1_100
+    assert connect(2, "bystander-1099").publish("other/back") == 0
+    assert monitor.take().topic == "other/back"
+    # A client that dies while its message waits has its own will published.
+    connect(1, "dying", will=Will("stuck/dying", b"Dying")).close()
+    dying = connect(1, "dying", will=Will("other/dying"))
+    dying.send("unheard")
+    dying.close()
+    assert monitor.take().topic == "other/dying"
     run("Cluster/node", 3, "start")
     assert device.expect(PUBACK).code == 0
-    assert drain("wills", 1) == [b"Offline", b"Online"]
+    assert [body for body in drain("wills", 1) if body != b"Dying"] == [b"Offline", b"Online"]
     connect_amqp(1).channel().queue_delete("wills")
 
 

@@ -78,7 +78,8 @@ package final class MQTTConnection: ProtocolAdapter {
         guard input.isDrained else {
             // Only a publisher that has left in order is worth waiting for. Others have a will, or get messages.
             let mayStay = waitingDisconnect != nil && session?.subscriptions.isEmpty == true
-            return gateway.heldInput.isWaiting && !mayStay ? abandon() : ()
+            let mayWaitLong = gateway.heldInput.isWaiting || session?.isBehindWill == true
+            return mayWaitLong && !mayStay ? abandon() : ()
         }
         if state == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
         close(publishesWill: true)
