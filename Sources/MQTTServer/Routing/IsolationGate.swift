@@ -6,22 +6,28 @@ import Primitives
 /// New subscribers there do not wait for a silent node, and are disconnected for what they have missed only when they
 /// hear it again. A message that it confirmed in the meantime would be lost unnoticed if it never returned.
 final class IsolationGate {
-    /// The number of waiting confirms at which their publishers are slowed down.
-    private static let limit = 10_000
+    /// The bytes of waiting messages at which their publishers are slowed down. A mandatory one stays in memory.
+    private static let limit = 8 << 20
+    /// What a waiting confirm takes besides its message.
+    private static let overhead = 512
     /// How long the other gateways need to hear a node that is back, if necessary through a relay.
     private static let returnDelay = Interval.seconds(1)
 
     private unowned let broker: BrokerLoop
     private var opensAt = Instant.zero
     private var waiters: [() -> Void] = []
+    private var bytes = 0
 
     init(_ broker: BrokerLoop) { self.broker = broker }
 
     var isClosed: Bool { broker.now < opensAt || !broker.lease.admitsCommands() }
-    var isFull: Bool { waiters.count >= IsolationGate.limit }
+    var isFull: Bool { bytes >= IsolationGate.limit }
 
     /// Calls `done` at the first tick at which the gate is open.
-    func wait(_ done: @escaping () -> Void) { waiters.append(done) }
+    func wait(size: Int, _ done: @escaping () -> Void) {
+        waiters.append(done)
+        bytes += size + IsolationGate.overhead
+    }
 
     func tick(hasPaused: Bool) {
         if broker.lease.isInMinority || hasPaused && !broker.lease.admitsCommands() {
@@ -30,6 +36,7 @@ final class IsolationGate {
         guard !waiters.isEmpty, !isClosed else { return }
         let due = waiters
         waiters = []
+        bytes = 0
         for done in due { done() }
     }
 }

@@ -195,7 +195,7 @@ package final class MQTTRouter: TopicBridge {
         let confirmation = done.map(Confirmation.init)
         if let confirmation, message.qos != .atMostOnce, isolation.isClosed {
             confirmation.expect()
-            isolation.wait { confirmation.answer(.unroutable) }
+            isolation.wait(size: message.bytes.count) { confirmation.answer(.unroutable) }
         }
         host.publish(message, to: host.targets(of: message), nil, from: nil, confirmation)
         guard let connection, turns.isSpent || host.isCongested, heldConnections.insert(connection.id).inserted else {
