@@ -155,7 +155,9 @@ extension QueueClient {
         guard let place = find(number), let slot = sessions[place].consumer(consumer) else { return }
         // The leader also reports a consumer that it lacks because its attach is still to come, or it was detached.
         let (known, applied) = (sessions[place].consumers[slot], sessions[place].knownApplied)
-        guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else { return }
+        guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
+            return
+        }
         endFlow(of: sessions[place].consumers.remove(at: slot), in: number)
         guard !sessions[place].isClosing else { return }
         events.append(.consumerGone(id(number), consumer: consumer))

@@ -204,7 +204,9 @@ final class DeadLetterPublisher {
     }
 
     /// - Parameter keys: nil unless the letter has to stay in its queue if it turns out to have no subscriber.
-    private func publishToBridge(_ id: DeadLetterID, _ message: Bytes, in vhost: String, keysIfUnroutable keys: [Bytes]?) {
+    private func publishToBridge(
+        _ id: DeadLetterID, _ message: Bytes, in vhost: String, keysIfUnroutable keys: [Bytes]?
+    ) {
         let (source, generation) = (id.source, broker.node.topology.generation)
         source.letters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
         broker.publishToBridge(message, in: vhost, from: nil) { [self] outcome in
