@@ -180,6 +180,7 @@ let package = Package(
                 "ManagementClient", "ManagementFormat", "Networking", "Primitives", "StreamLog", "StreamProtocol",
                 "Topology", nioCore, nioPosix,
             ], offMessagePath),
+        module("LocalCluster", ["CCrypto", "ManagementClient", "ManagementFormat", "Primitives"], offMessagePath),
         .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
         module(
             "Management",
@@ -195,8 +196,7 @@ let package = Package(
             name: "warren",
             dependencies: [
                 "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "FaultProbes",
-                "Discovery", "Gateway", "Links",
-                "LogStore",
+                "Discovery", "Gateway", "Links", "LocalCluster", "LogStore",
                 "MQTTHost", "MQTTServer", "MQTTStore", "Management", "ManagementClient", "ManagementFormat",
                 "Migration", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer",
                 "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology", argumentParser, nioCore,
@@ -255,6 +255,7 @@ let package = Package(
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),
         tests("LinksTests", ["AMQP", "AMQP10", "Links", "Networking", "Primitives", "Topology"]),
+        tests("LocalClusterTests", ["FaultProbes", "LocalCluster", "Primitives"]),
         tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
         tests(
             "ManagementTests",

@@ -8,8 +8,8 @@ enum Arrows {
         "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",
         "MQTTHost", "Gateway", "AMQPServer", "AMQP10Server", "STOMPServer", "MQTTServer", "StreamServer", "Links",
         "ManagementFormat", "Authentication", "Discovery", "Settings", "History", "CConsoleFiles", "Management",
-        "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren",
-        "Simulation", "Simulator",
+        "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "LocalCluster", "SimulatorArguments",
+        "warren", "Simulation", "Simulator",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
@@ -26,6 +26,7 @@ enum Arrows {
             "StreamProtocol",
         ],
         "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "MQTT"],
+        "LocalCluster": ["CCrypto", "ManagementClient", "ManagementFormat", "Primitives"],
     ]
 
     /// Imports that the order would allow, but that would tie a target to one state machine.
@@ -71,6 +72,7 @@ enum Arrows {
         "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
         "FaultProbes": ["NIOCore", "NIOPosix", "Glibc", "Musl"],
+        "LocalCluster": ["Foundation", "Glibc", "Synchronization"],
         "warren": [
             "ArgumentParser", "Foundation", "Logging", "NIOCore", "NIOPosix", "ServiceLifecycle", "UnixSignals",
             "Glibc",

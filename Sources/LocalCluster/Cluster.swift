@@ -1,0 +1,145 @@
+import Foundation
+
+/// A cluster on this machine: a directory with one subdirectory for each node, which is all the state that it has.
+package struct Cluster: Sendable {
+    package static let sizes = 1...7
+    private static let positionsVariable = "WARREN_NODES_BY_POSITION"
+
+    package let directory: String
+    package let ports: Ports
+    /// The server that the nodes run, which may be another release.
+    let executable: String
+    /// `warren failover` and `warren storm` know a node by its position in their list of addresses, which differs from
+    /// its number once a lower node has been removed. The commands that they run translate between the two.
+    private let usesPositions = Invocation.variable(Cluster.positionsVariable) == "yes"
+
+    /// An existing cluster keeps the ports that it was created with.
+    package init(directory: String, portsIfNew: Ports) throws(LocalFailure) {
+        self.directory = directory
+        executable = Invocation.variable("WARREN_BINARY") ?? Invocation.executable
+        guard access(executable, X_OK) == 0 else { throw .failed("WARREN_BINARY=\(executable) is not an executable") }
+        ports = NodeConfiguration.ports(ofClusterIn: directory) ?? portsIfNew
+    }
+
+    /// The cluster that the environment names, or the user's own. Root acts as its owner from now on.
+    package static func current() throws(LocalFailure) -> Cluster {
+        var directory =
+            if let named = Invocation.variable("WARREN_CLUSTER_DIR") { named } else { try defaultDirectory() }
+        if !directory.hasPrefix("/") { directory = FileManager.default.currentDirectoryPath + "/" + directory }
+        try Privileges.becomeOwner(of: directory)
+        return try Cluster(directory: directory, portsIfNew: try requestedPorts() ?? Ports(offset: 0))
+    }
+
+    /// A cluster in a new temporary directory, on ports that stay reserved for as long as this process runs.
+    package static func temporary(nodes: Int) throws(LocalFailure) -> Cluster {
+        guard let ports = Ports.findFree(nodes: nodes, keepsClaim: true) else {
+            throw .failed("there are no free ports for another cluster")
+        }
+        let parent = Invocation.variable("TMPDIR").flatMap(Files.resolved) ?? "/tmp"
+        var name = Array("\(parent)/warren-XXXXXX".utf8CString)
+        guard mkdtemp(&name) != nil else { throw .system("create a directory in \(parent)") }
+        let directory = String(decoding: name.dropLast().map(UInt8.init(bitPattern:)), as: UTF8.self)
+        return try Cluster(directory: directory, portsIfNew: ports)
+    }
+
+    static func requestedPorts() throws(LocalFailure) -> Ports? {
+        guard let text = Invocation.variable("WARREN_PORT_OFFSET") else { return nil }
+        guard let offset = Int(text), Ports.offsets.contains(offset) else {
+            throw .failed("WARREN_PORT_OFFSET must be a number from 0 to \(Ports.offsets.upperBound)")
+        }
+        return Ports(offset: offset)
+    }
+
+    /// An executable that was built in a checkout shares the cluster of that checkout's scripts.
+    private static func defaultDirectory() throws(LocalFailure) -> String {
+        if let build = Invocation.executable.ranges(of: "/.build/").last {
+            let checkout = Invocation.executable[..<build.lowerBound]
+            if Files.exists("\(checkout)/Cluster/up") { return "\(checkout)/.cluster" }
+        }
+        let user = Privileges.caller ?? getuid()
+        let account = getpwuid(user).map { String(cString: $0.pointee.pw_dir) }
+        let home = Privileges.caller == nil ? Invocation.variable("HOME") ?? account : account
+        if let state = Invocation.variable("XDG_STATE_HOME"), state.hasPrefix("/") { return state + "/warren/cluster" }
+        guard let home, access(home, W_OK) == 0 else {
+            throw .failed("there is no home directory for the local cluster; name a directory in WARREN_CLUSTER_DIR")
+        }
+        return home + "/.local/state/warren/cluster"
+    }
+
+    /// The variables with which another process finds this cluster.
+    package var variables: [String: String] {
+        ["WARREN_CLUSTER_DIR": directory, "WARREN_PORT_OFFSET": "\(ports.offset)"]
+    }
+
+    /// Makes the commands that this process runs act on this cluster, and take nodes by their positions.
+    ///
+    /// - Returns: whether a position differs from its node's number.
+    @discardableResult
+    package func exportForProbe() -> Bool {
+        for (name, value) in variables { setenv(name, value, 1) }
+        let hasGaps = members.last?.number != members.count
+        setenv(Cluster.positionsVariable, hasGaps ? "yes" : "no", 1)
+        return hasGaps
+    }
+
+    /// In a developer's shell, RabbitMQ's variables are meant for clients or for a RabbitMQ on the same machine. In the
+    /// container image, RabbitMQ's directory is meant for the container's own node.
+    var environmentOfNodes: [String: String] {
+        ProcessInfo.processInfo.environment.filter { name, value in
+            name != Cluster.positionsVariable && (name, value) != ("WARREN_RABBITMQ_DIR", "/etc/rabbitmq")
+                && (!name.hasPrefix("RABBITMQ_") || name.hasPrefix("RABBITMQ_DEFAULT_"))
+        }
+    }
+
+    // MARK: Nodes
+
+    package func node(_ number: Int) -> ClusterNode { ClusterNode(number: number, cluster: self) }
+
+    static func numbers(in directory: String) -> [Int] {
+        Files.names(in: directory).compactMap { $0.hasPrefix("node-") ? Int($0.dropFirst(5)) : nil }.sorted()
+    }
+
+    /// All nodes that have a configuration, including those that were removed from the cluster.
+    var configuredNodes: [ClusterNode] { Cluster.numbers(in: directory).map(node).filter(\.isConfigured) }
+
+    /// In the order of their numbers, which need not be consecutive.
+    package var members: [ClusterNode] { configuredNodes.filter { !$0.isRemoved } }
+
+    package func requireMembers() throws(LocalFailure) -> [ClusterNode] {
+        let members = members
+        guard !members.isEmpty else { throw .failed("there is no cluster; start one with \(Invocation.local("up"))") }
+        return members
+    }
+
+    /// The node that an argument names.
+    package func node(named word: String) throws(LocalFailure) -> ClusterNode {
+        guard let number = Int(word), number > 0 else { throw .failed("expected a node number, not '\(word)'") }
+        let members = members
+        let found = usesPositions && number <= members.count ? members[number - 1] : node(number)
+        guard !found.isConfigured else { return found }
+        _ = try requireMembers()
+        throw .failed("there is no node \(number); \(membership)")
+    }
+
+    package func member(named word: String) throws(LocalFailure) -> ClusterNode {
+        let found = try node(named: word)
+        guard !found.isRemoved else {
+            throw .failed("node \(found.number) was removed from the cluster; \(membership)")
+        }
+        return found
+    }
+
+    /// The inverse of `node(named:)`.
+    package func name(of node: ClusterNode) -> Int {
+        usesPositions ? 1 + members.count { $0.number < node.number } : node.number
+    }
+
+    private var membership: String {
+        "the cluster has nodes " + members.map { "\($0.number)" }.joined(separator: " ")
+    }
+
+    /// The process that publishes and consumes for `warren local load`.
+    package var load: BackgroundProcess { BackgroundProcess(name: "the load", stem: directory + "/load") }
+    /// The file in which that process keeps its counts.
+    package var loadTotals: String { directory + "/load.json" }
+}

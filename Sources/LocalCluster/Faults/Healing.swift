@@ -1,0 +1,77 @@
+import Glibc
+
+/// Ends the faults of a local cluster, including those whose commands were killed, and says what it did.
+package struct Healing {
+    private let cluster: Cluster
+
+    package init(_ cluster: Cluster) { self.cluster = cluster }
+
+    /// - Returns: whether there was a fault.
+    @discardableResult
+    func endFaults() throws(LocalFailure) -> Bool {
+        var hasHealed = false
+        func say(_ line: String) {
+            Output.say(line)
+            hasHealed = true
+        }
+        for line in try HeldFault.endAll(in: cluster) { say(line) }
+        for node in cluster.members where node.disk.isMounted {
+            if Privileges.hasRoot && node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
+            if try node.disk.removeBallast() { say("Freed the disk space of node \(node.number).") }
+        }
+        let filterRules = try PacketFilter(cluster).removeAll()
+        if filterRules > 0 { say("Ended the network partition (removed \(filterRules) packet filter rules).") }
+        let relay = RelayControl(cluster)
+        if try relay.restartIfNeeded() { say("Restarted the relay.") }
+        let relayRules = try relay.removeAll()
+        if relayRules > 0 { say("Ended the network faults of the relay (removed \(relayRules)).") }
+        for node in cluster.members {
+            guard let process = node.process, process.isPaused else { continue }
+            try node.send(SIGCONT)
+            say("Resumed node \(node.number) (pid \(process.id)).")
+        }
+        return hasHealed
+    }
+
+    /// Also restarts the nodes that were killed or have crashed, unless the whole cluster has been shut down.
+    ///
+    /// - Parameter isQuiet: it prints nothing unless it heals something.
+    package func run(restarts: Bool, isQuiet: Bool) async throws(LocalFailure) {
+        let hasHealed = try endFaults()
+        try await cluster.refreshMembership()
+        let members = cluster.members
+        let down = members.filter { !$0.isRunning }
+        let killed = restarts && !members.allSatisfy(\.wasEnded) ? down.filter(\.shouldRun) : []
+        let stopped = down.filter { node in !killed.contains { $0.number == node.number } }
+        // All are started before any is awaited, because each needs a majority to become ready.
+        for node in killed { try node.launch() }
+        var failures: [(node: ClusterNode, failure: LocalFailure)] = []
+        for node in killed {
+            guard members.count > 2 * stopped.count else {
+                Output.say(
+                    "Restarted node \(node.number), but it cannot become ready until a majority "
+                        + "of the nodes is running."
+                )
+                continue
+            }
+            do {
+                let remark = try await node.waitUntilReady() ?? "it is ready"
+                Output.say("Restarted node \(node.number) (pid \(node.processID ?? 0)); \(remark).")
+            } catch {
+                failures.append((node, error))
+            }
+        }
+        // A node that was removed while it was down exits as soon as it reaches its former peers.
+        if !failures.isEmpty { try await cluster.refreshMembership() }
+        let hasRestarted = failures.count < killed.count
+        failures.removeAll { $0.node.isRemoved }
+        if !isQuiet {
+            if !hasHealed && !hasRestarted && failures.isEmpty { Output.say("There was nothing to heal.") }
+            for node in stopped {
+                Output.say("Node \(node.number) is still down. \(Invocation.local("up")) starts it.")
+            }
+        }
+        for earlier in failures.dropLast() { Output.report(earlier.failure) }
+        if let last = failures.last { throw last.failure }
+    }
+}

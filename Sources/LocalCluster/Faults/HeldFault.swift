@@ -1,0 +1,43 @@
+import Glibc
+package import Primitives
+
+/// A fault that lasts for as long as this process holds it. The process leaves a note, so that healing can end it.
+package struct HeldFault {
+    private let began = Instant.current
+
+    package var elapsed: Interval { Instant.current - began }
+    package var seconds: UInt64 { elapsed.nanoseconds / 1_000_000_000 }
+
+    /// Runs `body`, and then `cleanUp` even after an error or a signal.
+    package static func hold(
+        _ name: String, in cluster: Cluster, _ body: (HeldFault) throws -> Void, cleanUp: (HeldFault) throws -> Void
+    ) throws {
+        Interruption.trap()
+        let note = "\(cluster.directory)/fault-\(getpid())"
+        try Files.write("\(ProcessStatus(getpid())?.identity ?? "0 0") \(name)\n", to: note)
+        defer { unlink(note) }
+        let fault = HeldFault()
+        let result = Result { try body(fault) }
+        try cleanUp(fault)
+        try result.get()
+    }
+
+    /// Makes other processes end their faults, and returns a line for each.
+    @discardableResult
+    package static func endAll(in cluster: Cluster) throws(LocalFailure) -> [String] {
+        var lines: [String] = []
+        for file in Files.names(in: cluster.directory) where file.hasPrefix("fault-") && Int(file.dropFirst(6)) != nil {
+            let note = "\(cluster.directory)/\(file)"
+            let text = Files.text(note)
+            guard let holder = ProcessStatus(identity: text) else {
+                unlink(note)
+                continue
+            }
+            let name = text?.split(whereSeparator: \.isWhitespace).last ?? ""
+            try holder.send(SIGTERM, as: "the fault \(name)")
+            Interruption.poll(for: .seconds(10)) { !Files.exists(note) || ProcessStatus(identity: text) == nil }
+            lines.append("Interrupted and ended \(name) (pid \(holder.id)).")
+        }
+        return lines
+    }
+}

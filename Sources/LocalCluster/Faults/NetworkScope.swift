@@ -1,0 +1,65 @@
+/// What one node sends to another, on connections that either of them has opened.
+package struct Direction: Hashable, Sendable {
+    let from: Int
+    let to: Int
+
+    package init(from: Int, to: Int) {
+        self.from = from
+        self.to = to
+    }
+
+    var reversed: Direction { Direction(from: to, to: from) }
+}
+
+/// The traffic that a network fault affects.
+package struct NetworkScope {
+    package enum Way: String, CaseIterable, Sendable {
+        /// What the node sends.
+        case out
+        case `in`
+    }
+
+    /// Equal scopes have equal names, so that a repeated fault replaces the earlier one.
+    let name: String
+    let directions: [Direction]
+    /// The subject of a sentence, such as "Packets from node 1 to its peers".
+    package let traffic: String
+    /// A sentence about a cut of all of it, without the full stop.
+    package let cut: String
+
+    /// - Parameters:
+    ///   - peer: nil for all other members.
+    ///   - way: nil for both.
+    package init(_ node: ClusterNode, peer: ClusterNode?, way: Way?) throws(LocalFailure) {
+        let own = node.number
+        guard peer?.number != own else { throw .failed("node \(own) cannot be cut off from itself") }
+        let others = peer.map { [$0.number] } ?? node.cluster.members.map(\.number).filter { $0 != own }
+        guard !others.isEmpty else { throw .failed("node \(own) has no peers") }
+        let outgoing = others.map { Direction(from: own, to: $0) }
+        directions = (way == .in ? [] : outgoing) + (way == .out ? [] : outgoing.map(\.reversed))
+        name = "\(own)/\(peer.map { "\($0.number)" } ?? "all")/\(way?.rawValue ?? "out+in")"
+        let peers = peer.map { "node \($0.number)" } ?? "its peers"
+        traffic =
+            switch way {
+            case .out: "Packets from node \(own) to \(peers)"
+            case .in: "Packets from \(peers) to node \(own)"
+            case nil: "Packets between node \(own) and \(peers)"
+            }
+        cut = way == nil ? "Node \(own) is cut off from \(peers)" : "\(traffic) are dropped"
+    }
+
+    /// The traffic between all members, or with `isRing` only between those that are not neighbours.
+    package init(_ cluster: Cluster, isRing: Bool) throws(LocalFailure) {
+        let nodes = try cluster.requireMembers().map(\.number)
+        guard !isRing || (4...5).contains(nodes.count) else {
+            throw .failed("a ring needs four or five nodes, not \(nodes.count)")
+        }
+        let distances = isRing ? 2..<nodes.count - 1 : 1..<nodes.count
+        directions = nodes.indices.flatMap { index in
+            distances.map { Direction(from: nodes[index], to: nodes[(index + $0) % nodes.count]) }
+        }
+        name = isRing ? "ring" : "all"
+        traffic = "Packets between the nodes"
+        cut = isRing ? "Every node can reach only its two neighbours" : "No node can reach another"
+    }
+}

@@ -1,0 +1,80 @@
+import Glibc
+
+/// Drops the packets between two nodes' peer addresses where they arrive.
+///
+/// The comment of each rule names its cluster and its cut, so that clusters side by side, and several cuts of one
+/// cluster, are healed separately.
+struct PacketFilter {
+    private let cluster: Cluster
+
+    init(_ cluster: Cluster) { self.cluster = cluster }
+
+    /// Root in a container may lack the privilege, so only an attempt tells.
+    static var isAvailable: Bool {
+        Privileges.path(of: "iptables-restore") != nil && Privileges.hasRoot && (try? savedRules()) != nil
+    }
+
+    /// Tells a user who is not root that there may be rules to remove.
+    private var marker: String { cluster.directory + "/filtered" }
+
+    /// A comment has room for 255 characters.
+    private var prefix: String {
+        let path = cluster.directory.map {
+            $0.isASCII && ($0.isLetter || $0.isNumber || "/._+-".contains($0)) ? $0 : "_"
+        }
+        return "warren +\(cluster.ports.offset) \(String(path.suffix(180))) "
+    }
+
+    private static func savedRules() throws(LocalFailure) -> [Substring] {
+        try Privileges.rootTool("iptables-save", ["-t", "filter"], package: "iptables")
+            .run(to: "read the packet filter").split(separator: "\n")
+    }
+
+    /// Returns the step that applies all changes together.
+    private func begin(_ changes: [String]) throws(LocalFailure) -> () throws(LocalFailure) -> Void {
+        let tool = try Privileges.rootTool("iptables-restore", ["-w", "--noflush"], package: "iptables").open()
+        tool.send((["*filter"] + changes).map { $0 + "\n" }.joined())
+        return { () throws(LocalFailure) in
+            tool.send("COMMIT\n")
+            let result = tool.finish()
+            guard result.status == 0 else { throw .failed("cannot change the packet filter: \(result.lastLine)") }
+        }
+    }
+
+    func arm(_ directions: [Direction], name: String) throws(LocalFailure) -> () throws(LocalFailure) -> Void {
+        try remove(name)
+        try Files.write("", to: marker)
+        let rules = directions.flatMap { direction in
+            ["--dport \(cluster.ports[.peer, direction.to])", "--sport \(cluster.ports[.peer, direction.from])"].map {
+                "-I INPUT -i lo -p tcp -s 127.0.0.\(direction.from) -d 127.0.0.\(direction.to) \($0) "
+                    + "-m comment --comment \"\(prefix)\(name);\" -j DROP"
+            }
+        }
+        return try begin(rules)
+    }
+
+    func remove(_ name: String) throws(LocalFailure) {
+        let saved = try PacketFilter.savedRules()
+        let count = try remove(saved, beginning: name + ";")
+        if count > 0 && count == saved.count(where: { $0.contains("--comment \"\(prefix)") }) { unlink(marker) }
+    }
+
+    private func remove(_ saved: [Substring], beginning: String) throws(LocalFailure) -> Int {
+        let own = saved.filter { $0.hasPrefix("-A") && $0.contains("--comment \"\(prefix)\(beginning)") }
+        if !own.isEmpty { try begin(own.map { "-D" + $0.dropFirst(2) })() }
+        return own.count
+    }
+
+    /// - Returns: the number of rules.
+    func removeAll() throws(LocalFailure) -> Int {
+        guard getuid() == 0 || Files.exists(marker) else { return 0 }
+        guard Privileges.askForRoot("a partition can be ended") else {
+            Output.warn("root may have left a partition; to end it, run sudo \(Invocation.chaos("heal"))")
+            return 0
+        }
+        guard let saved = try? PacketFilter.savedRules() else { return 0 }
+        let count = try remove(saved, beginning: "")
+        unlink(marker)
+        return count
+    }
+}

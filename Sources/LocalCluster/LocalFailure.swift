@@ -1,0 +1,22 @@
+import Glibc
+
+/// Why a command on the local cluster could not act.
+package enum LocalFailure: Error, CustomStringConvertible {
+    /// The text is one line.
+    case failed(String)
+    /// A node did not become ready. The end of its log usually says why.
+    case notReady(String, log: [String])
+    case interrupted(signal: Int32)
+
+    /// A system call has failed.
+    static func system(_ action: String, _ code: Int32 = errno) -> LocalFailure {
+        .failed("cannot \(action): \(strerror(code).map { String(cString: $0) } ?? "error \(code)")")
+    }
+
+    package var description: String {
+        switch self {
+        case .failed(let reason), .notReady(let reason, _): reason
+        case .interrupted: "interrupted"
+        }
+    }
+}

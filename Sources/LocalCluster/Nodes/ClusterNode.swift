@@ -1,0 +1,175 @@
+import Glibc
+import ManagementClient
+import Primitives
+
+/// One node of a local cluster: its files and its process.
+package struct ClusterNode: Sendable {
+    package let number: Int
+    let cluster: Cluster
+
+    var directory: String { "\(cluster.directory)/node-\(number)" }
+    var configuration: String { directory + "/warren.conf" }
+    package var log: String { directory + "/log" }
+    package var data: String { directory + "/data" }
+    /// Says that a command has stopped or killed the node, which decides whether healing restarts it.
+    private var endFile: String { directory + "/ended" }
+    /// Says that the node is no longer a member, so that it is skipped even while the cluster is down.
+    var removalFile: String { directory + "/removed" }
+
+    var isConfigured: Bool { Files.exists(configuration) }
+    var isRemoved: Bool { Files.exists(removalFile) }
+    package var disk: OwnDisk { OwnDisk(node: self) }
+
+    package func address(_ service: Ports.Service) -> String { "127.0.0.1:\(cluster.ports[service, number])" }
+    package var amqpURL: String { "amqp://guest:guest@\(address(.amqp))/" }
+    package var httpURL: String { "http://\(address(.http))" }
+
+    // MARK: The process
+
+    var process: ProcessStatus? {
+        let id = Files.text(directory + "/pid").flatMap { pid_t($0.prefix(while: \.isNumber)) }
+        guard let status = id.flatMap({ ProcessStatus($0) }) else { return nil }
+        let isOwn = status.arguments.contains { argument in
+            guard argument.hasSuffix("/warren.conf") else { return false }
+            let path = argument.hasPrefix("/") ? argument : "/proc/\(status.id)/cwd/\(argument)"
+            return argument == configuration
+                || Files.resolved(Files.parent(of: path)).map { $0 == Files.resolved(directory) } == true
+        }
+        return isOwn ? status : nil
+    }
+
+    package var processID: Int32? { process?.id }
+    package var isRunning: Bool { process != nil }
+
+    /// Whether a command has ended it, as opposed to a fault or a crash.
+    var wasEnded: Bool { Files.exists(endFile) }
+    /// Whether it has been started, and has not been asked to stop since.
+    var shouldRun: Bool { Files.exists(directory + "/pid") && Files.text(endFile) != "stop\n" }
+
+    package func requireProcessID() throws(LocalFailure) -> Int32 {
+        guard let id = processID else { throw .failed("node \(number) is not running") }
+        return id
+    }
+
+    package func send(_ signal: Int32) throws(LocalFailure) { try process?.send(signal, as: "node \(number)") }
+
+    /// Returns when the process has stopped.
+    package func pause() throws(LocalFailure) {
+        try send(SIGSTOP)
+        Interruption.poll(for: .seconds(1)) { process?.isPaused != false }
+    }
+
+    /// Starts the node unless it is running, and does not wait until it is ready.
+    package func launch() throws(LocalFailure) {
+        if let process {
+            guard process.isPaused else { return }
+            throw .failed("node \(number) is paused; resume it with \(Invocation.local("node \(number) resume"))")
+        }
+        guard !isRemoved || !(Files.exists(data + "/store") || disk.hasImage) else {
+            let command = Invocation.local("up --nodes \(cluster.members.count + 1)")
+            throw .failed("node \(number) was removed from the cluster; to add a node, run \(command)")
+        }
+        try disk.mount()
+        try reclaimFiles()
+        try Files.remove(removalFile)
+        try Files.remove(endFile)
+        try awaitRelease()
+        let settings = try RelayControl(cluster).settings(forStarting: self)
+        var server = Subprocess([cluster.executable, "server", "--config", configuration] + settings)
+        server.environment = cluster.environmentOfNodes
+        let id = try server.startDaemon(log: log)
+        try Files.write("\(id)\n", to: directory + "/pid")
+        // The new process may not have its arguments yet, and must not pass for one that has exited.
+        Interruption.poll(for: .seconds(10)) { isRunning || ProcessStatus(id) == nil }
+    }
+
+    /// Earlier releases ran a node as root when `sudo` restarted it.
+    package func reclaimFiles() throws(LocalFailure) {
+        guard Privileges.isSetAside else { return }
+        let paths = [directory, log, data] + Files.names(in: data).map { "\(data)/\($0)" }
+        guard paths.contains(where: { Files.status($0)?.st_uid == 0 }) else { return }
+        let arguments = ["-R", "-h", "--from=0", "\(geteuid()):\(getegid())", directory]
+        try Privileges.rootTool("chown", arguments, package: "coreutils").run(to: "return \(directory) to its owner")
+    }
+
+    package func start() async throws(LocalFailure) {
+        try launch()
+        if let remark = try await waitUntilReady() { Output.warn(remark) }
+    }
+
+    /// Stops the node gracefully, and waits until it has exited.
+    package func stop() throws(LocalFailure) {
+        try requestStop()
+        try awaitExit()
+    }
+
+    func requestStop() throws(LocalFailure) {
+        try Files.write("stop\n", to: endFile)
+        try send(SIGCONT)
+        try send(SIGTERM)
+    }
+
+    /// - Parameter isFault: healing then restarts the node even if all others are down too.
+    package func kill(isFault: Bool) throws(LocalFailure) {
+        if !isFault { try Files.write("kill\n", to: endFile) }
+        let id = processID
+        try send(SIGKILL)
+        Interruption.poll(for: nil) { id == nil || processID != id }
+        if !isFault { try awaitRelease() }
+    }
+
+    func awaitExit() throws(LocalFailure) {
+        Interruption.poll(for: nil) { !isRunning }
+        try awaitRelease()
+    }
+
+    /// A process that has exited holds the node's data until its last write has returned.
+    package func awaitRelease() throws(LocalFailure) {
+        let file = open(data + "/lock", O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return }
+        defer { close(file) }
+        guard Interruption.poll(for: .seconds(10), until: { flock(file, LOCK_SH | LOCK_NB) == 0 }) else {
+            throw .failed("\(data) is still in use")
+        }
+    }
+
+    // MARK: Readiness
+
+    func client(timeout seconds: Int) -> ManagementClient { cluster.client(of: [self], timeout: seconds) }
+
+    /// Returns nil if the node is ready, and otherwise why it is not.
+    func unreadiness(timeout seconds: Int) async -> String? {
+        do {
+            let verdict = try await client(timeout: seconds).check(["ready-to-serve-clients"])
+            return verdict.isOk ? nil : verdict.reason
+        } catch {
+            return error.description
+        }
+    }
+
+    /// - Returns: a remark if the node serves clients, but will never be fully ready.
+    package func waitUntilReady() async throws(LocalFailure) -> String? {
+        let seconds = Invocation.variable("WARREN_START_TIMEOUT").flatMap { UInt32($0) } ?? 60
+        let limit = Interval.seconds(UInt64(seconds))
+        let began = Instant.current
+        var deadline = began + limit
+        var progress = ""
+        while let reason = await unreadiness(timeout: 10) {
+            // A node that restarts itself has no arguments for a moment.
+            guard Interruption.poll(for: .milliseconds(200), until: { isRunning }) else {
+                throw .notReady("node \(number) exited during startup; see \(log)", log: Files.tail(log, lines: 5))
+            }
+            // A node that has lost its data reports how many queues it has restored.
+            if reason.contains(" rejoin") && reason != progress {
+                deadline = Instant.current + limit
+                progress = reason
+            }
+            if reason.contains(" never votes again") { return "node \(number) serves clients, but \(reason)" }
+            guard Instant.current < deadline else {
+                throw .notReady("node \(number) is not ready: \(reason); see \(log)", log: Files.tail(log, lines: 5))
+            }
+            try Interruption.wait(.milliseconds(Instant.current - began < .seconds(1) ? 25 : 100))
+        }
+        return nil
+    }
+}

@@ -1,0 +1,109 @@
+/// Writes the configuration files of a local cluster, and reads the ports back from them.
+struct NodeConfiguration {
+    struct Listener {
+        let service: Ports.Service
+        let key: String
+        /// The name in the list of ports; nil for those in the table of nodes. A node does not start without these.
+        var title: String?
+
+        /// A listener for WebSockets or HTTP has separate keys for its address and its port.
+        var addressKey: String? { key.hasSuffix(".port") ? key.dropLast(4) + "ip" : nil }
+    }
+
+    static let listeners = [
+        Listener(service: .amqp, key: "listeners.tcp.default"),
+        Listener(service: .amqps, key: "listeners.ssl.default"),
+        Listener(service: .http, key: "management.tcp.port"),
+        Listener(service: .mqtt, key: "mqtt.listeners.tcp.1", title: "MQTT"),
+        Listener(service: .mqttTLS, key: "mqtt.listeners.ssl.1", title: "MQTT over TLS"),
+        Listener(service: .webMQTT, key: "web_mqtt.tcp.port", title: "MQTT over WebSocket"),
+        Listener(service: .stomp, key: "stomp.listeners.tcp.1", title: "STOMP"),
+        Listener(service: .stompTLS, key: "stomp.listeners.ssl.1", title: "STOMP over TLS"),
+        Listener(service: .webSTOMP, key: "web_stomp.tcp.port", title: "STOMP over WebSocket"),
+        Listener(service: .webAMQP, key: "web_amqp.tcp.port", title: "AMQP over WebSocket"),
+        Listener(service: .stream, key: "stream.listeners.tcp.1", title: "Streams"),
+        Listener(service: .streamTLS, key: "stream.listeners.ssl.1", title: "Streams over TLS"),
+    ]
+
+    private static let memberKey = "cluster_formation.classic_config.nodes."
+
+    private let cluster: Cluster
+    /// The user's own lines, which come last.
+    private let extra: [UInt8]
+    /// What an older server says about the keys that it refuses. It ignores those of STOMP and MQTT.
+    private let refusals: String
+
+    init(_ cluster: Cluster, extra: [UInt8] = []) {
+        self.cluster = cluster
+        self.extra = extra
+        guard Files.resolved(cluster.executable) != Invocation.executable else {
+            refusals = ""
+            return
+        }
+        let settings = ["web_amqp.tcp.port=15678", "shards=1", "cluster.bind_port=1"].flatMap { ["--set", $0] }
+        let check = Subprocess([cluster.executable, "config", "check", "--config", "/dev/null"] + settings)
+        refusals = (try? check.run())?.output ?? ""
+    }
+
+    func serverKnows(_ key: String) -> Bool { !refusals.contains("unknown key '\(key)") }
+
+    func memberLine(_ node: Int) -> String {
+        "\(NodeConfiguration.memberKey)\(node) = warren-\(node)@127.0.0.\(node):\(cluster.ports[.peer, node])"
+    }
+
+    func contents(for node: ClusterNode, members: [Int]) -> [UInt8] {
+        var lines = ["node.name = warren-\(node.number)", "data_dir = \(node.data)"]
+        for listener in NodeConfiguration.listeners where listener.service != .webAMQP || serverKnows("web_amqp") {
+            if let key = listener.addressKey {
+                lines += ["\(key) = 127.0.0.1", "\(listener.key) = \(cluster.ports[listener.service, node.number])"]
+            } else {
+                lines.append("\(listener.key) = \(node.address(listener.service))")
+            }
+        }
+        let secrets = ClusterSecrets(cluster)
+        lines += [
+            "ssl_options.certfile = \(secrets.certificate)", "ssl_options.keyfile = \(secrets.key)",
+            "cluster_name = local", "cluster.secret_file = \(secrets.peerSecret)",
+        ]
+        // The nodes share this machine's cores.
+        lines += ["event_loops = 1"] + (serverKnows("shards") ? ["shards = 1"] : [])
+        return Array((lines + members.map(memberLine)).map { $0 + "\n" }.joined().utf8) + extra
+    }
+
+    func write(for node: ClusterNode, members: [Int]) throws(LocalFailure) {
+        try Files.makeDirectory(node.directory)
+        try Files.write(contents(for: node, members: members), to: node.configuration)
+    }
+
+    /// Adds a member to a node's file, which the user may have edited.
+    func add(member: Int, to node: ClusterNode) throws(LocalFailure) {
+        let contents = Files.bytes(node.configuration) ?? []
+        let line = Array(memberLine(member).utf8)
+        let newline = UInt8(ascii: "\n")
+        guard !contents.split(separator: newline).contains(line[...]) else { return }
+        try Files.write(
+            contents + (contents.last == newline ? [] : [newline]) + line + [newline], to: node.configuration)
+    }
+
+    /// The port in the last line with this key; nil if there is no such line, or if it has no port.
+    static func port(_ key: String, in contents: [UInt8]) -> Int? {
+        for line in String(decoding: contents, as: UTF8.self).split(whereSeparator: \.isNewline).reversed() {
+            let parts = line.split(separator: "=", maxSplits: 1).map { $0.split(whereSeparator: \.isWhitespace) }
+            guard parts.count == 2, parts[0] == [key[...]] else { continue }
+            return parts[1].first?.split(separator: ":").last.flatMap { UInt16($0) }.map(Int.init)
+        }
+        return nil
+    }
+
+    /// Nil if the directory has no cluster.
+    static func ports(ofClusterIn directory: String) -> Ports? {
+        for node in Cluster.numbers(in: directory) {
+            guard let contents = Files.bytes("\(directory)/node-\(node)/warren.conf"),
+                let port = port("\(memberKey)\(node)", in: contents)
+            else { continue }
+            let offset = port - Ports(offset: 0)[.peer, node]
+            if Ports.offsets.contains(offset) { return Ports(offset: offset) }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,40 @@
+import Glibc
+import Primitives
+
+/// A process that ends a temporary cluster if its owner is killed, as by the timeout of a CI job.
+package struct Reaper {
+    private let id: Int32
+
+    /// The process reads from a pipe that only this program keeps open.
+    package init(of cluster: Cluster, keepsData: Bool) throws(LocalFailure) {
+        var ends: [Int32] = [-1, -1]
+        let nowhere = open("/dev/null", O_WRONLY | O_CLOEXEC)
+        defer { close(nowhere) }
+        guard nowhere >= 0, pipe(&ends) == 0 else { throw .system("create a pipe") }
+        defer { close(ends[0]) }
+        _ = fcntl(ends[1], F_SETFD, FD_CLOEXEC)
+        var command = Subprocess([Invocation.executable, "local", "reap"] + (keepsData ? ["--keep"] : []))
+        command.environment.merge(cluster.variables) { $1 }
+        id = try command.start(.daemon, input: ends[0], output: nowhere)
+    }
+
+    package func dismiss() {
+        kill(id, SIGKILL)
+        _ = Subprocess.status(of: id, waits: true)
+    }
+
+    package static func end(_ cluster: Cluster, keepsData: Bool) async throws(LocalFailure) {
+        guard !keepsData else { return try await Shutdown(cluster).stop() }
+        try await Shutdown(cluster).delete()
+        try Files.remove(cluster.directory)
+    }
+
+    /// The work of the process. It tries several times, because a command for a fault may still be at work.
+    package static func serve(_ cluster: Cluster, keepsData: Bool) async throws(LocalFailure) {
+        while try Interruption.awaitLine() {}
+        for _ in 0..<5 {
+            Interruption.sleep(.milliseconds(500))
+            if Files.exists(cluster.directory) { try? await end(cluster, keepsData: keepsData) }
+        }
+    }
+}

@@ -1,0 +1,180 @@
+import Glibc
+import Primitives
+
+/// Creates or grows a local cluster, and starts its nodes.
+package struct Startup {
+    /// The number of nodes; nil for the present number, or three for a new cluster.
+    package var size: Int?
+    /// A file whose lines are added to every node's configuration.
+    package var extraFile: String?
+    /// Nil leaves the relay as it is.
+    package var relay: RelayMode?
+    /// Deletes the existing cluster first.
+    package var isFresh = false
+
+    package init() {}
+
+    /// - Returns: the cluster, whose ports are the requested ones if it is new.
+    package func run(on existing: Cluster) async throws(LocalFailure) -> Cluster {
+        var extra: [UInt8] = []
+        if let extraFile {
+            guard let contents = Files.bytes(extraFile) else { throw .failed("cannot read \(extraFile)") }
+            extra = contents
+        }
+        var cluster = existing
+        if isFresh {
+            try await Shutdown(existing).delete()
+            let ports = try Cluster.requestedPorts() ?? existing.ports
+            cluster = try Cluster(directory: existing.directory, portsIfNew: ports)
+        }
+        try await start(cluster, NodeConfiguration(cluster, extra: extra))
+        return cluster
+    }
+
+    private func start(_ cluster: Cluster, _ configuration: NodeConfiguration) async throws(LocalFailure) {
+        try await cluster.refreshMembership()
+        var former = Set(cluster.members.map(\.number))
+        if let size, former.count > size {
+            throw .failed(
+                "the cluster has \(former.count) nodes; start it without --nodes and remove one with 'warren cluster "
+                    + "forget N', or use --fresh to delete it and create one with \(size)")
+        }
+        if let requested = try Cluster.requestedPorts(), requested.offset != cluster.ports.offset {
+            Output.warn("the cluster keeps its port offset of \(cluster.ports.offset); --fresh replaces the cluster")
+        }
+        let target = size ?? (former.isEmpty ? 3 : 0)
+        try checkPorts(of: cluster, size: target, configuration)
+        try ClusterSecrets(cluster).createIfMissing()
+        if let relay { try RelayControl(cluster).setMode(relay) }
+        former.subtract(try grow(cluster, to: target, configuration))
+        if let extraFile {
+            for node in cluster.members {
+                try configuration.write(for: node, members: cluster.members.map(\.number))
+                guard node.isRunning else { continue }
+                Output.warn("node \(node.number) is running; \(extraFile) takes effect when it restarts")
+            }
+        }
+        try await startMembers(of: cluster, former: former)
+        if !(try grow(cluster, to: target, configuration)).isEmpty { try await startMembers(of: cluster, former: []) }
+        try await RelayControl(cluster).restartNodesForMode()
+    }
+
+    /// New nodes take the lowest free numbers.
+    private func newNumbers(in cluster: Cluster, size: Int) -> [Int] {
+        let members = cluster.members.map(\.number)
+        return Array(Cluster.sizes.filter { !members.contains($0) }.prefix(max(0, size - members.count)))
+    }
+
+    /// Configures new nodes, and returns their numbers.
+    private func grow(_ cluster: Cluster, to size: Int, _ configuration: NodeConfiguration) throws(LocalFailure)
+        -> [Int]
+    {
+        let (members, added) = (cluster.members, newNumbers(in: cluster, size: size))
+        for node in added.map(cluster.node) {
+            if node.isRemoved {
+                Output.say(
+                    "Node \(node.number) was removed from the cluster. "
+                        + "Deleting its old data and adding it as a new node."
+                )
+                try node.disk.unmount()
+                try Files.remove(node.directory)
+            }
+            try configuration.write(for: node, members: members.map(\.number) + added)
+            // A node that knows no other would found a second cluster after losing its disk.
+            if members.count == 1 { try configuration.add(member: node.number, to: members[0]) }
+        }
+        return added
+    }
+
+    /// Starts all members before it waits for any, because each needs a majority to become ready.
+    ///
+    /// - Parameter former: the nodes that can turn out to have been removed. Any other that exits has failed.
+    private func startMembers(of cluster: Cluster, former: Set<Int>) async throws(LocalFailure) {
+        try RelayControl(cluster).restartIfNeeded()
+        let members = cluster.members
+        for node in members where !node.isRunning { try node.launch() }
+        var exited: [(node: ClusterNode, failure: LocalFailure)] = []
+        for node in members {
+            do {
+                if let remark = try await node.waitUntilReady() { Output.warn(remark) }
+            } catch {
+                guard node.isRunning || !former.contains(node.number) else {
+                    exited.append((node, error))
+                    continue
+                }
+                for earlier in exited { Output.report(earlier.failure) }
+                throw error
+            }
+        }
+        // A node that was removed while it was down exits as soon as it reaches its former peers.
+        if !exited.isEmpty { try await cluster.refreshMembership() }
+        if let first = exited.first(where: { !$0.node.isRemoved }) { throw first.failure }
+    }
+
+    /// Fails before anything is created if a node could not start, and warns if it would lack another protocol.
+    private func checkPorts(of cluster: Cluster, size: Int, _ configuration: NodeConfiguration) throws(LocalFailure) {
+        let (members, added) = (cluster.members, newNumbers(in: cluster, size: size))
+        var missing: [String] = []
+        func advice() -> String {
+            guard let free = Ports.findFree(nodes: members.count + added.count, keepsClaim: false) else { return "" }
+            let fresh = members.isEmpty ? "" : " with \(Invocation.local("up --fresh")), which deletes this cluster"
+            return "; to use free ports, set WARREN_PORT_OFFSET=\(free.offset)\(fresh)"
+        }
+        for node in members.filter({ !$0.isRunning }) + added.map(cluster.node) {
+            try node.awaitRelease()
+            let isKept = extraFile == nil && !added.contains(node.number)
+            let contents =
+                isKept ? Files.bytes(node.configuration) ?? [] : configuration.contents(for: node, members: [])
+            let peerPort = cluster.ports[RelayControl(cluster).hasPort(of: node) ? .behindRelay : .peer, node.number]
+            var ports: [(host: Int, port: Int?, title: String?)] = NodeConfiguration.listeners.map {
+                (1, NodeConfiguration.port($0.key, in: contents), $0.title)
+            }
+            if members.count + added.count > 1 { ports.append((node.number, peerPort, nil)) }
+            for case (let host, let port?, let title) in ports where LoopbackSocket.isTaken(host: host, port: port) {
+                // The sockets of a process that has just been killed close one after another.
+                let limit = Interval.milliseconds(title == nil ? 500 : 20)
+                if Interruption.poll(for: limit, until: { !LoopbackSocket.isTaken(host: host, port: port) }) {
+                    continue
+                }
+                guard let title else { throw .failed("port \(port) of node \(node.number) is taken\(advice())") }
+                missing.append("\(port) (\(title))")
+            }
+        }
+        guard !missing.isEmpty else { return }
+        Output.warn("starting without the ports that are taken: \(missing.joined(separator: ", "))\(advice())")
+    }
+}
+
+extension Cluster {
+    /// The nodes with their addresses, for the end of a start.
+    package var summary: [String] {
+        func row(_ cells: String...) -> String {
+            zip(cells, [5, 8, 16, 16, 23, 0]).map { $0 + String(repeating: " ", count: max(0, $1 - $0.count)) }
+                .joined(separator: " ")
+        }
+        let contents = members.map { Files.bytes($0.configuration) ?? [] }
+        func ports(_ key: String) -> [Int] { contents.compactMap { NodeConfiguration.port(key, in: $0) } }
+        let hasTLS = !ports("listeners.ssl.default").isEmpty
+        var lines = [row("node", "pid", "AMQP", "AMQPS", "HTTP", "log")]
+        for node in members {
+            lines.append(
+                row(
+                    "\(node.number)", node.processID.map(String.init) ?? "-", node.address(.amqp),
+                    hasTLS ? node.address(.amqps) : "-", node.httpURL, Output.short(node.log)))
+        }
+        // A release without AMQP over WebSocket has none of these protocols, although it accepts their keys.
+        for listener in NodeConfiguration.listeners where !ports("web_amqp.tcp.port").isEmpty {
+            guard let title = listener.title, !ports(listener.key).isEmpty else { continue }
+            let label = title + ":" + String(repeating: " ", count: max(0, 22 - title.count))
+            lines.append(label + ports(listener.key).map(String.init).joined(separator: ", "))
+        }
+        if hasTLS {
+            lines.append("AMQPS clients must trust the certificate \(Output.short(ClusterSecrets(self).certificate)).")
+        }
+        if let latency = RelayControl(self).mode.latency {
+            let delay = latency > 0 ? ", which delays each message by \(latency) ms" : ""
+            lines.append("The nodes talk through the relay\(delay).")
+        }
+        return lines + ["The cluster is ready."]
+    }
+}

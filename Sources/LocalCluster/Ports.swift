@@ -1,0 +1,61 @@
+import Glibc
+
+/// The ports of a local cluster.
+package struct Ports: Sendable {
+    package static let offsets = 0...30_000
+
+    /// The value is one less than the port of node 1 without an offset.
+    package enum Service: Int, CaseIterable, Sendable {
+        case amqp = 5_671
+        case amqps = 5_660
+        case http = 15_671
+        case peer = 25_671
+        /// Where a node listens while the relay has its peer port.
+        case behindRelay = 25_680
+        case mqtt = 1_882
+        case mqttTLS = 8_882
+        case webMQTT = 15_700
+        case stomp = 61_612
+        case stompTLS = 61_600
+        case webSTOMP = 15_710
+        case webAMQP = 15_720
+        case stream = 5_551
+        case streamTLS = 5_540
+
+        /// The last byte of the address on which a node offers it.
+        func host(of node: Int) -> Int { self == .peer || self == .behindRelay ? node : 1 }
+    }
+
+    package let offset: Int
+
+    package init(offset: Int) { self.offset = offset }
+
+    package subscript(service: Service, node: Int) -> Int {
+        let port = service.rawValue + node + offset
+        return port > 65_535 ? port - 30_000 : port
+    }
+
+    var relayControl: Int { self[.behindRelay, 0] }
+    /// No node uses it. Whoever listens there has claimed the offset for a cluster that may not be running yet.
+    private var claim: Int { self[.peer, 0] }
+
+    private func areFree(nodes: Int) -> Bool {
+        !LoopbackSocket.isTaken(host: 1, port: relayControl)
+            && !(1...nodes).contains { node in
+                Service.allCases.contains { LoopbackSocket.isTaken(host: $0.host(of: node), port: self[$0, node]) }
+            }
+    }
+
+    /// Finds an offset whose ports are all free, and lie outside the range that the kernel gives to clients.
+    ///
+    /// - Parameter keepsClaim: no other process chooses the same offset for as long as this one runs.
+    package static func findFree(nodes: Int, keepsClaim: Bool) -> Ports? {
+        for ports in stride(from: 100, through: 3_800, by: 100).map(Ports.init) {
+            guard let claim = LoopbackSocket.listen(host: 1, port: ports.claim) else { continue }
+            let areFree = ports.areFree(nodes: nodes)
+            if !areFree || !keepsClaim { close(claim) }
+            if areFree { return ports }
+        }
+        return nil
+    }
+}

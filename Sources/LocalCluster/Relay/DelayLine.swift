@@ -1,0 +1,52 @@
+package import Primitives
+
+/// What is on its way in one direction of a relayed connection. Everything leaves in order, and none of it early.
+package struct DelayLine {
+    package enum Item: Equatable {
+        case bytes(ArraySlice<UInt8>)
+        /// The sender has closed its side in order.
+        case end
+        /// The sender's side has failed.
+        case reset
+    }
+
+    /// The size at which the sender has to wait, as it would for its TCP window.
+    package static let capacity = 4 << 20
+    /// What an item takes besides its bytes.
+    private static let overhead = 64
+
+    private var items = Ring<(due: Instant, item: Item)>()
+    private var size = 0
+    /// Whether the sender can send nothing more.
+    package private(set) var hasEnded = false
+
+    package init() {}
+
+    package var acceptsInput: Bool { !hasEnded && size < DelayLine.capacity }
+    /// When the first item may leave; nil if there is none.
+    package var nextDue: Instant? { items.first?.due }
+    /// Whether the end has left too.
+    package var isFinished: Bool { hasEnded && items.isEmpty }
+
+    package mutating func append(_ item: Item, due: Instant) {
+        guard !hasEnded else { return }
+        items.append((due, item))
+        if case .bytes(let bytes) = item { size += bytes.count + DelayLine.overhead } else { hasEnded = true }
+    }
+
+    package func first(at now: Instant) -> Item? { items.first.flatMap { $0.due <= now ? $0.item : nil } }
+
+    /// Removes the first item, or only `count` of its bytes.
+    package mutating func removeFirst(count: Int = .max) {
+        guard let first = items.popFirst(), case .bytes(let bytes) = first.item else { return }
+        size -= min(count, bytes.count)
+        guard count < bytes.count else { return size -= DelayLine.overhead }
+        items.prepend((first.due, .bytes(bytes.dropFirst(count))))
+    }
+
+    /// Drops everything, because the receiver is gone.
+    package mutating func discard() {
+        self = DelayLine()
+        hasEnded = true
+    }
+}

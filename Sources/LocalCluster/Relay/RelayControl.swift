@@ -1,0 +1,180 @@
+import Glibc
+import Primitives
+
+/// Whether the nodes of a cluster talk through the relay.
+package enum RelayMode: Equatable, Sendable {
+    case off
+    /// A fault has needed it. It goes when the cluster stops, and before other faults are measured.
+    case temporary
+    /// The user has asked for it. The latency is in milliseconds, in each direction.
+    case permanent(latency: UInt32)
+
+    /// Nil unless the mode is permanent.
+    package var latency: UInt32? { if case .permanent(let latency) = self { latency } else { nil } }
+}
+
+/// Starts and instructs a cluster's relay. All instructions are files, so a restarted relay finds them again.
+package struct RelayControl {
+    private static let setting = "cluster.bind_port"
+
+    private let cluster: Cluster
+    private let directory: String
+
+    package init(_ cluster: Cluster) {
+        self.cluster = cluster
+        directory = cluster.directory + "/relay"
+    }
+
+    var process: BackgroundProcess { BackgroundProcess(name: "the relay", stem: directory + "/relay") }
+    /// The answer of this cluster's relay, and of no other.
+    var acknowledgement: String { "ok \(Files.resolved(directory) ?? directory)" }
+
+    /// Makes the relay read its files, and waits until it has.
+    private func reload() throws(LocalFailure) {
+        if !process.isRunning { try process.start(["local", "relay"], in: cluster) }
+        var answer: String?
+        Interruption.poll(for: .seconds(10)) {
+            answer = ask()
+            return answer != nil || !process.isRunning
+        }
+        guard answer != acknowledgement else { return }
+        let reason = answer ?? Files.tail(process.log, lines: 1).first ?? "it does not answer"
+        throw .failed("the relay has failed: \(reason)")
+    }
+
+    private func ask() -> String? {
+        let file = LoopbackSocket.make(blocks: true)
+        defer { close(file) }
+        LoopbackSocket.set(SO_RCVTIMEO, timeval(tv_sec: 5, tv_usec: 0), of: file)
+        guard LoopbackSocket.connect(file, host: 1, port: cluster.ports.relayControl) else { return nil }
+        var buffer = [UInt8](repeating: 0, count: 8 << 10)
+        let count = recv(file, &buffer, buffer.count, Int32(MSG_WAITALL))
+        return count > 0 ? String(decoding: buffer[..<count], as: UTF8.self) : nil
+    }
+
+    // MARK: The mode
+
+    package var mode: RelayMode {
+        guard let text = Files.text(directory + "/mode") else { return .off }
+        return UInt32(text).map { .permanent(latency: $0) } ?? .temporary
+    }
+
+    /// A node follows the mode when it starts. A new latency applies at once.
+    func setMode(_ mode: RelayMode) throws(LocalFailure) {
+        guard mode != .off else { return try Files.remove(directory + "/mode") }
+        guard NodeConfiguration(cluster).serverKnows(RelayControl.setting) else {
+            throw .failed("the relay needs a newer release than \(cluster.executable)")
+        }
+        try Files.makeDirectory(directory)
+        try Files.write(mode.latency.map(String.init) ?? "temporary", to: directory + "/mode")
+        if process.isRunning { try reload() }
+    }
+
+    /// The nodes whose peer ports the relay has.
+    var relayedNodes: [Int] { Cluster.numbers(in: directory) }
+
+    func hasPort(of node: ClusterNode) -> Bool { relayedNodes.contains(node.number) }
+
+    /// Gives a stopped node's peer port to the relay or takes it back, and returns the server's arguments for that.
+    func settings(forStarting node: ClusterNode) throws(LocalFailure) -> [String] {
+        let marker = "\(directory)/node-\(node.number)"
+        guard mode != .off else {
+            guard hasPort(of: node) else { return [] }
+            try Files.remove(marker)
+            if cluster.members.contains(where: { hasPort(of: $0) && $0.isRunning }) { try reload() } else { try stop() }
+            return []
+        }
+        try Files.write("", to: marker)
+        try reload()
+        return ["--set", "\(RelayControl.setting)=\(cluster.ports[.behindRelay, node.number])"]
+    }
+
+    /// Restarts the running nodes that do not follow the mode, one at a time.
+    func restartNodesForMode() async throws(LocalFailure) {
+        let isOn = mode != .off
+        let nodes = cluster.members.filter { $0.isRunning && hasPort(of: $0) != isOn }
+        guard !nodes.isEmpty else { return }
+        if let paused = cluster.members.first(where: { $0.process?.isPaused == true }) {
+            throw .failed("the relay needs a restart of the nodes, but node \(paused.number) is paused")
+        }
+        Output.warn("restarting the nodes one at a time, \(isOn ? "so that they talk through" : "without") the relay")
+        let isWhole = cluster.members.count > 2 && cluster.members.allSatisfy(\.isRunning)
+        for node in nodes {
+            try node.stop()
+            if isWhole { try await node.start() } else { try node.launch() }
+        }
+        let running = cluster.members.filter(\.isRunning)
+        for node in running where 2 * running.count > cluster.members.count { _ = try await node.waitUntilReady() }
+    }
+
+    /// Makes sure that all traffic between the nodes passes the relay.
+    package func insert() async throws(LocalFailure) {
+        if mode == .off { try setMode(.temporary) }
+        try await restartNodesForMode()
+    }
+
+    package func removeIfTemporary() async throws(LocalFailure) {
+        guard mode == .temporary else { return }
+        try setMode(.off)
+        try await restartNodesForMode()
+    }
+
+    /// - Returns: whether the relay had exited although nodes depend on it.
+    @discardableResult
+    func restartIfNeeded() throws(LocalFailure) -> Bool {
+        guard !process.isRunning, cluster.members.contains(where: { hasPort(of: $0) && $0.isRunning }) else {
+            return false
+        }
+        try reload()
+        return true
+    }
+
+    /// For a cluster whose nodes no longer use the relay. Only a permanent mode is kept.
+    func stop() throws(LocalFailure) {
+        guard mode.latency != nil else { return try delete() }
+        try process.stop()
+        for name in Files.names(in: directory) where name != "mode" { try Files.remove("\(directory)/\(name)") }
+    }
+
+    func delete() throws(LocalFailure) {
+        try process.stop()
+        try Files.remove(directory)
+    }
+
+    // MARK: Faults
+
+    private var ruleFiles: [String] {
+        Files.names(in: directory).filter { $0.hasPrefix("rule-") }.map { "\(directory)/\($0)" }
+    }
+
+    private func file(ofRule name: String) -> String {
+        "\(directory)/rule-" + name.map { $0 == "/" || $0 == " " ? "-" : $0 }
+    }
+
+    var faults: [Direction: LinkCondition] { LinkCondition.parse(ruleFiles.compactMap(Files.text).joined()) }
+
+    /// Returns when the rule is in effect. It replaces an earlier one of the same name.
+    func set(_ condition: LinkCondition, on directions: [Direction], name: String) throws(LocalFailure) {
+        try Files.write(directions.map(condition.line).joined(), to: file(ofRule: name))
+        try reload()
+    }
+
+    func remove(_ name: String) throws(LocalFailure) {
+        try Files.remove(file(ofRule: name))
+        if process.isRunning { try reload() }
+    }
+
+    package func delay(_ scope: NetworkScope, by condition: LinkCondition) throws(LocalFailure) {
+        try set(condition, on: scope.directions, name: "delay \(scope.name)")
+    }
+
+    package func endDelay(of scope: NetworkScope) throws(LocalFailure) { try remove("delay \(scope.name)") }
+
+    /// - Returns: the number of rules.
+    func removeAll() throws(LocalFailure) -> Int {
+        let files = ruleFiles
+        for file in files { try Files.remove(file) }
+        if !files.isEmpty && process.isRunning { try reload() }
+        return files.count
+    }
+}

@@ -1,0 +1,127 @@
+import Glibc
+import Primitives
+
+/// One connection between two nodes, of which the relay holds both ends.
+final class RelayedConnection {
+    /// One of the two nodes, and what it has sent.
+    private struct Side {
+        /// Negative until the relay has connected to the node.
+        var file: Int32 = -1
+        let direction: Direction
+        var sent = DelayLine()
+        /// Whether its socket has to accept more output first.
+        var isFull = false
+    }
+
+    /// The node that has opened the connection, and then the other one.
+    private var sides: [Side]
+    private let targetPort: Int
+    private(set) var isClosed = false
+
+    init(accepted file: Int32, _ direction: Direction, targetPort: Int) {
+        sides = [Side(file: file, direction: direction), Side(direction: direction.reversed)]
+        self.targetPort = targetPort
+        LoopbackSocket.set(TCP_NODELAY, Int32(1), of: file, level: Int32(IPPROTO_TCP))
+    }
+
+    func close(resets: Bool) {
+        guard !isClosed else { return }
+        isClosed = true
+        for side in sides where side.file >= 0 {
+            if resets { LoopbackSocket.set(SO_LINGER, linger(l_onoff: 1, l_linger: 0), of: side.file) }
+            Glibc.close(side.file)
+        }
+    }
+
+    /// What to wait for on each side. A socket is left out otherwise, because its end would be reported all the time.
+    var interests: [pollfd] {
+        sides.map { side in
+            let events = Int16((side.sent.acceptsInput ? POLLIN : 0) | (side.isFull ? POLLOUT : 0))
+            return pollfd(fd: events == 0 ? -1 : side.file, events: events, revents: 0)
+        }
+    }
+
+    func nextDue(_ network: RelayNetwork) -> Instant? {
+        guard sides[1].file >= 0 else { return nil }
+        return [0, 1].filter { !network[sides[$0].direction].isCut && !sides[1 - $0].isFull }
+            .compactMap { sides[$0].sent.nextDue }.min()
+    }
+
+    /// Reads from a side whose socket has an event.
+    func receive(from index: Int, into buffer: inout [UInt8], _ network: inout RelayNetwork) {
+        sides[index].isFull = false
+        guard sides[index].sent.acceptsInput else { return }
+        let count = recv(sides[index].file, &buffer, buffer.count, 0)
+        guard count >= 0 else { return errno == EAGAIN || errno == EINTR ? () : fail(index, &network) }
+        let item = count == 0 ? DelayLine.Item.end : .bytes(Array(buffer[..<count])[...])
+        sides[index].sent.append(item, due: network.arrival(of: sides[index].direction))
+    }
+
+    private func fail(_ index: Int, _ network: inout RelayNetwork) {
+        sides[index].sent.append(.reset, due: network.arrival(of: sides[index].direction))
+        sides[index].isFull = false
+        sides[1 - index].sent.discard()
+    }
+
+    /// Passes on what is due. A cut holds data back instead of losing it, because TCP would repeat it afterwards.
+    func forward(_ network: inout RelayNetwork) {
+        let isCut = sides.contains { network[$0.direction].isCut }
+        if sides[1].file < 0 {
+            // A handshake needs both directions.
+            guard !isCut else { return sides[0].sent.hasEnded ? close(resets: true) : () }
+            connect(&network)
+        }
+        let now = Instant.current
+        for index in 0...1 where !network[sides[index].direction].isCut {
+            while !isClosed, !sides[1 - index].isFull, let item = sides[index].sent.first(at: now) {
+                deliver(item, from: index, &network)
+            }
+        }
+        if sides.allSatisfy({ isCut ? $0.sent.hasEnded : $0.sent.isFinished }) { close(resets: false) }
+    }
+
+    /// The connection leaves from the dialling node's address, so that the other one sees no difference.
+    private func connect(_ network: inout RelayNetwork) {
+        let (file, direction) = (LoopbackSocket.make(blocks: false), sides[0].direction)
+        guard file >= 0 else { return close(resets: true) }
+        sides[1].file = file
+        LoopbackSocket.set(TCP_NODELAY, Int32(1), of: file, level: Int32(IPPROTO_TCP))
+        let isConnecting =
+            LoopbackSocket.bind(file, host: direction.from, port: 0)
+            && LoopbackSocket.connect(file, host: direction.to, port: targetPort)
+        if !isConnecting { fail(1, &network) }
+    }
+
+    private func deliver(_ item: DelayLine.Item, from index: Int, _ network: inout RelayNetwork) {
+        let receiver = sides[1 - index].file
+        switch item {
+        case .bytes(let bytes):
+            let count = bytes.withUnsafeBytes { send(receiver, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL)) }
+            if count >= 0 {
+                sides[index].sent.removeFirst(count: count)
+            } else if errno == EAGAIN || errno == EINTR {
+                sides[1 - index].isFull = true
+            } else {
+                fail(1 - index, &network)
+            }
+        case .end:
+            shutdown(receiver, Int32(SHUT_WR))
+            sides[index].sent.removeFirst()
+        case .reset: close(resets: true)
+        }
+    }
+}
+
+/// The conditions of all directions.
+struct RelayNetwork {
+    var base = LinkCondition()
+    var faults: [Direction: LinkCondition] = [:]
+    private var random = SeededRandom(seed: .random(in: 0 ... .max))
+
+    subscript(direction: Direction) -> LinkCondition { faults[direction]?.combined(with: base) ?? base }
+
+    /// Draws the time at which something arrives that is sent now.
+    mutating func arrival(of direction: Direction) -> Instant {
+        Instant.current + self[direction].drawDelay(using: &random)
+    }
+}

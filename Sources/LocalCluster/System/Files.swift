@@ -1,0 +1,102 @@
+import Foundation
+
+/// File operations whose errors name the file.
+package enum Files {
+    static func status(_ path: String) -> stat? {
+        var result = stat()
+        return stat(path, &result) == 0 ? result : nil
+    }
+
+    package static func exists(_ path: String) -> Bool { status(path) != nil }
+
+    /// The absolute path without symbolic links; nil if there is no such file.
+    static func resolved(_ path: String) -> String? {
+        guard let result = realpath(path, nil) else { return nil }
+        defer { free(result) }
+        return String(cString: result)
+    }
+
+    static func parent(of path: String) -> String {
+        guard let slash = path.lastIndex(of: "/") else { return "." }
+        return slash == path.startIndex ? "/" : String(path[..<slash])
+    }
+
+    /// Reads to the end, so that it also works for pipes and the files of /proc.
+    package static func bytes(_ path: String) -> [UInt8]? {
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return nil }
+        defer { close(file) }
+        return bytes(from: file)
+    }
+
+    static func bytes(from file: Int32) -> [UInt8]? {
+        var content: [UInt8] = []
+        var chunk = [UInt8](repeating: 0, count: 16 << 10)
+        while true {
+            let count = Glibc.read(file, &chunk, chunk.count)
+            if count == 0 { return content }
+            if count < 0 && errno != EINTR { return nil }
+            content += chunk[..<max(count, 0)]
+        }
+    }
+
+    package static func text(_ path: String) -> String? { bytes(path).map { String(decoding: $0, as: UTF8.self) } }
+
+    /// The last lines of a file of any size.
+    static func tail(_ path: String, lines: Int) -> [String] {
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return [] }
+        defer { close(file) }
+        lseek(file, max(0, lseek(file, 0, SEEK_END) - (16 << 10)), SEEK_SET)
+        return String(decoding: bytes(from: file) ?? [], as: UTF8.self).split(separator: "\n").suffix(lines)
+            .map(String.init)
+    }
+
+    @discardableResult
+    static func write(_ bytes: [UInt8], to file: Int32) -> Bool {
+        var offset = 0
+        while offset < bytes.count {
+            let count = bytes[offset...].withUnsafeBytes { Glibc.write(file, $0.baseAddress, $0.count) }
+            if count < 0 && errno != EINTR { return false }
+            offset += max(count, 0)
+        }
+        return true
+    }
+
+    /// Replaces a file in one step, so that no reader sees a part of it.
+    package static func write(_ text: String, to path: String, mode: UInt32 = 0o666) throws(LocalFailure) {
+        try write(Array(text.utf8), to: path, mode: mode)
+    }
+
+    static func write(_ bytes: [UInt8], to path: String, mode: mode_t = 0o666) throws(LocalFailure) {
+        let draft = "\(parent(of: path))/.new-\(getpid())"
+        unlink(draft)
+        let file = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode)
+        guard file >= 0 else { throw .system("write \(path)") }
+        defer { close(file) }
+        guard write(bytes, to: file), rename(draft, path) == 0 else {
+            let failure = LocalFailure.system("write \(path)")
+            unlink(draft)
+            throw failure
+        }
+    }
+
+    /// Leaves out hidden files.
+    static func names(in directory: String) -> [String] {
+        ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter { !$0.hasPrefix(".") }.sorted()
+    }
+
+    static func makeDirectory(_ path: String) throws(LocalFailure) {
+        guard !exists(path) else { return }
+        try makeDirectory(parent(of: path))
+        guard mkdir(path, 0o777) == 0 || errno == EEXIST else { throw .system("create \(path)") }
+    }
+
+    /// Deletes a file or a tree, if it exists.
+    package static func remove(_ path: String) throws(LocalFailure) {
+        guard unlink(path) != 0, errno != ENOENT else { return }
+        guard errno == EISDIR else { throw .system("delete \(path)") }
+        for name in (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? [] { try remove("\(path)/\(name)") }
+        guard rmdir(path) == 0 || errno == ENOENT else { throw .system("delete \(path)") }
+    }
+}

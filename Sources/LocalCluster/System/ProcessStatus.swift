@@ -1,0 +1,40 @@
+import Glibc
+
+/// What proc(5) says about a process that has not exited.
+struct ProcessStatus {
+    let id: pid_t
+    /// Whether a signal has stopped it.
+    let isPaused: Bool
+    /// Tells it from later processes with the same ID.
+    private let startTime: Substring
+
+    init?(_ id: pid_t) {
+        guard id > 1, let line = Files.text("/proc/\(id)/stat"), let name = line.lastIndex(of: ")") else { return nil }
+        let fields = line[name...].split(separator: " ")
+        guard fields.count > 20, fields[1] != "Z", fields[1] != "X" else { return nil }
+        self.id = id
+        isPaused = fields[1] == "T"
+        startTime = fields[20]
+    }
+
+    /// Finds the process whose `identity` begins a text.
+    init?(identity: String?) {
+        let words = identity?.split(whereSeparator: \.isWhitespace) ?? []
+        guard words.count >= 2, let found = pid_t(words[0]).flatMap({ ProcessStatus($0) }), found.startTime == words[1]
+        else { return nil }
+        self = found
+    }
+
+    var identity: String { "\(id) \(startTime)" }
+
+    var arguments: [String] {
+        (Files.bytes("/proc/\(id)/cmdline") ?? []).split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// A process that has exited in the meantime is no error.
+    func send(_ signal: Int32, as name: String) throws(LocalFailure) {
+        guard kill(id, signal) != 0, errno != ESRCH else { return }
+        guard errno == EPERM else { throw .system("signal \(name)") }
+        throw .failed("\(name) (pid \(id)) belongs to another user; run this command as that user or with sudo")
+    }
+}

@@ -1,0 +1,133 @@
+import Foundation
+
+/// A program to run, without a shell.
+package struct Subprocess {
+    package enum Attachment {
+        /// It shares this program's terminal, and gets its Ctrl-C.
+        case foreground
+        /// It does not get Ctrl-C, so that it can finish a step or a clean-up.
+        case ownGroup
+        /// It outlives this program and its terminal.
+        case daemon
+    }
+
+    /// `POSIX_SPAWN_SETSID`, which Glibc's module does not export.
+    private static let newSession: Int32 = 0x80
+
+    let arguments: [String]
+    package var environment = ProcessInfo.processInfo.environment
+    /// Whether it keeps the privileges that this program has set aside; see ``Privileges``.
+    var keepsRoot = false
+
+    package init(_ arguments: [String]) { self.arguments = arguments }
+
+    /// - Parameters:
+    ///   - input: nil for no input, unless it runs in the foreground.
+    ///   - output: takes both output streams; nil for those of this program.
+    package func start(
+        _ attachment: Attachment, input: Int32? = nil, output: Int32? = nil
+    ) throws(LocalFailure) -> Int32 {
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        if let input {
+            posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO)
+        } else if attachment != .foreground {
+            posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+        }
+        if let output {
+            posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO)
+            posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO)
+        }
+        // A daemon that kept a caller's pipe open would keep that caller waiting.
+        for file in Files.names(in: "/proc/self/fd").compactMap({ Int32($0) }) where file > STDERR_FILENO {
+            posix_spawn_file_actions_addclose(&actions, file)
+        }
+        var attributes = Subprocess.attributes(for: attachment)
+        defer { posix_spawnattr_destroy(&attributes) }
+        let command = keepsRoot ? arguments : Privileges.commandAsOwner(arguments)
+        let words = command.map { strdup($0) } + [nil]
+        let variables = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
+        defer { for text in words + variables { free(text) } }
+        // A node reloads its certificates at SIGHUP, and must survive one that comes before it is ready for that.
+        var (ignoring, previous) = (sigaction(), sigaction())
+        ignoring.__sigaction_handler.sa_handler = SIG_IGN
+        if attachment == .daemon { sigaction(SIGHUP, &ignoring, &previous) }
+        defer { if attachment == .daemon { sigaction(SIGHUP, &previous, nil) } }
+        var child: pid_t = 0
+        let failure = posix_spawnp(&child, command[0], &actions, &attributes, words, variables)
+        guard failure == 0 else { throw .system("run \(arguments[0])", failure) }
+        return child
+    }
+
+    private static func attributes(for attachment: Attachment) -> posix_spawnattr_t {
+        var attributes = posix_spawnattr_t()
+        posix_spawnattr_init(&attributes)
+        var signals = sigset_t()
+        sigemptyset(&signals)
+        posix_spawnattr_setsigmask(&attributes, &signals)
+        for number in [SIGINT, SIGTERM, SIGPIPE] { sigaddset(&signals, number) }
+        posix_spawnattr_setsigdefault(&attributes, &signals)
+        let group = attachment == .daemon ? newSession : attachment == .ownGroup ? POSIX_SPAWN_SETPGROUP : 0
+        posix_spawnattr_setflags(
+            &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_RESETIDS | group))
+        return attributes
+    }
+
+    /// Starts it as a daemon whose output is appended to a file.
+    func startDaemon(log: String) throws(LocalFailure) -> pid_t {
+        let file = Glibc.open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o666)
+        guard file >= 0 else { throw .system("write \(log)") }
+        defer { close(file) }
+        return try start(.daemon, output: file)
+    }
+
+    /// Starts it with pipes for its input and its output.
+    func open() throws(LocalFailure) -> PipedProcess {
+        var (input, output): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
+        guard pipe(&input) == 0, pipe(&output) == 0 else { throw .system("create a pipe") }
+        defer {
+            close(input[0])
+            close(output[1])
+        }
+        signal(SIGPIPE, SIG_IGN)
+        let id = try start(.ownGroup, input: input[0], output: output[1])
+        return PipedProcess(id: id, input: input[1], output: output[0])
+    }
+
+    func run() throws(LocalFailure) -> PipedProcess.Result { try open().finish() }
+
+    /// Returns the exit status of a child as a shell reports it, or nil if it is still running.
+    package static func status(of child: Int32, waits: Bool) -> Int32? {
+        var status: Int32 = 0
+        var result: pid_t
+        repeat { result = waitpid(child, &status, waits ? 0 : WNOHANG) } while result < 0 && errno == EINTR
+        guard result != 0 else { return nil }
+        let signal = status & 0x7f
+        return signal == 0 ? status >> 8 & 0xff : 128 + signal
+    }
+}
+
+/// A running program that reads from this one.
+struct PipedProcess {
+    struct Result {
+        let status: Int32
+        let output: String
+
+        var lastLine: String { output.split(separator: "\n").last.map(String.init) ?? "exit status \(status)" }
+    }
+
+    fileprivate let id: pid_t
+    fileprivate let input: Int32
+    fileprivate let output: Int32
+
+    func send(_ text: String) { Files.write(Array(text.utf8), to: input) }
+
+    /// Ends its input and waits for its exit. It must be called once.
+    func finish() -> Result {
+        close(input)
+        defer { close(output) }
+        let text = String(decoding: Files.bytes(from: output) ?? [], as: UTF8.self)
+        return Result(status: Subprocess.status(of: id, waits: true) ?? 1, output: text)
+    }
+}
