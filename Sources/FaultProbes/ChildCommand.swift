@@ -46,7 +46,8 @@ package struct ChildCommand: Sendable {
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP))
+        // Under sudo, the probe acts as the owner of the local cluster, while its commands may need root.
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_RESETIDS))
         posix_spawnattr_setpgroup(&attributes, 0)
         if let input {
             posix_spawn_file_actions_adddup2(&actions, input, 0)

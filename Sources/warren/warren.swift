@@ -1,6 +1,7 @@
 import ArgumentParser
 import Gateway
 import Glibc
+import LocalCluster
 
 @main
 struct Warren: AsyncParsableCommand {
@@ -9,6 +10,7 @@ struct Warren: AsyncParsableCommand {
         abstract: "A message broker in which every durable queue is a Raft-replicated log, for RabbitMQ's clients.",
         version: NodeBroker.version,
         subcommands: [
+            DemoCommand.self, LocalCommands.self, ChaosCommands.self,
             ServerCommand.self, StatusCommand.self, ClusterCommand.self, DrainCommand.self, ReviveCommand.self,
             AwaitQuorumCommand.self, QueueCommand.self, StreamCommands.self, MQTTCommands.self, CheckCommand.self,
             FailoverCommand.self,
@@ -27,10 +29,20 @@ struct Warren: AsyncParsableCommand {
             if var command = command as? any AsyncParsableCommand { try await command.run() } else { try command.run() }
         } catch {
             status = root.exitCode(for: error)
-            report(root.fullMessage(for: error), isHelp: status == .success)
+            if status == .validationFailure, reportsUsageAsScript, !(error is ExitCode) {
+                Output.warn("\(root.message(for: error).prefix { !$0.isNewline }) (see --help)")
+                status = .failure
+            } else {
+                report(root.fullMessage(for: error), isHelp: status == .success)
+            }
         }
         fflush(nil)
         endProcess(status: status.rawValue)
+    }
+
+    /// The scripts answer wrong arguments with one line and the status 1, except for those that measure.
+    private static var reportsUsageAsScript: Bool {
+        Invocation.script != nil && !["failover", "storm"].contains(CommandLine.arguments.dropFirst().first)
     }
 
     private static func report(_ message: String, isHelp: Bool) {

@@ -59,7 +59,7 @@ import Testing
         let row = ComparisonRow(scenario: LoadScenario(options), reports: [[load], [load]])
         expectOnlyText(ComparisonReport(rows: [row]).html(environment))
 
-        var storm = StormReport(options: StormOptions(addresses: addresses, scripts: "."))
+        var storm = StormReport(options: StormOptions(addresses: addresses, commands: .scripts(".")))
         (storm.server, storm.problems) = (load.server, [Self.hostile])
         storm.timeline = StormTimeline(start: .zero)
         storm.history = [StormRoundRecord(faults: Self.hostile, began: .zero, ended: .seconds(1), outage: .seconds(1))]

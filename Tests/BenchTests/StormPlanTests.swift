@@ -65,7 +65,7 @@ import Testing
 @Suite struct StormReportTests {
     private var report: StormReport {
         let addresses = (0..<3).map { ClientSettings(host: "127.0.0.1", port: 5672 + $0) }
-        return StormReport(options: StormOptions(addresses: addresses, scripts: "."))
+        return StormReport(options: StormOptions(addresses: addresses, commands: .scripts(".")))
     }
 
     @Test func everyFaultOfTheBrokerShowsInVerdictAndExit() {
@@ -98,7 +98,7 @@ import Testing
 
     @Test func badOptionsAreRefused() {
         let changes: [(inout StormOptions) -> Void] = [
-            { $0.addresses.removeLast() }, { $0.scripts = "" }, { $0.seconds = 0 }, { $0.faults = [] },
+            { $0.addresses.removeLast() }, { $0.commands = .scripts("") }, { $0.seconds = 0 }, { $0.faults = [] },
             { $0.faults = [.ring] }, { $0.queues = 0 }, { $0.publishers = 3 }, { $0.consumers = 3 }, { $0.rate = 0 },
             { $0.window = 0 }, { $0.features = [.timeToLive, .timeToLive] },
         ]

@@ -306,7 +306,8 @@ def commands():
     found = {}
 
     def visit(command, words):
-        subcommands = [one for one in command.get("subcommands", []) if one["commandName"] != "help"]
+        subcommands = [
+            one for one in command.get("subcommands", []) if one["commandName"] != "help" and one["shouldDisplay"]]
         for one in subcommands:
             visit(one, (*words, one["commandName"]))
         if not subcommands:
@@ -322,7 +323,7 @@ def test_the_manual_has_an_example_of_every_command():
     manual = pathlib.Path(ROOT, "docs/commands.md").read_text()
     known, shown = commands(), set()
     for example in re.findall(r"^    warren (.*)$", manual, re.MULTILINE):
-        words = shlex.split(example)
+        words = shlex.split(example.partition(" -- ")[0])
         if words[0].startswith("--"):
             continue
         command = tuple(words[:2]) if tuple(words[:2]) in known else tuple(words[:1])

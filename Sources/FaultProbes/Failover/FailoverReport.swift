@@ -50,7 +50,7 @@ package struct FailoverReport: Sendable {
 
     /// Sentences about what the table of times does not show.
     var remarks: [String] {
-        var remarks: [String] = []
+        var remarks = [options.network?.remark(hasCuts: options.fault == .partition)].compactMap(\.self)
         let median = trials.count > 1 ? "a median of " : ""
         if let served = Spread(rankedTrials.map(\.outageBegan))?.median, served >= .milliseconds(10) {
             remarks.append("Clients were served for \(median)\(served.phrase) after the fault before the outage began.")
@@ -90,6 +90,7 @@ package struct FailoverReport: Sendable {
             "server": .string(server.name), "server_build": server.build.map { .string($0) } ?? .null,
             "compared": .bool(options.isCompared), "fault": .string(options.fault.rawValue),
             "target": .string(options.target.rawValue),
+            "network": options.network?.json(hasCuts: options.fault == .partition) ?? .null,
             "clients": .string(options.clients.rawValue), "interval_ms": options.interval.json,
             "size": .count(options.bodySize), "idle_queues": .count(options.idleQueues),
             "trials": .array(trials.map(\.json)), "summary": .object(summary),

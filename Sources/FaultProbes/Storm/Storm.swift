@@ -28,8 +28,8 @@ package struct Storm: Sendable {
 
     private func run(on eventLoop: any EventLoop) async throws -> StormReport {
         let run = UInt32.random(in: 0...UInt32.max)
-        let director = StormDirector(options: options)
-        try await director.prepare()
+        let director = StormDirector(commands: options.commands, nodes: options.addresses.count)
+        try await director.prepare(for: options.faults)
         let board = StormBoard(run: run, options: options)
         let queues = board.queueSet(options.addresses)
         let office = StormOffice(options: options, run: run, eventLoop: eventLoop)
@@ -60,6 +60,7 @@ package struct Storm: Sendable {
             return report
         } catch {
             // To be finished even if the run is cancelled.
+            if Task.isCancelled { progress("Interrupted; healing the cluster and deleting the storm's queues.") }
             await Task { [crew] in
                 for problem in (try? await director.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
                 _ = await office.close(within: 5)

@@ -1,21 +1,16 @@
 import Bench
 import Primitives
 
-/// Makes a storm's faults by running the scripts, and looks after the nodes.
+/// Injects a storm's faults by running commands, and restarts the nodes that have exited.
 struct StormDirector: Sendable {
-    private let options: StormOptions
-    private let nodes: Int
-
-    init(options: StormOptions) {
-        self.options = options
-        nodes = options.addresses.count
-    }
+    let commands: FaultCommands
+    let nodes: Int
 
     /// Gives the nodes what the faults need, before anything is measured.
     ///
     /// - Throws: `faultFailed`, `CancellationError`.
-    func prepare() async throws {
-        guard options.faults.contains(where: \.needsOwnDisk) else { return }
+    func prepare(for faults: [StormFaultKind]) async throws {
+        guard faults.contains(where: \.needsOwnDisk) else { return }
         for node in 1...nodes {
             if let why = try await run(["Chaos/slow-disk", String(node), "--prepare"]) {
                 throw BenchError.faultFailed(why)
@@ -74,13 +69,12 @@ struct StormDirector: Sendable {
         return [played.problem].compactMap(\.self) + (try await heal())
     }
 
-    // MARK: Scripts
+    // MARK: Commands
 
-    /// Nil when the script ended with 0, else the script and the last it said.
+    /// Returns nil if the command succeeds, and otherwise the command with its last line of output.
     private func run(_ words: [String]) async throws -> String? {
-        let answer = try await ChildCommand.run(
-            ["\(options.scripts)/\(words[0])"] + words.dropFirst(), seconds: 180)
-        return answer.status == 0 ? nil : "\(words.joined(separator: " ")): \(answer.lastLine)"
+        let answer = try await ChildCommand.run(commands.arguments(words), seconds: 180)
+        return answer.status == 0 ? nil : "\(commands.text(words)): \(answer.lastLine)"
     }
 
     private func runTogether(_ commands: [[String]]) async throws -> String? {

@@ -31,7 +31,8 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case disconnect
 
     /// It needs a node's data on a file system of its own.
-    var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk }
+    package var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk }
+    package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
     /// It happens alone; others may come in twos.
     var isAlone: Bool { self == .killAll || self == .ring || self == .corrupt }
 }

@@ -1,12 +1,13 @@
 package import AMQPClient
 package import Bench
 
-/// What a storm does: faults drawn from a seed, made by the repository's scripts, under load.
+/// What a storm does: faults drawn from a seed, injected by commands, under load.
 package struct StormOptions: Sendable {
     /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
     package var addresses: [ClientSettings]
-    /// The directory that holds `Cluster/` and `Chaos/`.
-    package var scripts: String
+    package var commands: FaultCommands
+    /// Nil unless the cluster is the local one.
+    package var network: ProbeNetwork?
     /// How long faults are made.
     package var seconds = 60.0
     /// What the faults are drawn from.
@@ -37,17 +38,19 @@ package struct StormOptions: Sendable {
     package var drainTimeout = 30.0
 
     /// The required options; the rest are properties.
-    package init(addresses: [ClientSettings], scripts: String) {
+    package init(addresses: [ClientSettings], commands: FaultCommands) {
         self.addresses = addresses
-        self.scripts = scripts
+        self.commands = commands
     }
+
+    package var hasCuts: Bool { faults.contains(where: \.isCut) }
 
     /// Checks the options.
     ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         guard addresses.count >= 3 else { throw .invalidOption("a storm needs at least three nodes") }
-        guard !scripts.isEmpty else { throw .invalidOption("--scripts must name a directory") }
+        guard commands != .scripts("") else { throw .invalidOption("--scripts must name a directory") }
         guard seconds > 0 && seconds <= 604_800 else {
             throw .invalidOption("--for must be greater than 0 and at most 604800 seconds")
         }

@@ -90,6 +90,7 @@ package struct StormReport: Sendable {
         let kinds = StormFaultKind.allCases.map { ($0.rawValue, JSON.count(faults[$0] ?? 0)) }
         let document: JSON = [
             "ok": .bool(isClean), "seed": .count(options.seed), "seconds": .rounded(seconds),
+            "network": options.network?.json(hasCuts: options.hasCuts) ?? .null,
             "nodes": .count(options.addresses.count), "queues": .count(options.queues),
             "publishers": .count(options.publishers),
             "consumers": .count(options.consumers), "rounds": .count(rounds),

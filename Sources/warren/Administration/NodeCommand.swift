@@ -89,8 +89,8 @@ struct NodeOptions: ParsableArguments {
     var trust: ServerTrust { insecure ? .anybody : cacert.map { .authorities(file: $0) } ?? .system }
 }
 
-/// The cluster that the scripts run on this machine.
-enum LocalCluster {
+/// The nodes that a command addresses unless it is given others.
+enum DefaultNodes {
     /// What its ports are higher by than usual: `WARREN_PORT_OFFSET`.
     static var portOffset: Int {
         let offset = ProcessInfo.processInfo.environment["WARREN_PORT_OFFSET"].flatMap { Int($0) } ?? 0
@@ -145,7 +145,7 @@ extension NodeCommand {
     var saysThatItWaits: Bool { isatty(STDERR_FILENO) == 1 }
 
     private var client: ManagementClient {
-        let local = concernsOneNode ? Array(LocalCluster.addresses.prefix(1)) : LocalCluster.addresses
+        let local = concernsOneNode ? Array(DefaultNodes.addresses.prefix(1)) : DefaultNodes.addresses
         let note: @Sendable ([NodeAddress]) -> Void = { nodes in
             let names = nodes.map(\.description).joined(separator: " and ")
             StandardError.write("warren: still waiting for a response from \(names)")

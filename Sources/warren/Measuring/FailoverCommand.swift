@@ -2,6 +2,7 @@ import ArgumentParser
 import Bench
 package import FaultProbes
 import Foundation
+import LocalCluster
 import ManagementClient
 import Primitives
 
@@ -106,6 +107,7 @@ struct ComparedClusterOptions: ParsableArguments {
         options.restartCommand = compareRestartCommand
         options.faultCommand = compareFaultCommand
         options.observer = nil
+        options.network = nil
         options.directory = compareNode.map { FailoverDirectory(nodes: $0.addresses, amqp: compare.addresses) }
         return options
     }
@@ -119,7 +121,10 @@ struct FailoverCommand: MeasuringCommand {
             Each trial publishes one message per millisecond, injects a fault into the node that leads the queue, and \
             measures how long clients receive no confirms or deliveries. It then ends the fault and compares the \
             confirmed messages with the delivered ones. With --node, the outage is divided into detection, election \
-            and recovery. For the local cluster, Chaos/failover supplies the addresses and commands.
+            and recovery.
+
+            Without --amqp, it measures the local cluster, and needs none of the options for addresses and commands. \
+            Only the fault stall needs root then.
 
             With a stream as the target, the consumer resumes at its next offset after a lost connection, and a \
             second reader replays the stream from the node that had the fault. Both must receive consecutive offsets \
@@ -130,7 +135,7 @@ struct FailoverCommand: MeasuringCommand {
             """)
 
     @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
-    var amqp: AMQPAddresses
+    var amqp: AMQPAddresses?
 
     @Option(
         name: .customLong("node"),
@@ -163,14 +168,14 @@ struct FailoverCommand: MeasuringCommand {
         help: ArgumentHelp(
             "Command that prints the node number and process ID of a queue's leader. The queue's name is appended.",
             valueName: "word"))
-    var leaderCommand: [String]
+    var leaderCommand: [String] = []
 
     @Option(
         parsing: .upToNextOption,
         help: ArgumentHelp(
             "Command that starts a node unless it is running. The node's number and 'start' are appended.",
             valueName: "word"))
-    var restartCommand: [String]
+    var restartCommand: [String] = []
 
     @Option(
         parsing: .upToNextOption,
@@ -244,6 +249,8 @@ struct FailoverCommand: MeasuringCommand {
 
     @OptionGroup(title: "Comparing with another cluster") var other: ComparedClusterOptions
 
+    private var network = Unparsed<ProbeNetwork>()
+
     func validate() throws {
         // The probe checks the other limits.
         guard interval > 0 && interval <= 60_000 else {
@@ -253,6 +260,32 @@ struct FailoverCommand: MeasuringCommand {
         guard tolerance >= 0 && tolerance <= 1_000 else {
             throw ValidationError("--tolerance must be between 0 and 1000.")
         }
+    }
+
+    func run() async throws {
+        guard amqp == nil || Invocation.script != nil else { return try await runMeasurement() }
+        try await reportingLocalFailures {
+            let cluster = try await ProbedCluster()
+            if fault.faults.contains(.stall) { _ = Privileges.askForRoot("a disk can be frozen") }
+            try await cluster.restoring(after: directed(at: cluster).runMeasurement)
+        }
+    }
+
+    /// Supplies the addresses and commands that the user has not given.
+    private func directed(at cluster: ProbedCluster) -> FailoverCommand {
+        var command = self
+        command.amqp = amqp ?? cluster.amqp
+        command.nodes = nodes ?? cluster.http
+        command.streamProtocol = streamProtocol ?? cluster.streamProtocol
+        command.mqtt = mqtt ?? cluster.mqtt
+        if leaderCommand.isEmpty { command.leaderCommand = [Invocation.executable, "local", "leader"] }
+        if restartCommand.isEmpty { command.restartCommand = [Invocation.executable, "local", "node"] }
+        if prepareCommand.isEmpty { command.prepareCommand = [Invocation.executable, "chaos", "prepare"] }
+        if faultCommand.isEmpty {
+            command.faultCommand = [Invocation.executable, "chaos", "hold"]
+            command.network.value = cluster.network
+        }
+        return command
     }
 
     func measure() async throws -> Bool {
@@ -279,11 +312,13 @@ struct FailoverCommand: MeasuringCommand {
     }
 
     private var suite: FailoverSuite {
+        let amqp = amqp ?? AMQPAddresses(addresses: [])
         var options = FailoverOptions(
             addresses: amqp.addresses, leaderCommand: leaderCommand, restartCommand: restartCommand)
         options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
         options.mqttAddresses = mqtt?.settings(like: amqp) ?? []
         options.clients = clients
+        options.network = network.value
         options.trials = trials
         options.idleQueues = queues - 1
         options.faultCommand = faultCommand

@@ -19,8 +19,16 @@ struct AMQPAddresses: ExpressibleByArgument {
 
     /// The first node of a local cluster.
     static var local: AMQPAddresses {
-        AMQPAddresses(addresses: [ClientSettings(host: "127.0.0.1", port: 5_672 + LocalCluster.portOffset)])
+        AMQPAddresses(addresses: [ClientSettings(host: "127.0.0.1", port: 5_672 + DefaultNodes.portOffset)])
     }
+}
+
+/// A property of a command that is set by the program, and not by an argument.
+struct Unparsed<Value: Sendable>: Decodable, Sendable {
+    var value: Value?
+
+    init() {}
+    init(from decoder: any Decoder) {}
 }
 
 /// A command that measures a broker. Exit codes: 0 nothing wrong, 1 the broker broke a promise or the measurement
@@ -31,7 +39,10 @@ protocol MeasuringCommand: AsyncParsableCommand, Sendable {
 }
 
 extension MeasuringCommand {
-    func run() async throws {
+    func run() async throws { try await runMeasurement() }
+
+    /// Measures until a signal arrives, and turns the result into an exit code.
+    func runMeasurement() async throws {
         do {
             guard try await untilSignalled({ try await measure() }) else { throw ExitCode.failure }
         } catch let error as BenchError {

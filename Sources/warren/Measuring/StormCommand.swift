@@ -3,12 +3,15 @@ import ArgumentParser
 import Bench
 import FaultProbes
 import Foundation
+import LocalCluster
 import ManagementClient
 import ManagementFormat
 
 /// Kinds of faults, separated by commas.
 struct StormFaults: ExpressibleByArgument {
     var kinds: [StormFaultKind]
+
+    init(_ kinds: [StormFaultKind]) { self.kinds = kinds }
 
     init?(argument: String) {
         kinds = []
@@ -40,7 +43,10 @@ struct StormCommand: MeasuringCommand {
             Publishers with confirms and consumers with manual acknowledgements connect to all nodes. They reconnect \
             after a failure, and publishers resend unconfirmed messages. Other clients create and delete virtual \
             hosts, policies and bindings, each time through a different node. At the end, all faults are healed, all \
-            nodes are restarted and the queues are drained. For the local cluster, Chaos/storm supplies the addresses.
+            nodes are restarted and the queues are drained.
+
+            Without --amqp, it uses the local cluster. The faults fill-disk, slow-disk and stall-disk need root, and \
+            are otherwise left out unless --faults names them.
 
             The exit status is 1 if a confirmed message is lost, a duplicate lacks the redelivered flag, the messages \
             of one connection are reordered, an acknowledged message is delivered again, metadata differs from its \
@@ -49,7 +55,7 @@ struct StormCommand: MeasuringCommand {
             """)
 
     @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
-    var amqp: AMQPAddresses
+    var amqp: AMQPAddresses?
 
     @Option(
         name: .customLong("node"),
@@ -60,8 +66,10 @@ struct StormCommand: MeasuringCommand {
             """, valueName: "url[,url…]"))
     var nodes: NodeList?
 
-    @Option(help: ArgumentHelp("Directory that contains Cluster/ and Chaos/.", valueName: "directory"))
-    var scripts: String
+    @Option(
+        help: ArgumentHelp("Directory that contains Cluster/ and Chaos/. Required with --amqp.", valueName: "directory")
+    )
+    var scripts: String?
 
     @Option(name: .customLong("for"), help: "Number of seconds for which faults are injected.")
     var seconds = 60.0
@@ -116,8 +124,47 @@ struct StormCommand: MeasuringCommand {
     @Option(help: ArgumentHelp("Write all counts to this file as JSON.", valueName: "file"))
     var json: String?
 
+    private var network = Unparsed<ProbeNetwork>()
+
+    private var isLocal: Bool { amqp == nil || Invocation.script != nil }
+
+    func validate() throws {
+        guard isLocal || scripts != nil else { throw ValidationError("--amqp requires --scripts.") }
+    }
+
+    func run() async throws {
+        guard isLocal else { return try await runMeasurement() }
+        try await reportingLocalFailures {
+            let cluster = try await ProbedCluster()
+            let kinds = try availableFaults()
+            var command = self
+            command.amqp = amqp ?? cluster.amqp
+            command.nodes = nodes ?? cluster.http
+            command.streamProtocol = streamProtocol ?? cluster.streamProtocol
+            command.faults = StormFaults(kinds)
+            command.network.value = cluster.network
+            try await cluster.restoring {
+                try await cluster.prepareNetwork(hasCuts: kinds.contains(where: \.isCut))
+                try await command.runMeasurement()
+            }
+        }
+    }
+
+    private func availableFaults() throws -> [StormFaultKind] {
+        if let kinds = faults?.kinds {
+            if kinds.contains(where: \.needsOwnDisk) { try Privileges.requireRoot("disks can be filled or frozen") }
+            return kinds
+        }
+        guard !Privileges.hasRoot else { return StormFaultKind.allCases }
+        Output.say("Leaving out the faults fill-disk, slow-disk and stall-disk, which need root.")
+        return StormFaultKind.allCases.filter { !$0.needsOwnDisk }
+    }
+
     func measure() async throws -> Bool {
-        var options = StormOptions(addresses: amqp.addresses, scripts: scripts)
+        let amqp = amqp ?? AMQPAddresses(addresses: [])
+        let commands = scripts.map(FaultCommands.scripts) ?? .executable(Invocation.executable)
+        var options = StormOptions(addresses: amqp.addresses, commands: commands)
+        options.network = network.value
         options.seconds = seconds
         options.seed = seed ?? UInt64.random(in: 1..<1 << 32)
         if let faults { options.faults = faults.kinds }

@@ -1,0 +1,90 @@
+package import Primitives
+
+/// What a checked load has seen so far.
+package struct LoadTotals: Codable, Equatable, Sendable {
+    package var confirmed: UInt64 = 0
+    /// Each message counts once.
+    package var delivered: UInt64 = 0
+    /// Confirmed, and neither delivered nor given up as lost.
+    package var pending: UInt64 = 0
+    package var lost: UInt64 = 0
+    /// Further deliveries of a message, which AMQP allows after a lost connection.
+    package var repeated: UInt64 = 0
+    /// The longest time that a message has waited for its confirm, in microseconds.
+    package var longestWait: UInt64 = 0
+    /// The same for the last two or three seconds.
+    package var recentWait: UInt64 = 0
+
+    package init() {}
+}
+
+/// Accounts for the numbered messages of one publisher. It keeps only those that are still on their way.
+package struct LoadLedger {
+    /// A confirmed message is lost once this many later ones have been delivered. At the load's rate that takes longer
+    /// than a queue keeps a message for a consumer on a silent node.
+    package static let lossDistance: UInt64 = 18_000
+    /// The number of messages on their way at which the publisher has to wait.
+    package static let limit = 50_000
+
+    private struct Message {
+        let sentAt: Instant
+        var isConfirmed = false
+        var isDelivered = false
+    }
+
+    private var open: [UInt64: Message] = [:]
+    private var counts = LoadTotals()
+    private var newestDelivered: UInt64 = 0
+    /// The longest wait in each of the last three seconds, the present one last.
+    private var recentWaits: [UInt64] = [0, 0, 0]
+    private var second: UInt64 = 0
+    private var next: UInt64 = 1
+
+    package init() {}
+
+    package var hasRoom: Bool { open.count < LoadLedger.limit }
+    package var isSettled: Bool { open.isEmpty }
+
+    /// Returns the number of a new message.
+    package mutating func send(at now: Instant) -> UInt64 {
+        open[next] = Message(sentAt: now)
+        next += 1
+        return next - 1
+    }
+
+    package mutating func confirm(_ number: UInt64, at now: Instant) {
+        guard var message = open[number], !message.isConfirmed else { return }
+        message.isConfirmed = true
+        counts.confirmed += 1
+        noteWait(now - message.sentAt, at: now)
+        open[number] = message.isDelivered ? nil : message
+    }
+
+    package mutating func deliver(_ number: UInt64) {
+        guard var message = open[number], !message.isDelivered else { return counts.repeated += 1 }
+        message.isDelivered = true
+        counts.delivered += 1
+        newestDelivered = max(newestDelivered, number)
+        open[number] = message.isConfirmed ? nil : message
+    }
+
+    private mutating func noteWait(_ wait: Interval, at now: Instant) {
+        let present = now.nanoseconds / 1_000_000_000
+        for _ in 0..<min(present - min(present, second), 3) { recentWaits = recentWaits.dropFirst() + [0] }
+        second = present
+        recentWaits[2] = max(recentWaits[2], wait.nanoseconds / 1_000)
+        counts.longestWait = max(counts.longestWait, recentWaits[2])
+    }
+
+    /// A message that has no confirm yet counts with the time that it has waited so far.
+    package mutating func totals(at now: Instant) -> LoadTotals {
+        let oldest = open.values.filter { !$0.isConfirmed }.map(\.sentAt).min()
+        noteWait(oldest.map { now - $0 } ?? .zero, at: now)
+        let missing = open.filter(\.value.isConfirmed).keys
+        var totals = counts
+        totals.lost = UInt64(missing.count { $0 + LoadLedger.lossDistance <= newestDelivered })
+        totals.pending = UInt64(missing.count) - totals.lost
+        totals.recentWait = recentWaits.max() ?? 0
+        return totals
+    }
+}

@@ -1,0 +1,26 @@
+import Bench
+import ManagementFormat
+import Primitives
+
+extension LoadTotals {
+    package var longestWaitText: String { Interval.microseconds(longestWait).phrase }
+    package var recentWaitText: String { Interval.microseconds(recentWait).phrase }
+
+    /// One sentence.
+    package func account(isRunning: Bool) -> String {
+        let open = pending == 0 ? "" : " \(pending.grouped) \(isRunning ? "on their way" : "not delivered"),"
+        let again = repeated == 0 ? "" : " (\(repeated.grouped) again)"
+        return "Messages: \(confirmed.grouped) confirmed, \(delivered.grouped) delivered\(again),\(open) "
+            + "\(lost.grouped) lost."
+    }
+
+    package func json(isRunning: Bool) -> String {
+        let document: JSON = [
+            "running": .bool(isRunning), "confirmed": .count(confirmed), "delivered": .count(delivered),
+            "pending": .count(pending), "lost": .count(lost), "repeated": .count(repeated),
+            "longest_wait_ms": Interval.microseconds(longestWait).json,
+            "recent_wait_ms": Interval.microseconds(recentWait).json,
+        ]
+        return document.description
+    }
+}

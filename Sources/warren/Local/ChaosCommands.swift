@@ -1,0 +1,94 @@
+import ArgumentParser
+import Glibc
+import LocalCluster
+
+struct ChaosCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "chaos", abstract: "Injects faults into the local cluster, and heals them.",
+        discussion: "Only the faults slow-disk and fill-disk need root. 'warren local up' starts the cluster.",
+        subcommands: [
+            KillLeader.self, KillNode.self, PauseNode.self, PartitionCommand.self, DelayCommand.self,
+            SlowDiskCommand.self, FillDiskCommand.self, CorruptCommand.self, Heal.self, ChaosRunCommand.self,
+            PrepareFaultCommand.self, HoldFaultCommand.self,
+        ])
+
+    struct KillLeader: LocalSubcommand {
+        static let configuration = CommandConfiguration(abstract: "Kills the node that leads a queue with SIGKILL.")
+
+        @OptionGroup var queue: QueueCommand.Name
+
+        func run(on cluster: Cluster) async throws {
+            let node = try await cluster.leader(of: queue.name, vhost: queue.vhost)
+            let id = try node.requireProcessID()
+            try node.kill(isFault: true)
+            Output.say(
+                "Killed node \(node.number) (pid \(id)), the leader of queue '\(queue.name)'. "
+                    + "\(Invocation.chaos("heal")) restarts it.")
+            if let effect = LocalLoad(cluster).describeRecovery() { Output.say(effect) }
+        }
+    }
+
+    struct KillNode: LocalSubcommand {
+        static let configuration = CommandConfiguration(abstract: "Kills a node with SIGKILL.")
+
+        @Argument(help: "The node's number, or 'random'.")
+        var node: String
+
+        func run(on cluster: Cluster) async throws {
+            let chosen =
+                node == "random" ? cluster.members.filter(\.isRunning).randomElement() : try cluster.member(named: node)
+            guard let node = chosen else { throw LocalFailure.failed("no node is running") }
+            guard let id = node.processID else { return Output.say("Node \(node.number) is already down.") }
+            try node.kill(isFault: true)
+            Output.say("Killed node \(node.number) (pid \(id)). \(Invocation.chaos("heal")) restarts it.")
+            if let effect = LocalLoad(cluster).describeRecovery() { Output.say(effect) }
+        }
+    }
+
+    struct PauseNode: LocalSubcommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Suspends a node with SIGSTOP, and resumes it after a time or on Ctrl-C.",
+            discussion: "The node's connections stay open, but it does not respond.")
+
+        @Argument(help: "The node's number.")
+        var node: String
+
+        @Option(name: .customLong("for"), help: "How long the pause lasts.")
+        var seconds: Seconds
+
+        func run(on cluster: Cluster) async throws {
+            let node = try cluster.member(named: node)
+            let id = try node.requireProcessID()
+            try HeldFault.hold("pause-node", in: cluster) { _ in
+                try node.pause()
+                Output.say("The process of node \(node.number) (pid \(id)) is paused for \(seconds) s.")
+                try Interruption.wait(seconds.interval)
+            } cleanUp: { _ in
+                guard node.processID == id else {
+                    return Output.say("The process of node \(node.number) (pid \(id)) exited while it was paused.")
+                }
+                try node.send(SIGCONT)
+                Output.say("The pause is over; node \(node.number) (pid \(id)) goes on running.")
+            }
+        }
+    }
+
+    struct Heal: LocalSubcommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Ends all faults, and restarts the nodes that were killed or have crashed.",
+            discussion: """
+                It also cleans up after a fault command that was itself killed. A node that you have stopped stays \
+                down, and so does a cluster that you have shut down completely.
+                """)
+
+        @Flag(help: "Print nothing if there is nothing to heal.")
+        var quiet = false
+
+        @Flag(help: "Do not restart any node.")
+        var noRestart = false
+
+        func run(on cluster: Cluster) async throws {
+            try await Healing(cluster).run(restarts: !noRestart, isQuiet: quiet)
+        }
+    }
+}

@@ -1,0 +1,190 @@
+import ArgumentParser
+import LocalCluster
+import LogStore
+import Primitives
+
+private let ownDiskNote = """
+    The fault needs the node's data on its own file system. On first use, the node is stopped, its data is moved to a \
+    loop-mounted ext4 image, and it is started again. 'warren local down' moves the data back.
+    """
+
+struct SlowDiskCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "slow-disk", abstract: "Slows down or stalls a node's disk by freezing it. Needs root.",
+        discussion: ownDiskNote)
+
+    @Argument(help: "The node's number.")
+    var node: String
+
+    @Option(name: .customLong("for"), help: "How long the fault lasts. Ctrl-C ends it earlier.")
+    var seconds: Seconds?
+
+    @Flag(help: "Freeze the disk once, for the whole time.")
+    var stall = false
+
+    @Option(help: ArgumentHelp("The length of each freeze.", valueName: "milliseconds"))
+    var freeze: UInt64 = 40
+
+    @Option(help: ArgumentHelp("The time from the start of one freeze to that of the next.", valueName: "milliseconds"))
+    var every: UInt64 = 60
+
+    @Flag(help: "Only move the data, so that a later fault does not restart the node.")
+    var prepare = false
+
+    func validate() throws {
+        guard (1...99_999).contains(freeze), (1...99_999).contains(every) else {
+            throw ValidationError("--freeze and --every must be from 1 to 99999 ms")
+        }
+        guard freeze < every else {
+            throw ValidationError("--freeze must be less than --every; for one long freeze, use --stall")
+        }
+        guard seconds != nil || prepare else { throw ValidationError("give --for or --prepare") }
+    }
+
+    func run(on cluster: Cluster) async throws {
+        let node = try cluster.member(named: node)
+        try Privileges.requireRoot("a disk can be frozen")
+        try await node.disk.create()
+        guard !prepare, let seconds else { return Output.say("Node \(node.number) has its own file system.") }
+        var freezes = 0
+        try HeldFault.hold("slow-disk", in: cluster) { fault in
+            node.disk.thaw()
+            if !stall {
+                Output.say(
+                    "Node \(node.number): its disk is slow for \(seconds) s; writes block for \(freeze) ms in every "
+                        + "\(every) ms.")
+            }
+            repeat {
+                try node.disk.freeze()
+                freezes += 1
+                if stall { Output.say("Node \(node.number): its disk stalls for \(seconds) s.") }
+                try Interruption.wait(stall ? seconds.interval : .milliseconds(freeze))
+                node.disk.thaw()
+                if !stall { try Interruption.wait(.milliseconds(every - freeze)) }
+            } while fault.elapsed < seconds.interval
+        } cleanUp: { fault in
+            node.disk.thaw()
+            Output.say("Node \(node.number): its disk was thawed after \(fault.seconds) s (freezes: \(freezes)).")
+        }
+    }
+}
+
+struct FillDiskCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "fill-disk", abstract: "Fills a node's disk to the last block, and keeps it full. Needs root.",
+        discussion: ownDiskNote)
+
+    @Argument(help: "The node's number.")
+    var node: String
+
+    @Option(name: .customLong("for"), help: "How long the fault lasts. Ctrl-C ends it earlier.")
+    var seconds: Seconds
+
+    func run(on cluster: Cluster) async throws {
+        let node = try cluster.member(named: node)
+        let disk = node.disk
+        try await disk.create()
+        try HeldFault.hold("fill-disk", in: cluster) { fault in
+            let before = disk.freeBytes
+            // The node may free some space in the meantime.
+            repeat {
+                guard fault.seconds < 10 else {
+                    throw LocalFailure.failed("cannot fill \(node.data): \(disk.freeBytes) bytes are left")
+                }
+                try disk.fill()
+            } while disk.freeBytes > 0
+            Output.say("Node \(node.number): its disk is full for \(seconds) s; \(before >> 20) MiB were free before.")
+            while fault.elapsed < seconds.interval {
+                try disk.fill()
+                try Interruption.wait(.milliseconds(200))
+            }
+        } cleanUp: { fault in
+            _ = try disk.removeBallast()
+            Output.say(
+                "Node \(node.number): the ballast is gone after \(fault.seconds) s; "
+                    + "\(disk.freeBytes >> 20) MiB are free."
+            )
+        }
+    }
+}
+
+struct CorruptCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "corrupt", abstract: "Damages the data of a stopped node, and prints what it changed.",
+        discussion: """
+            The node repairs itself from its peers when it starts. Damage one node at a time, and let it recover \
+            before the next: data that is damaged on a majority is lost.
+
+            After --truncate or --remove, the node cannot tell which records it has lost. It still serves clients and \
+            replicates, but never votes again. To repair it, stop it, delete its data directory and start it.
+
+            After an unclean stop, the last frame is never damaged, because that would look like an interrupted write.
+            """)
+
+    enum Damage: EnumerableFlag {
+        case truncate, remove
+
+        static func help(for value: Damage) -> ArgumentHelp? {
+            value == .truncate ? "Cut a random sealed segment in its first half." : "Delete a random sealed segment."
+        }
+    }
+
+    @Argument(help: "The node's number.")
+    var node: String
+
+    @Option(help: ArgumentHelp("Flip one bit in each of this many random bytes.", valueName: "count"))
+    var bytes = 8
+
+    @Flag(exclusivity: .chooseLast)
+    var damage: Damage?
+
+    @Option(help: "The same seed and data give the same damage. (default: random)")
+    var seed: UInt64?
+
+    @Flag(help: "Stop the node first, and start it again afterwards.")
+    var stop = false
+
+    func validate() throws {
+        guard (1...9_999).contains(bytes) else { throw ValidationError("--bytes must be a number from 1 to 9999") }
+    }
+
+    func run(on cluster: Cluster) async throws {
+        let node = try cluster.member(named: node)
+        if node.isRunning {
+            guard stop else {
+                let command = Invocation.local("node \(node.number) stop")
+                throw LocalFailure.failed("node \(node.number) is running; stop it with \(command), or use --stop")
+            }
+            try node.stop()
+        }
+        let seed = seed ?? .random(in: 0..<1 << 30)
+        let result = Result { try inflict(on: node, seed: seed) }
+        if case .success = result { Output.say("To repeat this damage, use --seed \(seed).") }
+        if stop { try await node.start() }
+        try result.get()
+        Output.say(
+            stop
+                ? "Restarted node \(node.number)."
+                : "Start the node with \(Invocation.local("node \(node.number) start")).")
+    }
+
+    private func inflict(on node: ClusterNode, seed: UInt64) throws {
+        try node.disk.mount()
+        try node.reclaimFiles()
+        try node.awaitRelease()
+        let segments: [Corruption.Segment]
+        do {
+            segments = try StoreInspection(disk: try ReadOnlyDisk(path: node.data)).contents().segments.map {
+                Corruption.Segment(number: UInt64($0.number), usedBytes: Int($0.usedBytes), isSealed: $0.isSealed)
+            }
+        } catch {
+            throw LocalFailure.failed("cannot read the data directory \(node.data): \(error)")
+        }
+        var corruption = Corruption(node, segments: segments, seed: seed)
+        switch damage {
+        case nil: try corruption.flipBits(count: bytes)
+        case .truncate: try corruption.truncateSegment()
+        case .remove: try corruption.removeSegment()
+        }
+    }
+}

@@ -1,0 +1,125 @@
+import ArgumentParser
+import LocalCluster
+
+extension NetworkScope.Way: ExpressibleByArgument {}
+
+/// Which of a node's connections a network fault affects, and for how long.
+struct NetworkFaultOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Affect only the link to this node.", valueName: "node"))
+    var from: String?
+
+    @Option(
+        defaultAsFlag: NetworkScope.Way.out,
+        help: ArgumentHelp("Affect only what the node sends (out), or only what it receives (in).", valueName: "way"))
+    var oneWay: NetworkScope.Way?
+
+    @Option(
+        name: .customLong("for"), help: "Heal after this time, or on Ctrl-C. By default it lasts until you heal it.")
+    var seconds: Seconds?
+
+    /// - Parameter whole: the word that stands for the whole cluster.
+    func scope(of target: String, whole: String, in cluster: Cluster) async throws -> NetworkScope {
+        guard target == whole else {
+            return try NetworkScope(cluster.member(named: target), peer: from.map(cluster.member(named:)), way: oneWay)
+        }
+        guard from == nil, oneWay == nil else { throw ValidationError("--from and --one-way do not go with \(whole)") }
+        try await cluster.refreshMembership()
+        return try NetworkScope(cluster, isRing: whole == "ring")
+    }
+
+    /// Begins a fault, and with `--for` also ends it.
+    func inject(
+        _ name: String, in cluster: Cluster, _ effect: String, begin: () throws -> Void, end: () throws -> Void
+    ) throws {
+        guard let seconds else {
+            try begin()
+            Output.say("\(effect).")
+            return Output.say("\(Invocation.chaos("heal")) ends the \(name).")
+        }
+        try HeldFault.hold(name, in: cluster) { _ in
+            try begin()
+            Output.say("\(effect) for \(seconds) s.")
+            try Interruption.wait(seconds.interval)
+        } cleanUp: { fault in
+            try end()
+            Output.say("The \(name) was healed after \(fault.seconds) s.")
+        }
+    }
+}
+
+struct PartitionCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "partition", abstract: "Cuts a node off from its peers. Clients can still reach it.",
+        discussion: """
+            Root uses the kernel's packet filter. Other users, and clusters that were started with --relay, use the \
+            relay. If the nodes do not talk through it yet, they are first restarted one at a time.
+
+            In a ring, each node reaches only its two neighbours, so that every node sees a different majority. It \
+            needs four or five nodes.
+            """)
+
+    @Argument(help: "The node's number, or 'ring'.")
+    var node: String
+
+    @OptionGroup var options: NetworkFaultOptions
+
+    func run(on cluster: Cluster) async throws {
+        let scope = try await options.scope(of: node, whole: "ring", in: cluster)
+        let partitioner = Partitioner(cluster)
+        try await partitioner.prepare()
+        try options.inject("partition", in: cluster, scope.cut + (partitioner.usesRelay ? " in the relay" : "")) {
+            try partitioner.cut(scope)
+        } end: {
+            try partitioner.heal(scope)
+        }
+    }
+}
+
+struct DelayCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "delay", abstract: "Delays or loses packets between a node and its peers.",
+        discussion: """
+            The fault uses the relay. If the nodes do not talk through it yet, they are first restarted one at a time. \
+            TCP repeats a lost packet, so a loss holds up its connection for 200 ms, and twice as long each time that \
+            the repetition is lost too.
+            """)
+
+    @Argument(help: "The node's number, or 'all'.")
+    var node: String
+
+    @Option(help: ArgumentHelp("The delay in each direction.", valueName: "milliseconds"))
+    var by: UInt32 = 0
+
+    @Option(help: ArgumentHelp("Vary each delay by up to this much, up or down.", valueName: "milliseconds"))
+    var jitter: UInt32 = 0
+
+    @Option(help: ArgumentHelp("The share of packets that are lost.", valueName: "percent"))
+    var loss = 0.0
+
+    @OptionGroup var options: NetworkFaultOptions
+
+    func validate() throws {
+        guard by <= 60_000, jitter <= 60_000 else { throw ValidationError("--by and --jitter must be at most 60000") }
+        guard (0..<100).contains(loss) else { throw ValidationError("--loss must be at least 0 and less than 100") }
+        guard by > 0 || jitter > 0 || loss > 0 else {
+            throw ValidationError("give at least one of --by, --jitter and --loss")
+        }
+    }
+
+    private var effect: String {
+        let delay = by + jitter == 0 ? nil : "delayed by \(by) ms" + (jitter > 0 ? " ± \(jitter) ms" : "")
+        let percent = loss == loss.rounded() ? "\(Int(loss))" : "\(loss)"
+        return [delay, loss > 0 ? "lost at a rate of \(percent) %" : nil].compactMap(\.self).joined(separator: " and ")
+    }
+
+    func run(on cluster: Cluster) async throws {
+        let scope = try await options.scope(of: node, whole: "all", in: cluster)
+        let relay = RelayControl(cluster)
+        try await relay.insert()
+        try options.inject("delay", in: cluster, "\(scope.traffic) are \(effect)") {
+            try relay.delay(scope, by: LinkCondition(delay: by, jitter: jitter, loss: loss / 100))
+        } end: {
+            try relay.endDelay(of: scope)
+        }
+    }
+}

@@ -1,0 +1,129 @@
+import AMQPClient
+import ArgumentParser
+import FaultProbes
+import LocalCluster
+import ManagementClient
+
+/// The local cluster while `warren failover` or `warren storm` measures it.
+struct ProbedCluster {
+    private let cluster: Cluster
+    private let members: [ClusterNode]
+    /// The nodes that were on their own file systems before, and stay there.
+    private let hadOwnDisk: Set<Int>
+    let network: ProbeNetwork
+
+    /// Heals the cluster and starts all of its nodes.
+    init() async throws {
+        let cluster = try Cluster.current()
+        _ = try cluster.requireMembers()
+        try await Healing(cluster).run(restarts: true, isQuiet: true)
+        self.cluster = cluster
+        members = cluster.members
+        for node in members { try node.launch() }
+        for node in members { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
+        hadOwnDisk = Set(members.filter(\.disk.isMounted).map(\.number))
+        network = ProbeNetwork(cutsInRelay: Partitioner(cluster).usesRelay, latency: RelayControl(cluster).mode.latency)
+        guard cluster.exportForProbe() else { return }
+        let numbers = members.map { "\($0.number)" }.joined(separator: " ")
+        let positions = (1...members.count).map(String.init).joined(separator: " ")
+        StandardError.write("The results refer to the cluster's nodes \(numbers) as nodes \(positions).")
+    }
+
+    private func list<Value: ExpressibleByArgument>(_ address: (ClusterNode) -> String) -> Value? {
+        Value(argument: members.map(address).joined(separator: ","))
+    }
+
+    var amqp: AMQPAddresses? { list(\.amqpURL) }
+    var http: NodeList? { list(\.httpURL) }
+    var streamProtocol: HostPortAddresses? { list { $0.address(.stream) } }
+    var mqtt: HostPortAddresses? { list { $0.address(.mqtt) } }
+
+    /// Puts the relay between the nodes only if partitions need it, because it slows every message down.
+    static func prepareNetwork(of cluster: Cluster, hasCuts: Bool) async throws {
+        let partitioner = Partitioner(cluster)
+        if hasCuts && partitioner.usesRelay {
+            try await partitioner.prepare()
+        } else {
+            try await RelayControl(cluster).removeIfTemporary()
+        }
+    }
+
+    func prepareNetwork(hasCuts: Bool) async throws {
+        try await ProbedCluster.prepareNetwork(of: cluster, hasCuts: hasCuts)
+    }
+
+    /// Runs a measurement, and then takes away the relay and the file systems that its faults have needed.
+    func restoring(after measurement: () async throws -> Void) async throws {
+        var failure: (any Error)?
+        do { try await measurement() } catch { failure = error }
+        try await RelayControl(cluster).removeIfTemporary()
+        for node in members where !hadOwnDisk.contains(node.number) { try await node.disk.remove() }
+        if let failure { throw failure }
+    }
+}
+
+extension FailoverFault: ExpressibleByArgument {}
+
+/// The `--prepare-command` of `warren failover` for the local cluster.
+struct PrepareFaultCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "prepare", abstract: "Readies the cluster for a fault of the failover probe.", shouldDisplay: false
+    )
+
+    @Argument var fault: FailoverFault
+
+    func run(on cluster: Cluster) async throws {
+        guard fault != .stall || Privileges.hasRoot else {
+            Output.say("the fault 'stall' needs root")
+            throw ExitCode.failure
+        }
+        try await ProbedCluster.prepareNetwork(of: cluster, hasCuts: fault == .partition)
+        for node in cluster.members where fault == .stall { try await node.disk.create() }
+    }
+}
+
+/// The `--fault-command` of `warren failover` for the local cluster.
+struct HoldFaultCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "hold", abstract: "Injects a fault when it reads a line, until its input ends.",
+        shouldDisplay: false)
+
+    @Argument var fault: FailoverFault
+    @Argument var node: String
+
+    func run(on cluster: Cluster) async throws {
+        let node = try cluster.node(named: node)
+        switch fault {
+        case .partition:
+            let scope = try NetworkScope(node, peer: nil, way: nil)
+            let (partitioner, name) = (Partitioner(cluster), "\(node.number)/failover")
+            try await partitioner.prepare()
+            try HeldFault.hold("failover", in: cluster) { _ in
+                try hold(try partitioner.arm(scope, name: name))
+            } cleanUp: { _ in
+                try partitioner.heal(scope, name: name)
+            }
+        case .stall:
+            try Privileges.requireRoot("a disk can be frozen")
+            guard node.disk.isMounted else {
+                let command = Invocation.chaos("slow-disk \(node.number) --prepare")
+                throw LocalFailure.failed("node \(node.number) does not have its own file system; run \(command)")
+            }
+            try HeldFault.hold("failover", in: cluster) { _ in
+                node.disk.thaw()
+                try hold(node.disk.freeze)
+            } cleanUp: { _ in
+                node.disk.thaw()
+            }
+        case .kill, .pause, .stop: throw LocalFailure.failed("the fault '\(fault.rawValue)' does not use a command")
+        }
+    }
+
+    private func hold(_ strike: () throws -> Void) throws {
+        Output.say("armed")
+        guard try Interruption.awaitLine() else { return }
+        try strike()
+        Output.say("struck")
+        while try Interruption.awaitLine() {}
+    }
+}

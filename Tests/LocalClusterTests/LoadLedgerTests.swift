@@ -1,0 +1,43 @@
+import FaultProbes
+import Primitives
+import Testing
+
+@Suite struct LoadLedgerTests {
+    private func at(_ milliseconds: UInt64) -> Instant { Instant.zero + .milliseconds(milliseconds) }
+
+    @Test func aConfirmedMessageIsLostOnceManyLaterOnesHaveArrived() {
+        var ledger = LoadLedger()
+        let missing = ledger.send(at: .zero)
+        ledger.confirm(missing, at: .zero)
+        for _ in 0..<LoadLedger.lossDistance { _ = ledger.send(at: .zero) }
+        for number in missing + 1...missing + LoadLedger.lossDistance {
+            if number == missing + LoadLedger.lossDistance { #expect(ledger.totals(at: .zero).pending == 1) }
+            ledger.deliver(number)
+            ledger.confirm(number, at: .zero)
+        }
+        #expect(ledger.totals(at: .zero).lost == 1 && ledger.totals(at: .zero).pending == 0)
+        ledger.deliver(missing)
+        #expect(ledger.totals(at: .zero).lost == 0 && ledger.isSettled)
+    }
+
+    @Test func aResentMessageCountsOnce() {
+        var ledger = LoadLedger()
+        let number = ledger.send(at: .zero)
+        for _ in 0..<2 {
+            ledger.deliver(number)
+            ledger.confirm(number, at: .zero)
+        }
+        let totals = ledger.totals(at: .zero)
+        #expect([totals.confirmed, totals.delivered, totals.repeated] == [1, 1, 1])
+    }
+
+    @Test func aWaitShowsWhileItLastsAndIsRecentForTwoSeconds() {
+        var ledger = LoadLedger()
+        let number = ledger.send(at: at(1_000))
+        #expect(ledger.totals(at: at(1_200)).recentWait == 200_000)
+        ledger.confirm(number, at: at(1_900))
+        #expect(ledger.totals(at: at(3_900)).recentWait == 900_000)
+        let later = ledger.totals(at: at(4_000))
+        #expect(later.recentWait == 0 && later.longestWait == 900_000)
+    }
+}
