@@ -163,3 +163,34 @@ def test_only_unlisted_skips_are_reported(tmp_path):
         [sys.executable, ROOT / "Tests/Lanes/skips.py", "report.xml", "unit"], cwd=tmp_path, text=True)
     assert found.splitlines() == [
         "Tests/Chaos/test_other.py::test_skips: no tool", "plain(): no reason given", 'Slow: "too slow"']
+
+
+APT = """#!/bin/sh
+echo "$1" >>calls
+[ "$(grep -c "$1" calls)" -gt 1 ] && exit 0
+echo "E: {error}" >&2
+exit 100
+"""
+
+
+@pytest.mark.parametrize("error, calls", [
+    ("Could not get lock /var/lib/dpkg/lock-frontend. It is held by process 7", ["update"] * 2 + ["install"] * 2),
+    ("Unable to locate package", ["update"])], ids=["locked", "broken"])
+def test_apt_is_awaited_only_while_another_program_has_its_lock(checkout, error, calls):
+    tools = {"apt-get": APT.format(error=error), "dpkg-query": "#!/bin/sh\nexit 1", "sudo": '#!/bin/sh\n"$@"',
+             "install-packages": "#!/bin/bash\ncd ${0%/bin/*}; source Cluster/common.sh; install_packages"}
+    for name, text in tools.items():
+        (checkout.root / "bin" / name).write_text(text)
+        (checkout.root / "bin" / name).chmod(0o755)
+    done = checkout.run("bin/install-packages")
+    assert checkout.builds() == calls
+    assert (done.returncode, error in done.stderr) == ((0, False) if "install" in calls else (1, True))
+
+
+def test_a_script_builds_only_if_there_is_a_cluster_to_control(checkout):
+    assert checkout.run("Cluster/down").returncode == 0
+    assert "there is no cluster" in checkout.run("Cluster/status").stderr
+    assert not (checkout.root / "calls").exists()
+    (checkout.root / ".cluster/node-1").mkdir(parents=True)
+    (checkout.root / ".cluster/node-1/warren.conf").touch()
+    assert checkout.run("Cluster/node", "1", "stop").stdout == "warren local node 1 stop\n"

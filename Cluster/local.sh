@@ -1,0 +1,44 @@
+# Shared by the scripts that act on the local cluster. The executable does their work. Sourced, not run.
+# shellcheck shell=bash source=Cluster/common.sh
+source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+help_if_asked "$@"
+
+export WARREN_CLUSTER_DIR=${WARREN_CLUSTER_DIR:-$ROOT/.cluster}
+
+# Prints the executable that controls the cluster; fails if there is none. WARREN_BINARY may be a release without
+# 'warren local'. The nodes then run that release, and the checkout's own build controls them.
+find_controller() {
+    local candidate
+    for candidate in "${WARREN_BINARY:-}" "$ROOT/.build/release/warren"; do
+        if [[ -x $candidate && $("$candidate" local --help 2>&1) == *"USAGE: warren local "* ]]; then
+            echo "$candidate"
+            return
+        fi
+    done
+    return 1
+}
+
+has_cluster() { compgen -G "$WARREN_CLUSTER_DIR/node-*/warren.conf" >/dev/null; }
+
+# Like find_controller, but it builds the executable if there is none.
+controller() {
+    find_controller && return
+    [ -z "${WARREN_BINARY:-}" ] || warren_binary >/dev/null
+    [ "${starts_cluster:-no}" = yes ] || has_cluster || die "there is no cluster; start one with Cluster/up"
+    "$ROOT/Cluster/build" >&2 || exit
+    echo "$ROOT/.build/release/warren"
+}
+
+# become DIRECTORY WORD...: replaces the script by the executable. That gets the script's name as its own, so that its
+# messages and hints name the scripts.
+become() {
+    local executable
+    executable=$(controller) || exit
+    exec -a "$1/${0##*/}" "$executable" "${@:2}"
+}
+
+# For the scripts that start the cluster, which also bring an outdated build up to date.
+build_and_become() {
+    build_warren
+    starts_cluster=yes become "$@"
+}
