@@ -5,22 +5,17 @@ import subprocess
 import sys
 
 import pytest
-from conftest import ROOT
 from manual_site import BINARY, blocks, sections
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="the default ports need a network namespace, which needs root")
 def test_the_tutorial(tmp_path):
-    # A checkout of its own, so that the tutorial's relative paths leave nothing behind.
-    (tmp_path / ".build/release").mkdir(parents=True)
-    (tmp_path / ".build/release/warren").symlink_to(BINARY)
-    for folder in ("Cluster", "Chaos"):
-        (tmp_path / folder).symlink_to(ROOT / folder)
+    (tmp_path / "warren").symlink_to(BINARY)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")} | {
-        "WARREN_BINARY": BINARY, "WARREN_CLUSTER_DIR": str(tmp_path / ".cluster"),
-        "PATH": f"{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}"}
+        "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"),
+        "PATH": f"{tmp_path}:{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}"}
     steps = sections("tutorial")
-    script = "set -e; ip link set lo up; trap 'Cluster/down; rm -r .cluster' EXIT\n" + "".join(
+    script = "set -e; ip link set lo up; trap 'warren local down; rm -r cluster' EXIT\n" + "".join(
         block for text in steps.values() for block in blocks(text, "sh"))
     done = subprocess.run(
         ["unshare", "--net", "bash", "-c", script], cwd=tmp_path, env=environment, capture_output=True, text=True,
@@ -29,4 +24,4 @@ def test_the_tutorial(tmp_path):
     assert done.returncode == 0, done.stderr
     assert "exit code 1" in done.stdout
     assert blocks(steps["4. Consume with an AMQP client"], "text")[0] in done.stdout
-    assert "<svg" in (tmp_path / ".build/failover.html").read_text()
+    assert "<svg" in (tmp_path / "failover.html").read_text()
