@@ -214,3 +214,31 @@ def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, c
         while 2 not in confirmed:
             connection.drain_events(timeout=15)
         assert subscriber.ending() == 0x80
+
+
+@needs_root
+@pytest.mark.parametrize("delivery_mode", [1, 2])
+def test_an_isolated_node_confirms_nothing_that_a_new_store_lacks(alone, connect, delivery_mode):
+    with amqp.Connection(f"127.0.0.1:{5672 + OFFSET}") as connection:
+        channel, answers = connection.channel(), {}
+        channel.queue_declare("audit", durable=True, auto_delete=False)
+        channel.queue_bind("audit", "amq.topic", "#")
+        for kind in ("basic_ack", "basic_nack"):
+            channel.events[kind].add(lambda tag, multiple, kind=kind: answers.setdefault(tag, kind))
+        channel.confirm_select()
+        channel.basic_publish(amqp.Message("before", delivery_mode=delivery_mode), "amq.topic", "news")
+        connection.drain_events(timeout=10)
+        with cut(1, 2, 3):
+            await_absence(1, seen_from=2)
+            connect(2, "device", clean=False, session_expiry=3600).subscribe("news").disconnect()
+            channel.basic_publish(amqp.Message("after SUBACK", delivery_mode=delivery_mode), "amq.topic", "news")
+            # The node has read the message when it answers this.
+            channel.basic_qos(0, 1, False)
+        while 2 not in answers:
+            connection.drain_events(timeout=30)
+        assert answers[2] == "basic_nack"
+        channel.basic_publish(amqp.Message("again", delivery_mode=delivery_mode), "amq.topic", "news")
+        while 3 not in answers:
+            connection.drain_events(timeout=30)
+        assert answers[3] == "basic_ack"
+    assert connect(2, "device", clean=False, session_expiry=3600).take().payload == b"again"

@@ -5,6 +5,7 @@ import Primitives
 ///
 /// New subscribers there do not wait for a silent node, and are disconnected for what they have missed only when they
 /// hear it again. A message that it confirmed in the meantime would be lost unnoticed if it never returned.
+/// The majority may also have created a store, so the gate lets confirms pass only with current metadata.
 final class IsolationGate {
     /// The bytes of waiting messages at which their publishers are slowed down. A mandatory one stays in memory.
     private static let limit = 8 << 20
@@ -15,17 +16,19 @@ final class IsolationGate {
 
     private unowned let broker: BrokerLoop
     private var opensAt = Instant.zero
-    private var waiters: [() -> Void] = []
+    private var waiters = Ring<(size: Int, done: () -> Void)>()
     private var bytes = 0
+    private var isChecking = false
 
     init(_ broker: BrokerLoop) { self.broker = broker }
 
     var isClosed: Bool { broker.now < opensAt || !broker.lease.admitsCommands() }
     var isFull: Bool { bytes >= IsolationGate.limit }
+    var isIdle: Bool { waiters.isEmpty }
 
-    /// Calls `done` at the first tick at which the gate is open.
+    /// Calls `done` once the gate is open and this loop's metadata is as new as this call.
     func wait(size: Int, _ done: @escaping () -> Void) {
-        waiters.append(done)
+        waiters.append((size + IsolationGate.overhead, done))
         bytes += size + IsolationGate.overhead
     }
 
@@ -33,10 +36,16 @@ final class IsolationGate {
         if broker.lease.isInMinority || hasPaused && !broker.lease.admitsCommands() {
             opensAt = broker.now + IsolationGate.returnDelay
         }
-        guard !waiters.isEmpty, !isClosed else { return }
-        let due = waiters
-        waiters = []
-        bytes = 0
-        for done in due { done() }
+        guard !waiters.isEmpty, !isChecking, !isClosed else { return }
+        isChecking = true
+        let count = waiters.count
+        broker.confirmMetadata { [self] isCurrent in
+            isChecking = false
+            for _ in 0..<(isCurrent ? count : 0) {
+                guard let waiter = waiters.popFirst() else { break }
+                bytes -= waiter.size
+                waiter.done()
+            }
+        }
     }
 }

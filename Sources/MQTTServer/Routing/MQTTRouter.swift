@@ -174,7 +174,7 @@ package final class MQTTRouter: TopicBridge {
         for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String
     ) -> BridgeSubscribers {
         hasRouted = true
-        let isIsolated = expectsClients && isolation.isClosed
+        let isIsolated = expectsClients && (isolation.isClosed || mayLackStores)
         guard let host = existingHost(vhost) ?? (isIsolated ? host(Bytes(vhost)) : nil),
             let topic = MQTTConversion.topic(forRoutingKey: key, headers: headers)
         else { return .absent }
@@ -193,11 +193,19 @@ package final class MQTTRouter: TopicBridge {
             return done?(.refused(.queueFull)) ?? ()
         }
         let confirmation = done.map(Confirmation.init)
-        if let confirmation, message.qos != .atMostOnce, isolation.isClosed {
-            confirmation.expect()
-            isolation.wait(size: message.bytes.count) { confirmation.answer(.unroutable) }
+        let targets = host.targets(of: message)
+        if let confirmation {
+            let mayMissStore = host.store.group == nil && !targets.needsStore && (isolation.isClosed || mayLackStores)
+            if mayMissStore || message.qos != .atMostOnce && isolation.isClosed {
+                confirmation.expect()
+                // Sending the message to the store only then would put it behind its publisher's later ones.
+                isolation.wait(size: view.properties.count + view.body.count) { [unowned broker] in
+                    let hasMissedStore = mayMissStore && broker.node.topology.mqttStore(vhost: vhost) != nil
+                    confirmation.answer(hasMissedStore ? .refused(.unavailable) : .unroutable)
+                }
+            }
         }
-        host.publish(message, to: host.targets(of: message), nil, from: nil, confirmation)
+        host.publish(message, to: targets, nil, from: nil, confirmation)
         guard let connection, turns.isSpent || host.isCongested, heldConnections.insert(connection.id).inserted else {
             return
         }
@@ -293,7 +301,9 @@ package final class MQTTRouter: TopicBridge {
         isolation.tick(hasPaused: hasPaused)
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         (lastTick, lastAwake) = (now, broker.node.wallTime)
-        if isIsolated { lastIsolation = broker.metadataAge }
+        if isIsolated || broker.lease.isInMinority { lastIsolation = broker.metadataAge }
+        // The gate's check of the metadata ends the doubt, even if no publisher waits for a confirm.
+        if expectsClients && mayLackStores && isolation.isIdle { isolation.wait(size: 0) {} }
         if !hasFollowedStores { followAllStores() }
         mesh.tick()
         guard !hosts.isEmpty else { return }
