@@ -52,7 +52,8 @@ final class BacklogFetcher {
         var claimed = sources.compactMap(\.fetch).filter { now - $0.startedAt < BacklogFetcher.timeout }.map(\.target)
         let limit = BacklogFetcher.batchLimit - publisher.drainingOutboxCount
         for source in sources where claimed.count < limit && source.fetch == nil && now >= source.nextFetch {
-            guard let (target, numbers) = nextBatch(of: source, besides: claimed, publisher) else { continue }
+            guard source.bridgedBytes == 0, let (target, numbers) = nextBatch(of: source, besides: claimed, publisher)
+            else { continue }
             claimed.append(target)
             sources.removeAll { $0 === source }
             sources.append(source)

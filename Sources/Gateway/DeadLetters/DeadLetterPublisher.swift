@@ -35,6 +35,8 @@ final class DeadLetterPublisher {
     var bytes = 0
     /// The sum of the `stalledBytes` of all outboxes.
     var stalledBytes = 0
+    /// The sum of the `bridgedBytes` of all sources.
+    private var bridgedBytes = 0
     /// The generation of the topology whose changes the backlogs have been told.
     private var notedGeneration: UInt64 = 0
     /// The sources with letters to route, in turn.
@@ -147,7 +149,13 @@ final class DeadLetterPublisher {
             guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
             let way = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
             let isNowhere = known.takers.isEmpty && known.pending.isEmpty
-            let needsTarget = isNowhere && arguments["dead-letter-strategy"] == .string("at-least-once")
+            let needsTarget = arguments["dead-letter-strategy"] == .string("at-least-once")
+            let isFetched = source.backlog.numbers.contains(id.number)
+            if isFetched && bridgedBytes >= DeadLetterPublisher.byteLimit
+                && way.queues.last == DeadLetterPublisher.bridge
+            {
+                return noteUnknownRoute(id)
+            }
             if isNowhere {
                 guard isSure || way.hasKnownTarget && source.unsure.isEmpty else { return publishWhenSure(id) }
                 if way.queues.isEmpty && needsTarget {
@@ -181,12 +189,10 @@ final class DeadLetterPublisher {
             source.letters[id.number]?.routed = RoutedLetter(
                 head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
                 bodyLength: envelope.body.count, priority: letter.properties.priority, histories: way.histories)
-            let isFetched = source.backlog.numbers.contains(id.number)
             for queue in way.queues where !known.takers.contains(queue) && !known.pending.contains(queue) {
                 if queue == DeadLetterPublisher.bridge {
                     let message = head.message(body: envelope.body)
-                    let isLastTarget = needsTarget && way.queues.count == 1
-                    publishToBridge(id, message, in: record.vhost, keysIfUnroutable: isLastTarget ? keys : nil)
+                    publishToBridge(id, message, in: record.vhost, isFetched: isFetched, keys: needsTarget ? keys : nil)
                     continue
                 }
                 if broker.planted(.buriesEarly) {
@@ -203,16 +209,26 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// - Parameter keys: nil unless the letter has to stay in its queue if it turns out to have no subscriber.
+    /// - Parameter keys: nil unless the letter has to stay in its queue if it turns out to have no target at all.
     private func publishToBridge(
-        _ id: DeadLetterID, _ message: Bytes, in vhost: String, keysIfUnroutable keys: [Bytes]?
+        _ id: DeadLetterID, _ message: Bytes, in vhost: String, isFetched: Bool, keys: [Bytes]?
     ) {
-        let (source, generation) = (id.source, broker.node.topology.generation)
+        let (source, generation, size) = (id.source, broker.node.topology.generation, isFetched ? message.count : 0)
         source.letters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
+        source.bridgedBytes += size
+        bridgedBytes += size
         broker.publishToBridge(message, in: vhost, from: nil) { [self] outcome in
-            // Repeating a refused letter would repeat it for all other subscribers too.
-            guard outcome == .unroutable else { return stored(id, by: DeadLetterPublisher.bridge) }
-            if let keys, id.unsettled != nil {
+            source.bridgedBytes -= size
+            bridgedBytes -= size
+            switch outcome {
+            case .refused(.unavailable): if id.unsettled != nil { publishWhenSure(id) }
+            // Repeating a letter that a full session has refused would repeat it for all other subscribers too.
+            case .stored, .refused: return stored(id, by: DeadLetterPublisher.bridge)
+            case .unroutable:
+                // Its queues may have gone since it was routed.
+                guard let keys, let letter = id.unsettled, letter.takers.isEmpty, letter.pending.count == 1,
+                    !letter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
+                else { break }
                 if generation == broker.node.topology.generation {
                     source.letters[id.number]?.isIncomplete = true
                     source.backlog.noteUnroutable(id.number, keys: keys)
@@ -284,7 +300,6 @@ final class DeadLetterPublisher {
         }
         guard let routing else { return LetterRoute() }
         var route = LetterRoute(hasKnownTarget: routing.bridgeSubscribers == .present, histories: routing.histories)
-        if routing.reachesBridge { route.queues.append(DeadLetterPublisher.bridge) }
         for group in routing.queues {
             guard let name = broker.node.topology.queue(group: group)?.name else { continue }
             if letter.isCycling(to: name) {
@@ -294,6 +309,8 @@ final class DeadLetterPublisher {
                 route.hasKnownTarget = true
             }
         }
+        // The bridge may answer at once, and has to know by then whether the letter has other targets.
+        if routing.reachesBridge { route.queues.append(DeadLetterPublisher.bridge) }
         return route
     }
 

@@ -21,6 +21,8 @@ final class DeadLetterSource {
     var letters: [UInt64: UnsettledLetter] = [:]
     /// The size of the `letters` that have `usesWindow` set.
     private(set) var bytes = 0 { didSet { publisher.bytes += bytes - oldValue } }
+    /// The size of the fetched letters that the topic bridge has not answered. No fetch starts while there are any.
+    var bridgedBytes = 0
     /// Letters that are to be routed, in order.
     var unrouted = Ring<UInt64>()
     /// Letters that are to be routed by metadata that are known to be current. They go before `unrouted`.

@@ -41,7 +41,7 @@ struct UnsettledLetter {
 
 /// Where the topology sends a dead letter.
 struct LetterRoute {
-    /// They include `DeadLetterPublisher.bridge` if it may have subscribers.
+    /// The last is `DeadLetterPublisher.bridge` if it may have subscribers.
     var queues: [GroupID] = []
     /// Whether there is a queue, or a subscriber that is known to match.
     var hasKnownTarget = false
