@@ -81,7 +81,9 @@ def test_lost_connections_drop_nothing_while_the_target_takes_few_messages(warre
                 shovel.wait_until(state="terminated")
                 link.restore()
                 forwarded = shovel.wait_until(detailed_state="refused")["forwarded"]
-                received += [body for _, _, body in warren.take(name, 3)]
+                # A consumer could return prefetched messages, which would leave the queue above its limit.
+                with warren.channel() as channel:
+                    received += [wait_for(lambda: channel.basic_get(name, auto_ack=True)[2]) for _ in range(3)]
                 wait_for(lambda least=forwarded + 3: shovel.status()["forwarded"] >= least)
                 shovel.wait_until(detailed_state="refused")
         missing = set(numbered(0, 30)) - set(received)
