@@ -14,11 +14,14 @@ package struct Cluster: Sendable {
     private let usesPositions = Invocation.variable(Cluster.positionsVariable) == "yes"
 
     /// An existing cluster keeps the ports that it was created with.
-    package init(directory: String, portsIfNew: Ports) throws(LocalFailure) {
+    package init(directory: String, portsIfNew: Ports) {
         self.directory = directory
         executable = Invocation.variable("WARREN_BINARY") ?? Invocation.executable
-        guard access(executable, X_OK) == 0 else { throw .failed("WARREN_BINARY=\(executable) is not an executable") }
         ports = NodeConfiguration.ports(ofClusterIn: directory) ?? portsIfNew
+    }
+
+    func requireExecutable() throws(LocalFailure) {
+        guard access(executable, X_OK) == 0 else { throw .failed("WARREN_BINARY=\(executable) is not an executable") }
     }
 
     /// The cluster that the environment names, or the user's own. Root acts as its owner from now on.
@@ -27,7 +30,7 @@ package struct Cluster: Sendable {
             if let named = Invocation.variable("WARREN_CLUSTER_DIR") { named } else { try defaultDirectory() }
         if !directory.hasPrefix("/") { directory = FileManager.default.currentDirectoryPath + "/" + directory }
         try Privileges.becomeOwner(of: directory)
-        return try Cluster(directory: directory, portsIfNew: try requestedPorts() ?? Ports(offset: 0))
+        return Cluster(directory: directory, portsIfNew: try requestedPorts() ?? Ports(offset: 0))
     }
 
     /// A cluster in a new temporary directory, on ports that stay reserved for as long as this process runs.
@@ -36,11 +39,17 @@ package struct Cluster: Sendable {
             throw .failed("there are no free ports for another cluster")
         }
         let parent = Invocation.variable("TMPDIR").flatMap(Files.resolved) ?? "/tmp"
+        try Privileges.becomeOwner(of: "\(parent)/warren-XXXXXX")
         var name = Array("\(parent)/warren-XXXXXX".utf8CString)
         guard mkdtemp(&name) != nil else { throw .system("create a directory in \(parent)") }
         let directory = String(decoding: name.dropLast().map(UInt8.init(bitPattern:)), as: UTF8.self)
-        return try Cluster(directory: directory, portsIfNew: ports)
+        let cluster = Cluster(directory: directory, portsIfNew: ports)
+        try Files.write("", to: cluster.temporaryMarker)
+        return cluster
     }
+
+    /// Says that nothing else is in the directory, so that it may be deleted as a whole.
+    var temporaryMarker: String { directory + "/temporary" }
 
     static func requestedPorts() throws(LocalFailure) -> Ports? {
         guard let text = Invocation.variable("WARREN_PORT_OFFSET") else { return nil }
@@ -77,7 +86,7 @@ package struct Cluster: Sendable {
     @discardableResult
     package func exportForProbe() -> Bool {
         for (name, value) in variables { setenv(name, value, 1) }
-        let hasGaps = members.last?.number != members.count
+        let hasGaps = members.last?.number ?? 0 != members.count
         setenv(Cluster.positionsVariable, hasGaps ? "yes" : "no", 1)
         return hasGaps
     }
@@ -111,9 +120,11 @@ package struct Cluster: Sendable {
         return members
     }
 
-    /// The node that an argument names.
+    /// The node that an argument names, by its number or as `warren status` does.
     package func node(named word: String) throws(LocalFailure) -> ClusterNode {
-        guard let number = Int(word), number > 0 else { throw .failed("expected a node number, not '\(word)'") }
+        guard let number = Int(word.trimmingPrefix("warren-")), number > 0 else {
+            throw .failed("expected a node number, not '\(word)'")
+        }
         let members = members
         let found = usesPositions && number <= members.count ? members[number - 1] : node(number)
         guard !found.isConfigured else { return found }

@@ -14,6 +14,17 @@ OWN_OFFSET = OFFSET + 60
 UID = 64123 if os.geteuid() == 0 else os.geteuid()
 
 
+def finish(process, status):
+    """Returns all that the command has printed. Any status will do if `status` is None."""
+    with process:
+        try:
+            output, _ = process.communicate(timeout=200)
+        finally:
+            process.kill()
+    assert status in (None, process.returncode), output
+    return output
+
+
 class User:
     def __init__(self, home, binaries):
         self.home = home
@@ -32,23 +43,17 @@ class User:
             stderr=subprocess.STDOUT, text=True)
 
     def warren(self, *arguments, status=0, env=None):
-        """Returns all that the command has printed. Any status will do if `status` is None."""
-        with self.start(*arguments, env=env) as process:
-            try:
-                output, _ = process.communicate(timeout=200)
-            finally:
-                process.kill()
-        assert status in (None, process.returncode), output
-        return output
+        return finish(self.start(*arguments, env=env), status)
 
-    def sudo(self, *arguments):
-        """Runs a command in the way that sudo does."""
+    def start_sudo(self, *arguments, env=None):
+        """Starts a command in the way that sudo does."""
         environment = self.environment | {
             "HOME": "/root", "PATH": os.environ["PATH"], "SUDO_UID": str(UID), "WARREN_CLUSTER_DIR": str(self.cluster)}
-        done = subprocess.run([self.executable, *map(str, arguments)], cwd=self.home, env=environment,
-                              capture_output=True, text=True, timeout=200, check=False)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        return subprocess.Popen([self.executable, *map(str, arguments)], cwd=self.home, env=environment | (env or {}),
+                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+    def sudo(self, *arguments, env=None):
+        return finish(self.start_sudo(*arguments, env=env), 0)
 
     def load(self):
         return json.loads(self.warren("local", "load", "--format", "json"))

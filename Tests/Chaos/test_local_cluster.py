@@ -3,7 +3,9 @@ import json
 import os
 import re
 import socket
+import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
@@ -11,6 +13,8 @@ from conftest import wait_for
 from ordinary_user import OWN_OFFSET, UID, user  # noqa: F401
 
 # ruff: noqa: F811
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="the test stands in for sudo")
 
 
 def confirm_seconds(node):
@@ -40,7 +44,7 @@ def test_the_demo_leaves_a_load_on_which_its_hints_have_an_effect(user):
     assert "no confirmed message was lost in 3 trials" in " ".join(output.split())
     assert "<svg" in (user.cluster / "failover-report.html").read_text()
     hints = re.findall(r"^   warren (.*?)   ", output, re.MULTILINE)
-    assert hints == ["chaos kill-leader demo", "chaos heal", "local status", "local load", "local down"]
+    assert hints == ["chaos kill-leader warren.load", "chaos heal", "local status", "local load", "local down"]
     assert re.search(r"The load waited at most .* for a confirm.* 0 lost", user.warren(*hints[0].split()))
     assert "Restarted node" in user.warren(*hints[1].split())
     wait_for(lambda: is_healthy(user))
@@ -56,13 +60,14 @@ def test_the_load_notices_a_missing_message(user):
     user.warren("local", "up", "--nodes", 1)
     user.warren("local", "load", "on")
     with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", 5672 + OWN_OFFSET)) as connection:
-        next(connection.channel().consume("demo", auto_ack=True))
+        next(connection.channel().consume("warren.load", auto_ack=True))
     assert re.search(r" [1-9]\d* (lost|not delivered)", user.warren("local", "load", "off", status=1))
 
 
 def test_failover_measures_four_faults_and_uses_the_relay_only_for_the_partition(user):
     user.warren("local", "up")
-    output = user.warren("failover", "--fault", "kill,partition,pause,stop", "--json", "all.json", "--report", "all.html")
+    faults = "kill,partition,pause,stop"
+    output = user.warren("failover", "--fault", faults, "--json", "all.json", "--report", "all.html")
     assert "cut in Warren's relay" in " ".join(output.split())
     assert "relay" in (user.home / "all.html").read_text()
     methods = re.findall(r'"method": ?"([a-z-]+)"', (user.home / "all.json").read_text())
@@ -120,13 +125,13 @@ def test_a_taken_port_is_reported_with_an_offset_that_works(user):
     with socket.create_server(("127.0.0.1", 5673 + OWN_OFFSET)):
         output = user.warren("demo", status=1)
         assert f"port {5673 + OWN_OFFSET} of node 2 is taken" in output and user.processes() == {}
-        offset = re.search(r"set WARREN_PORT_OFFSET=(\d+)", output)[1]
+        offset = re.search(r"export WARREN_PORT_OFFSET=(\d+)", output)[1]
         assert "The cluster is ready" in user.warren("local", "up", env={"WARREN_PORT_OFFSET": offset})
         # The cluster remembers its ports.
         wait_for(lambda: is_healthy(user))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="sudo is root")
+@needs_root
 def test_nodes_and_files_stay_the_users_after_faults_under_sudo(user):
     user.warren("local", "up")
     output = user.sudo("failover", "--fault", "kill,partition,stall", "--report", "report.html")
@@ -141,3 +146,81 @@ def test_nodes_and_files_stay_the_users_after_faults_under_sudo(user):
     user.warren("local", "down")
     assert user.processes() == {}
     user.warren("local", "up", "--fresh")
+
+
+def at_once(function, commands):
+    with ThreadPoolExecutor(len(commands)) as pool:
+        list(pool.map(lambda words: function(*words), commands))
+
+
+def test_nodes_that_start_at_once_share_one_relay(user):
+    user.warren("local", "up", "--relay")
+    for _ in range(3):
+        user.warren("local", "down")
+        at_once(user.warren, [("local", "node", node, "start", "--no-wait") for node in (1, 2, 3, 1)])
+        recorded = int((user.cluster / "relay/relay.pid").read_text().split()[0])
+        assert user.processes()[recorded].startswith("local relay") and len(user.processes()) == 4
+
+
+def test_files_that_are_not_the_clusters_stay(user):
+    user.warren("local", "up", "--nodes", 1, "--relay")
+    (user.cluster / "relay/main.go").touch()
+    user.warren("local", "up", "--nodes", 1, "--fresh")
+    user.warren("local", "down")
+    assert "not temporary" in user.warren("local", "reap", status=1)
+    assert (user.cluster / "relay/main.go").exists()
+
+
+@needs_root
+def test_data_comes_back_from_its_disk_whatever_has_happened_to_that(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("queue", "declare", "kept")
+    node = user.cluster / "node-1"
+    user.sudo("chaos", "slow-disk", 1, "--prepare")
+    at_once(user.sudo, [("local", "down")] * 4)
+    user.sudo("chaos", "slow-disk", 1, "--prepare")
+    # As after a reboot, and after an interrupted move.
+    subprocess.run(["umount", node / "data"], check=True)
+    (node / "disk.mount").mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "none", node / "disk.mount"], check=True)
+    user.sudo("local", "down")
+    assert not list(node.glob("disk.*"))
+    user.warren("local", "up")
+    assert "kept" in user.warren("local", "status")
+
+
+@needs_root
+def test_a_disk_that_was_left_frozen_is_reported_to_a_user_who_cannot_thaw_it(user):
+    user.warren("local", "up", "--nodes", 1)
+    with user.start_sudo("chaos", "slow-disk", 1, "--stall", "--for", 100) as fault:
+        next(line for line in fault.stdout if "stalls" in line)
+        fault.kill()
+    for command in (("chaos", "heal"), ("local", "down")):
+        assert "stays frozen until root runs warren chaos heal" in user.warren(*command, status=1)
+    assert "thawed" in user.sudo("chaos", "heal")
+
+
+@needs_root
+def test_a_partition_is_healed_under_another_name_of_the_directory(user):
+    user.warren("local", "up")
+    (user.home / "link").symlink_to(user.cluster)
+    user.sudo("chaos", "partition", 1, env={"WARREN_CLUSTER_DIR": f"{user.home}/link/"})
+    assert "Ended the network partition" in user.sudo("chaos", "heal")
+
+
+@needs_root
+def test_sudo_runs_the_command_of_chaos_run_as_the_user(user):
+    assert user.sudo("chaos", "run", "--faults", "none", "--", "id", "-ru", env={"TMPDIR": "/tmp"}) == f"{UID}\n"
+
+
+def test_a_wrong_configuration_is_named_and_changes_nothing(user):
+    environment = {"WARREN_CLUSTER_DIR": str(user.home / "c #2")}
+    (user.home / "own.conf").write_text("heartbeat = 5\nnosuch.key = 1\n")
+    try:
+        user.warren("local", "up", "--nodes", 1, env=environment)
+        output = user.warren("local", "up", "--config", "own.conf", status=1, env=environment)
+        assert output == "warren: own.conf:2: unknown key 'nosuch.key'\n"
+        user.warren("chaos", "kill-node", "warren-1", env=environment)
+        assert "it is ready" in user.warren("chaos", "heal", env=environment)
+    finally:
+        user.warren("local", "down", env=environment)

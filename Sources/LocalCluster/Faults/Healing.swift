@@ -16,7 +16,7 @@ package struct Healing {
         }
         for line in try HeldFault.endAll(in: cluster) { say(line) }
         for node in cluster.members where node.disk.isMounted {
-            if Privileges.hasRoot && node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
+            if try node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
             if try node.disk.removeBallast() { say("Freed the disk space of node \(node.number).") }
         }
         let filterRules = try PacketFilter(cluster).removeAll()

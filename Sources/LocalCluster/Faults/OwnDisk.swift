@@ -6,18 +6,29 @@ package struct OwnDisk {
     let node: ClusterNode
 
     private var image: String { node.directory + "/disk.img" }
+    /// The image has another name and mount point until it is complete, so that an interruption changes nothing.
+    private var draft: String { image + ".new" }
+    private var draftPlace: String { node.directory + "/disk.mount" }
     private var ballast: String { node.data + "/.ballast" }
+    /// Says that the disk may be frozen, which nobody but root can find out.
+    private var frozenMarker: String { node.directory + "/frozen" }
 
     var hasImage: Bool { Files.exists(image) }
+    /// Whether root has anything to undo.
+    var isInUse: Bool { hasImage || isMounted || OwnDisk.isMountPoint(draftPlace) }
 
-    package var isMounted: Bool {
-        Files.status(node.data).map { $0.st_dev != Files.status(node.data + "/..")?.st_dev ?? $0.st_dev } ?? false
+    package var isMounted: Bool { OwnDisk.isMountPoint(node.data) }
+
+    private static func isMountPoint(_ path: String) -> Bool {
+        Files.status(path).map { $0.st_dev != Files.status(path + "/..")?.st_dev ?? $0.st_dev } ?? false
     }
 
     // MARK: Mounting
 
+    package func mount() throws(LocalFailure) { try Files.exclusively(in: node.directory, mountWhileLocked) }
+
     /// Nothing stays in the directory below, because a node that starts without the mount must find no older data.
-    package func mount() throws(LocalFailure) {
+    func mountWhileLocked() throws(LocalFailure) {
         guard hasImage, !isMounted else { return }
         try Privileges.requireRoot("a node's disk can be mounted")
         try Files.remove(node.data)
@@ -30,13 +41,17 @@ package struct OwnDisk {
             .run(to: "mount the disk of node \(node.number)")
     }
 
+    /// Also removes what an interrupted `create` has left.
     func unmount() throws(LocalFailure) {
-        guard isMounted else { return }
-        try Privileges.requireRoot("a node's disk can be unmounted")
+        try unmount(draftPlace)
+        rmdir(draftPlace)
+        unlink(draft)
         try unmount(node.data)
     }
 
     private func unmount(_ directory: String) throws(LocalFailure) {
+        guard OwnDisk.isMountPoint(directory) else { return }
+        try Privileges.requireRoot("a node's disk can be unmounted")
         let tool = try Privileges.rootTool("umount", [directory], package: "mount")
         // The last threads of a killed node may keep files open for a moment.
         guard !Interruption.poll(for: .seconds(5), until: { (try? tool.run())?.status == 0 }) else { return }
@@ -53,10 +68,19 @@ package struct OwnDisk {
         try Privileges.tool("sync", ["-f", directory], package: "coreutils").run(to: "write \(directory)")
     }
 
+    /// Two commands that moved the data at once would delete each other's copies, and a node must not start meanwhile.
+    private func exclusively(_ change: () throws(LocalFailure) -> Void) throws(LocalFailure) {
+        try Files.exclusively(in: node.directory) { () throws(LocalFailure) in
+            guard !node.isRunning else { throw .failed("another command has started node \(node.number)") }
+            try mountWhileLocked()
+            try change()
+        }
+    }
+
     private func whileStopped(_ change: () throws(LocalFailure) -> Void) async throws(LocalFailure) {
         let wasRunning = node.isRunning
         if wasRunning { try node.stop() }
-        let result = Result(catching: change)
+        let result = Result { () throws(LocalFailure) in try exclusively(change) }
         if wasRunning { try await node.start() }
         try result.get()
     }
@@ -66,12 +90,12 @@ package struct OwnDisk {
         try Privileges.requireRoot("a node's disk can be mounted")
         try mount()
         guard !isMounted else { return }
-        // The image has another name until it is complete, so that an interruption changes nothing.
-        let (draft, place) = (image + ".new", node.directory + "/disk.mount")
         let format = try Privileges.tool(
             "mkfs.ext4", ["-q", "-F", "-m", "0", "-E", "root_owner=\(geteuid()):\(getegid())", draft],
             package: "e2fsprogs")
         try await whileStopped { () throws(LocalFailure) in
+            guard !isMounted else { return }
+            try unmount()
             try node.reclaimFiles()
             try Files.makeDirectory(node.data)
             let usage = try Privileges.tool("du", ["-sm", node.data], package: "coreutils").run(to: "read \(node.data)")
@@ -79,20 +103,23 @@ package struct OwnDisk {
             try Files.write("", to: draft)
             guard truncate(draft, mebibytes << 20) == 0 else { throw .system("create \(draft)") }
             try format.run(to: "format \(draft)")
-            try mount(draft, at: place)
-            rmdir(place + "/lost+found")
-            let copy = Result { () throws(LocalFailure) in try copyData(to: place) }
-            try unmount(place)
-            rmdir(place)
+            try mount(draft, at: draftPlace)
+            rmdir(draftPlace + "/lost+found")
+            let copy = Result { () throws(LocalFailure) in try copyData(to: draftPlace) }
+            try unmount(draftPlace)
+            rmdir(draftPlace)
             try copy.get()
             guard rename(draft, image) == 0 else { throw .system("create \(image)") }
-            try mount()
+            try mountWhileLocked()
             Output.say("Moved the data of node \(node.number) to its own file system (\(mebibytes) MiB, \(image)).")
         }
     }
 
-    /// Undoes `create` for a stopped node. The image goes last, and counts for as long as it exists.
-    func moveDataBack() throws(LocalFailure) {
+    /// Undoes `create` for a stopped node.
+    func moveDataBack() throws(LocalFailure) { try exclusively(moveDataBackWhileLocked) }
+
+    /// The image goes last, and counts for as long as it exists.
+    private func moveDataBackWhileLocked() throws(LocalFailure) {
         guard hasImage else { return try unmount() }
         let copy = node.directory + "/data.new"
         _ = try removeBallast()
@@ -106,20 +133,35 @@ package struct OwnDisk {
     /// The same for a node that may be running.
     package func remove() async throws(LocalFailure) {
         guard isMounted && hasImage else { return }
-        try await whileStopped { () throws(LocalFailure) in try moveDataBack() }
+        try await whileStopped(moveDataBackWhileLocked)
     }
 
     // MARK: Faults
 
     /// Blocks all writes until `thaw` is called.
     package func freeze() throws(LocalFailure) {
+        try Files.write("", to: frozenMarker)
         try Privileges.rootTool("fsfreeze", ["-f", node.data], package: "util-linux").run(to: "freeze \(node.data)")
     }
 
     /// - Returns: whether the disk was frozen.
     @discardableResult
-    package func thaw() -> Bool {
-        (try? Privileges.rootTool("fsfreeze", ["-u", node.data], package: "util-linux").run())?.status == 0
+    package func thaw() throws(LocalFailure) -> Bool {
+        func attempt() -> PipedProcess.Result? {
+            var tool = try? Privileges.rootTool("fsfreeze", ["-u", node.data], package: "util-linux")
+            tool?.environment["LC_ALL"] = "C"
+            // The kernel answers EINVAL for a file system that is not frozen.
+            return (try? tool?.run()).flatMap { $0.status == 0 || $0.output.contains("Invalid argument") ? $0 : nil }
+        }
+        var result = attempt()
+        guard Files.exists(frozenMarker) else { return result?.status == 0 }
+        // sudo forgets the password during a long fault.
+        if result == nil && Privileges.askForRoot("a disk can be thawed") { result = attempt() }
+        guard let result else {
+            throw .failed("the disk of node \(node.number) stays frozen until root runs \(Invocation.chaos("heal"))")
+        }
+        unlink(frozenMarker)
+        return result.status == 0
     }
 
     package var freeBytes: Int {

@@ -17,11 +17,12 @@ struct PacketFilter {
     /// Tells a user who is not root that there may be rules to remove.
     private var marker: String { cluster.directory + "/filtered" }
 
+    /// The same for every spelling of the directory.
+    private var prefix: String { prefix(for: Files.resolved(cluster.directory) ?? cluster.directory) }
+
     /// A comment has room for 255 characters.
-    private var prefix: String {
-        let path = cluster.directory.map {
-            $0.isASCII && ($0.isLetter || $0.isNumber || "/._+-".contains($0)) ? $0 : "_"
-        }
+    private func prefix(for directory: String) -> String {
+        let path = directory.map { $0.isASCII && ($0.isLetter || $0.isNumber || "/._+-".contains($0)) ? $0 : "_" }
         return "warren +\(cluster.ports.offset) \(String(path.suffix(180))) "
     }
 
@@ -60,7 +61,9 @@ struct PacketFilter {
     }
 
     private func remove(_ saved: [Substring], beginning: String) throws(LocalFailure) -> Int {
-        let own = saved.filter { $0.hasPrefix("-A") && $0.contains("--comment \"\(prefix)\(beginning)") }
+        // The scripts of release 0.2.0 name the directory as it was given to them.
+        let comments = [prefix, prefix(for: cluster.directory)].map { "--comment \"\($0)\(beginning)" }
+        let own = saved.filter { rule in rule.hasPrefix("-A") && comments.contains { rule.contains($0) } }
         if !own.isEmpty { try begin(own.map { "-D" + $0.dropFirst(2) })() }
         return own.count
     }

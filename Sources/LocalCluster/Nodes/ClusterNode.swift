@@ -60,7 +60,9 @@ package struct ClusterNode: Sendable {
     }
 
     /// Starts the node unless it is running, and does not wait until it is ready.
-    package func launch() throws(LocalFailure) {
+    package func launch() throws(LocalFailure) { try Files.exclusively(in: directory, launchWhileLocked) }
+
+    private func launchWhileLocked() throws(LocalFailure) {
         if let process {
             guard process.isPaused else { return }
             throw .failed("node \(number) is paused; resume it with \(Invocation.local("node \(number) resume"))")
@@ -69,7 +71,8 @@ package struct ClusterNode: Sendable {
             let command = Invocation.local("up --nodes \(cluster.members.count + 1)")
             throw .failed("node \(number) was removed from the cluster; to add a node, run \(command)")
         }
-        try disk.mount()
+        try cluster.requireExecutable()
+        try disk.mountWhileLocked()
         try reclaimFiles()
         try Files.remove(removalFile)
         try Files.remove(endFile)

@@ -52,7 +52,8 @@ extension Cluster {
             throw .failed("there is no queue '\(queue)' in virtual host '\(vhost)'")
         }
         guard name.hasPrefix("warren-"), let number = Int(name.dropFirst(7).prefix { $0 != "@" }) else {
-            throw .failed("queue '\(queue)' has no leader")
+            let hint = members.allSatisfy(\.isRunning) ? "" : "; \(Invocation.chaos("heal")) restarts killed nodes"
+            throw .failed("queue '\(queue)' has no leader\(hint)")
         }
         guard node(number).isRunning else {
             throw .failed("node \(number), the last known leader of '\(queue)', is not running")

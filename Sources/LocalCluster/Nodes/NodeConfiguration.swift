@@ -52,7 +52,7 @@ struct NodeConfiguration {
     }
 
     func contents(for node: ClusterNode, members: [Int]) -> [UInt8] {
-        var lines = ["node.name = warren-\(node.number)", "data_dir = \(node.data)"]
+        var lines = ["node.name = warren-\(node.number)", "data_dir = \(quoted(node.data))"]
         for listener in NodeConfiguration.listeners where listener.service != .webAMQP || serverKnows("web_amqp") {
             if let key = listener.addressKey {
                 lines += ["\(key) = 127.0.0.1", "\(listener.key) = \(cluster.ports[listener.service, node.number])"]
@@ -62,12 +62,32 @@ struct NodeConfiguration {
         }
         let secrets = ClusterSecrets(cluster)
         lines += [
-            "ssl_options.certfile = \(secrets.certificate)", "ssl_options.keyfile = \(secrets.key)",
-            "cluster_name = local", "cluster.secret_file = \(secrets.peerSecret)",
+            "ssl_options.certfile = \(quoted(secrets.certificate))", "ssl_options.keyfile = \(quoted(secrets.key))",
+            "cluster_name = local", "cluster.secret_file = \(quoted(secrets.peerSecret))",
         ]
         // The nodes share this machine's cores.
         lines += ["event_loops = 1"] + (serverKnows("shards") ? ["shards = 1"] : [])
         return Array((lines + members.map(memberLine)).map { $0 + "\n" }.joined().utf8) + extra
+    }
+
+    /// Only a path that needs quotes gets them, because users and scripts read these lines.
+    private func quoted(_ path: String) -> String { path.contains("#") ? "'\(path)'" : path }
+
+    /// Fails if the server would refuse the user's lines, before they can keep a node from restarting.
+    func checkExtra(from file: String, for node: ClusterNode, members: [Int]) throws(LocalFailure) {
+        let draft = cluster.directory + "/checked.conf"
+        let contents = contents(for: node, members: members)
+        try Files.write(contents, to: draft)
+        defer { try? Files.remove(draft) }
+        var check = Subprocess([cluster.executable, "config", "check", "--config", draft])
+        check.environment = cluster.environmentOfNodes
+        let result = try check.run()
+        let (place, offset) = ("error: \(draft):", contents.dropLast(extra.count).count { $0 == UInt8(ascii: "\n") })
+        for line in result.output.split(separator: "\n") where result.status != 0 && line.hasPrefix(place) {
+            let rest = line.dropFirst(place.count)
+            guard let number = Int(rest.prefix(while: \.isNumber)), number > offset else { continue }
+            throw .failed("\(file):\(number - offset)\(rest.drop(while: \.isNumber))")
+        }
     }
 
     func write(for node: ClusterNode, members: [Int]) throws(LocalFailure) {

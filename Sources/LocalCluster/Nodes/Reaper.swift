@@ -31,6 +31,7 @@ package struct Reaper {
 
     /// The work of the process. It tries several times, because a command for a fault may still be at work.
     package static func serve(_ cluster: Cluster, keepsData: Bool) async throws(LocalFailure) {
+        guard Files.exists(cluster.temporaryMarker) else { throw .failed("\(cluster.directory) is not temporary") }
         while try Interruption.awaitLine() {}
         for _ in 0..<5 {
             Interruption.sleep(.milliseconds(500))

@@ -17,11 +17,11 @@ package struct Shutdown {
         try RelayControl(cluster).stop()
         for node in nodes {
             try node.reclaimFiles()
-            guard node.disk.isMounted else { continue }
+            guard node.disk.isInUse else { continue }
             if Privileges.askForRoot("a node's disk can be unmounted") {
                 try node.disk.moveDataBack()
             } else {
-                Output.warn("the disk of node \(node.number) stays mounted until root runs \(Invocation.local("down"))")
+                Output.warn("node \(node.number) keeps its own disk until root runs \(Invocation.local("down"))")
             }
         }
     }

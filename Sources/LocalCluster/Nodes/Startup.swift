@@ -16,6 +16,7 @@ package struct Startup {
 
     /// - Returns: the cluster, whose ports are the requested ones if it is new.
     package func run(on existing: Cluster) async throws(LocalFailure) -> Cluster {
+        try existing.requireExecutable()
         var extra: [UInt8] = []
         if let extraFile {
             guard let contents = Files.bytes(extraFile) else { throw .failed("cannot read \(extraFile)") }
@@ -25,7 +26,7 @@ package struct Startup {
         if isFresh {
             try await Shutdown(existing).delete()
             let ports = try Cluster.requestedPorts() ?? existing.ports
-            cluster = try Cluster(directory: existing.directory, portsIfNew: ports)
+            cluster = Cluster(directory: existing.directory, portsIfNew: ports)
         }
         try await start(cluster, NodeConfiguration(cluster, extra: extra))
         return cluster
@@ -45,6 +46,10 @@ package struct Startup {
         let target = size ?? (former.isEmpty ? 3 : 0)
         try checkPorts(of: cluster, size: target, configuration)
         try ClusterSecrets(cluster).createIfMissing()
+        let numbers = cluster.members.map(\.number) + newNumbers(in: cluster, size: target)
+        if let extraFile, let first = numbers.first {
+            try configuration.checkExtra(from: extraFile, for: cluster.node(first), members: numbers)
+        }
         if let relay { try RelayControl(cluster).setMode(relay) }
         former.subtract(try grow(cluster, to: target, configuration))
         if let extraFile {
@@ -93,6 +98,9 @@ package struct Startup {
         try RelayControl(cluster).restartIfNeeded()
         let members = cluster.members
         for node in members where !node.isRunning { try node.launch() }
+        for node in members where node.process?.isPaused == true {
+            Output.warn("waiting for node \(node.number), which is paused; \(Invocation.chaos("heal")) resumes it")
+        }
         var exited: [(node: ClusterNode, failure: LocalFailure)] = []
         for node in members {
             do {
@@ -118,7 +126,7 @@ package struct Startup {
         func advice() -> String {
             guard let free = Ports.findFree(nodes: members.count + added.count, keepsClaim: false) else { return "" }
             let fresh = members.isEmpty ? "" : " with \(Invocation.local("up --fresh")), which deletes this cluster"
-            return "; to use free ports, set WARREN_PORT_OFFSET=\(free.offset)\(fresh)"
+            return "; to use free ports, export WARREN_PORT_OFFSET=\(free.offset)\(fresh)"
         }
         for node in members.filter({ !$0.isRunning }) + added.map(cluster.node) {
             try node.awaitRelease()
@@ -174,6 +182,9 @@ extension Cluster {
         if let latency = RelayControl(self).mode.latency {
             let delay = latency > 0 ? ", which delays each message by \(latency) ms" : ""
             lines.append("The nodes talk through the relay\(delay).")
+        }
+        if self.ports.offset != 0 {
+            lines.append("Other warren commands find this cluster with WARREN_PORT_OFFSET=\(self.ports.offset).")
         }
         return lines + ["The cluster is ready."]
     }

@@ -31,7 +31,9 @@ package struct RelayControl {
 
     /// Makes the relay read its files, and waits until it has.
     private func reload() throws(LocalFailure) {
-        if !process.isRunning { try process.start(["local", "relay"], in: cluster) }
+        try Files.exclusively(in: directory) { () throws(LocalFailure) in
+            if !process.isRunning { try process.start(["local", "relay"], in: cluster) }
+        }
         var answer: String?
         Interruption.poll(for: .seconds(10)) {
             answer = ask()
@@ -130,15 +132,16 @@ package struct RelayControl {
     }
 
     /// For a cluster whose nodes no longer use the relay. Only a permanent mode is kept.
-    func stop() throws(LocalFailure) {
-        guard mode.latency != nil else { return try delete() }
-        try process.stop()
-        for name in Files.names(in: directory) where name != "mode" { try Files.remove("\(directory)/\(name)") }
-    }
+    func stop() throws(LocalFailure) { try stop(keepingMode: mode.latency != nil) }
 
-    func delete() throws(LocalFailure) {
+    func delete() throws(LocalFailure) { try stop(keepingMode: false) }
+
+    /// A user may have chosen a directory for the cluster in which `relay` has other files.
+    private func stop(keepingMode: Bool) throws(LocalFailure) {
         try process.stop()
-        try Files.remove(directory)
+        let markers = relayedNodes.map { "\(directory)/node-\($0)" }
+        for file in markers + ruleFiles + [process.log] + (keepingMode ? [] : [directory + "/mode"]) { unlink(file) }
+        rmdir(directory)
     }
 
     // MARK: Faults

@@ -92,6 +92,15 @@ package enum Files {
         guard mkdir(path, 0o777) == 0 || errno == EEXIST else { throw .system("create \(path)") }
     }
 
+    /// Runs `body` while no other process does so for this directory. Calls for one directory must not be nested.
+    static func exclusively(in directory: String, _ body: () throws(LocalFailure) -> Void) throws(LocalFailure) {
+        let file = open(directory, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { throw .system("open \(directory)") }
+        defer { close(file) }
+        while flock(file, LOCK_EX) != 0 { guard errno == EINTR else { throw .system("lock \(directory)") } }
+        try body()
+    }
+
     /// Deletes a file or a tree, if it exists.
     package static func remove(_ path: String) throws(LocalFailure) {
         guard unlink(path) != 0, errno != ENOENT else { return }

@@ -5,27 +5,35 @@ import Foundation
 /// Under `sudo`, this program works with the owner's effective IDs, so every file that it creates is the owner's. Its
 /// real user stays root, which the tools for packet filters and mounts get back. Nodes lose it for good.
 package enum Privileges {
-    /// The user whom `sudo` was called by.
-    static var caller: uid_t? { getuid() == 0 ? Invocation.variable("SUDO_UID").flatMap { uid_t($0) } : nil }
+    /// The user whom `sudo` was called by. A root shell has the variable too, and there this program may lie in a
+    /// directory that is closed to that user.
+    static var caller: uid_t? {
+        guard getuid() == 0, let user = Invocation.variable("SUDO_UID").flatMap({ uid_t($0) }) else { return nil }
+        let paths = sequence(first: Invocation.executable) { $0.count > 1 ? Files.parent(of: $0) : nil }
+        return paths.compactMap(Files.status).allSatisfy { $0.st_uid == user || $0.st_mode & S_IXOTH != 0 } ? user : nil
+    }
 
     /// Whether this program runs as root on behalf of another user.
     static var isSetAside: Bool { getuid() == 0 && geteuid() != 0 }
 
-    /// Acts as the owner of a cluster's directory from now on, if this program runs as root.
+    /// Acts as the owner of a cluster's directory from now on, if this program runs as root. A new directory is the
+    /// caller's if the caller could create it.
     static func becomeOwner(of directory: String) throws(LocalFailure) {
         guard geteuid() == 0 else { return }
         var nearest = directory
         while !Files.exists(nearest) && nearest != "/" { nearest = Files.parent(of: nearest) }
-        guard let status = Files.status(nearest), status.st_uid != 0, nearest == directory || status.st_uid == caller
-        else { return }
-        var group = status.st_gid
-        if let account = getpwuid(status.st_uid)?.pointee {
+        guard let status = Files.status(nearest) else { return }
+        let isOpenToCaller = status.st_uid == caller || status.st_mode & S_IWOTH != 0
+        guard let user = nearest == directory ? status.st_uid : isOpenToCaller ? caller : nil, user != 0 else { return }
+        var group =
+            user == status.st_uid ? status.st_gid : Invocation.variable("SUDO_GID").flatMap { gid_t($0) } ?? user
+        if let account = getpwuid(user)?.pointee {
             group = account.pw_gid
             initgroups(account.pw_name, group)
         } else {
             setgroups(1, &group)
         }
-        guard setegid(group) == 0, seteuid(status.st_uid) == 0 else { throw .system("act as user \(status.st_uid)") }
+        guard setegid(group) == 0, seteuid(user) == 0 else { throw .system("act as user \(user)") }
     }
 
     /// Returns a command that starts as root, and runs `arguments` without any way back to it.

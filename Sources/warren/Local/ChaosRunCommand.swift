@@ -25,7 +25,8 @@ struct ChaosRunCommand: AsyncParsableCommand {
         help: ArgumentHelp(
             """
             Faults to inject (default: \(defaultFaults.map(\.rawValue).joined(separator: ", "))), or 'none'. The \
-            others are kill-all, ring and corrupt, and for root fill-disk, slow-disk and stall-disk.
+            others are kill-all, ring and corrupt, and for root fill-disk, slow-disk and stall-disk. \
+            'partition' stands for the three cuts.
             """, valueName: "kind[,kind…]"))
     var faults: String?
 
@@ -44,6 +45,9 @@ struct ChaosRunCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Append the lines of this file to every node's configuration.", valueName: "file"))
     var config: String?
 
+    @Flag(help: "Connect the nodes through the relay, so that the command's own network faults restart no node.")
+    var relay = false
+
     @Flag(help: "Keep the nodes' data and logs afterwards, and print where they are.")
     var keep = false
 
@@ -52,7 +56,8 @@ struct ChaosRunCommand: AsyncParsableCommand {
 
     private var kinds: [StormFaultKind]? {
         guard let faults else { return ChaosRunCommand.defaultFaults }
-        return faults == "none" ? [] : StormFaults(argument: faults)?.kinds
+        let names = faults.replacing("partition", with: "cut-node,cut-pair,cut-one-way")
+        return faults == "none" ? [] : StormFaults(argument: names)?.kinds
     }
 
     func validate() throws {
@@ -63,7 +68,8 @@ struct ChaosRunCommand: AsyncParsableCommand {
         guard (0...86_400).contains(calm) else { throw ValidationError("--calm must be from 0 to 86400 seconds.") }
         guard latency ?? 0 <= 400 else { throw ValidationError("--latency must be from 0 to 400 milliseconds.") }
         guard let kinds, !kinds.contains(.disconnect), !kinds.isEmpty || faults == "none" else {
-            throw ValidationError("--faults names a fault that this command does not have; see --help.")
+            let names = StormFaultKind.allCases.filter { $0 != .disconnect }.map(\.rawValue).joined(separator: ", ")
+            throw ValidationError("--faults takes 'none', or any of \(names) and partition.")
         }
         guard !kinds.contains(.ring) || (4...5).contains(nodes) else {
             throw ValidationError("The fault 'ring' needs --nodes 4 or 5.")
@@ -84,6 +90,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
             try await Reaper.end(cluster, keepsData: keep)
             reaper.dismiss()
             if keep { Output.warn("the nodes' data and logs are in \(cluster.directory)") }
+            if !keep, case .failure(LocalFailure.notReady) = result { Output.warn("--keep would keep the nodes' logs") }
             return try result.get()
         }
         guard status == 0 else { throw ExitCode(status) }
@@ -93,7 +100,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         var startup = Startup()
         startup.size = nodes
         startup.extraFile = config
-        if latency != nil || kinds.contains(where: \.isCut) && Partitioner(cluster).usesRelay {
+        if relay || latency != nil || kinds.contains(where: \.isCut) && Partitioner(cluster).usesRelay {
             startup.relay = .permanent(latency: latency ?? 0)
         }
         _ = try await startup.run(on: cluster)

@@ -48,7 +48,7 @@ struct SlowDiskCommand: LocalSubcommand {
         guard !prepare, let seconds else { return Output.say("Node \(node.number) has its own file system.") }
         var freezes = 0
         try HeldFault.hold("slow-disk", in: cluster) { fault in
-            node.disk.thaw()
+            try node.disk.thaw()
             if !stall {
                 Output.say(
                     "Node \(node.number): its disk is slow for \(seconds) s; writes block for \(freeze) ms in every "
@@ -59,11 +59,11 @@ struct SlowDiskCommand: LocalSubcommand {
                 freezes += 1
                 if stall { Output.say("Node \(node.number): its disk stalls for \(seconds) s.") }
                 try Interruption.wait(stall ? seconds.interval : .milliseconds(freeze))
-                node.disk.thaw()
+                try node.disk.thaw()
                 if !stall { try Interruption.wait(.milliseconds(every - freeze)) }
             } while fault.elapsed < seconds.interval
         } cleanUp: { fault in
-            node.disk.thaw()
+            try node.disk.thaw()
             Output.say("Node \(node.number): its disk was thawed after \(fault.seconds) s (freezes: \(freezes)).")
         }
     }

@@ -12,6 +12,9 @@ struct LoadCommand: LocalSubcommand {
             The load publishes \(CheckedLoad.rate) persistent messages per second to the queue '\(LocalLoad.queue)', \
             consumes them, and compares the confirmed messages with the delivered ones. The exit status of off and \
             status is 1 if a confirmed message is missing.
+
+            A message is delivered again if its acknowledgement was lost, or if the publisher has resent it for lack \
+            of a confirm. In a long outage, it resends up to 1,000 messages on every new connection.
             """)
 
     enum Action: String, ExpressibleByArgument, CaseIterable {
@@ -51,7 +54,8 @@ struct LoadCommand: LocalSubcommand {
 
 /// The background process of the load, and the file in which it keeps its totals.
 struct LocalLoad {
-    static let queue = "demo"
+    /// The load discards other messages in its queue, so that must not be one of the user's.
+    static let queue = "warren.load"
 
     private let cluster: Cluster
 

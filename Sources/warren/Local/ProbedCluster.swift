@@ -10,7 +10,6 @@ struct ProbedCluster {
     private let members: [ClusterNode]
     /// The nodes that were on their own file systems before, and stay there.
     private let hadOwnDisk: Set<Int>
-    let network: ProbeNetwork
 
     /// Heals the cluster and starts all of its nodes.
     init() async throws {
@@ -22,7 +21,6 @@ struct ProbedCluster {
         for node in members { try node.launch() }
         for node in members { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
         hadOwnDisk = Set(members.filter(\.disk.isMounted).map(\.number))
-        network = ProbeNetwork(cutsInRelay: Partitioner(cluster).usesRelay, latency: RelayControl(cluster).mode.latency)
         guard cluster.exportForProbe() else { return }
         let numbers = members.map { "\($0.number)" }.joined(separator: " ")
         let positions = (1...members.count).map(String.init).joined(separator: " ")
@@ -31,6 +29,11 @@ struct ProbedCluster {
 
     private func list<Value: ExpressibleByArgument>(_ address: (ClusterNode) -> String) -> Value? {
         Value(argument: members.map(address).joined(separator: ","))
+    }
+
+    /// It depends on whether the user has given `sudo` the password by now.
+    var network: ProbeNetwork {
+        ProbeNetwork(cutsInRelay: Partitioner(cluster).usesRelay, latency: RelayControl(cluster).mode.latency)
     }
 
     var amqp: AMQPAddresses? { list(\.amqpURL) }
@@ -110,10 +113,10 @@ struct HoldFaultCommand: LocalSubcommand {
                 throw LocalFailure.failed("node \(node.number) does not have its own file system; run \(command)")
             }
             try HeldFault.hold("failover", in: cluster) { _ in
-                node.disk.thaw()
+                try node.disk.thaw()
                 try hold(node.disk.freeze)
             } cleanUp: { _ in
-                node.disk.thaw()
+                try node.disk.thaw()
             }
         case .kill, .pause, .stop: throw LocalFailure.failed("the fault '\(fault.rawValue)' does not use a command")
         }
