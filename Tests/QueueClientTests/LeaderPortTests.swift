@@ -284,7 +284,8 @@ extension CommandEncoder {
         batch.open()
         batch.attach(consumer: 1, options: ConsumerOptions(exclusive: true))
         host.commit(batch.take())
-        #expect(host.flush() == ["#2 s5 applied 2, s5 c1 gone"])
+        // The gateway ignores the first report, because it has not heard of the attach yet.
+        #expect(host.flush() == ["#2 s5 c1 gone, s5 applied 2, s5 c1 gone"])
     }
 
     @Test func deliveriesWaitForAFullLinkAndAnswersDoNot() {
