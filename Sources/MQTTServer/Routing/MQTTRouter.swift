@@ -301,7 +301,7 @@ package final class MQTTRouter: TopicBridge {
         isolation.tick(hasPaused: hasPaused)
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         (lastTick, lastAwake) = (now, broker.node.wallTime)
-        if isIsolated || broker.lease.isInMinority { lastIsolation = broker.metadataAge }
+        if isIsolated || expectsClients && (!hasMajority || isolation.isClosed) { lastIsolation = broker.metadataAge }
         // The gate's check of the metadata ends the doubt, even if no publisher waits for a confirm.
         if expectsClients && mayLackStores && isolation.isIdle { isolation.wait(size: 0) {} }
         if !hasFollowedStores { followAllStores() }
