@@ -39,7 +39,7 @@ package struct Cluster: Sendable {
             throw .failed("there are no free ports for another cluster")
         }
         let parent = Invocation.variable("TMPDIR").flatMap(Files.resolved) ?? "/tmp"
-        try Privileges.becomeOwner(of: "\(parent)/warren-XXXXXX")
+        try Privileges.becomeCaller(toCreateIn: parent)
         var name = Array("\(parent)/warren-XXXXXX".utf8CString)
         guard mkdtemp(&name) != nil else { throw .system("create a directory in \(parent)") }
         let directory = String(decoding: name.dropLast().map(UInt8.init(bitPattern:)), as: UTF8.self)

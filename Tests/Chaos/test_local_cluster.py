@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 from conftest import wait_for
-from ordinary_user import OWN_OFFSET, UID, user  # noqa: F401
+from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
 
 # ruff: noqa: F811
 
@@ -210,7 +210,11 @@ def test_a_partition_is_healed_under_another_name_of_the_directory(user):
 
 @needs_root
 def test_sudo_runs_the_command_of_chaos_run_as_the_user(user):
-    assert user.sudo("chaos", "run", "--faults", "none", "--", "id", "-ru", env={"TMPDIR": "/tmp"}) == f"{UID}\n"
+    shared = user.home.parent / "tmp"
+    (shared / "warren-XXXXXX").mkdir(parents=True)
+    shared.chmod(0o1777)
+    os.chown(shared / "warren-XXXXXX", UID + 1, UID + 1)
+    assert user.sudo("chaos", "run", "--faults", "none", "--", "id", "-ru", env={"TMPDIR": shared}) == f"{UID}\n"
 
 
 def test_a_wrong_configuration_is_named_and_changes_nothing(user):
@@ -224,3 +228,42 @@ def test_a_wrong_configuration_is_named_and_changes_nothing(user):
         assert "it is ready" in user.warren("chaos", "heal", env=environment)
     finally:
         user.warren("local", "down", env=environment)
+
+
+@needs_root
+def test_a_file_system_that_the_user_has_mounted_is_left_alone(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("local", "down")
+    data = user.cluster / "node-1/data"
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "none", data], check=True)
+    try:
+        assert "of your own" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
+        user.sudo("local", "down")
+        assert data.is_mount()
+    finally:
+        subprocess.run(["umount", data], check=True)
+
+
+@needs_root
+def test_a_disk_fault_ends_when_another_command_takes_the_disk_away(user):
+    """The directory below is a tmpfs, so that a failure cannot freeze the machine's disk."""
+    user.cluster.mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size=600m,uid={UID}", "none", user.cluster], check=True)
+    try:
+        user.warren("local", "up", "--nodes", 1)
+        user.warren("local", "down")
+        with user.start_sudo("chaos", "slow-disk", 1, "--for", 20) as fault:
+            wait_for(lambda: list(user.cluster.glob("node-1/disk.img*")))
+            user.sudo("local", "down")
+            assert "cannot freeze" not in fault.stdout.read()
+        assert not list(user.cluster.glob("node-1/disk.*"))
+    finally:
+        subprocess.run(["umount", "--recursive", user.cluster], check=True)
+
+
+@needs_root
+def test_a_killed_run_under_sudo_leaves_no_mount(user):
+    with user.start_sudo("chaos", "run", "--faults", "fill-disk", "--calm", 60, "--", "sleep", 5) as process:
+        next(line for line in process.stdout if "nodes are ready" in line)
+        process.kill()
+    wait_for(lambda: user.processes() == {} and list(user.home.iterdir()) == [])

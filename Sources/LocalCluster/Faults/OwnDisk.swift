@@ -15,9 +15,10 @@ package struct OwnDisk {
 
     var hasImage: Bool { Files.exists(image) }
     /// Whether root has anything to undo.
-    var isInUse: Bool { hasImage || isMounted || OwnDisk.isMountPoint(draftPlace) }
+    var isInUse: Bool { hasImage || OwnDisk.isMountPoint(draftPlace) }
 
-    package var isMounted: Bool { OwnDisk.isMountPoint(node.data) }
+    /// Without an image, a mount is the user's own, which no command may fill, freeze or unmount.
+    package var isMounted: Bool { hasImage && OwnDisk.isMountPoint(node.data) }
 
     private static func isMountPoint(_ path: String) -> Bool {
         Files.status(path).map { $0.st_dev != Files.status(path + "/..")?.st_dev ?? $0.st_dev } ?? false
@@ -46,7 +47,7 @@ package struct OwnDisk {
         try unmount(draftPlace)
         rmdir(draftPlace)
         unlink(draft)
-        try unmount(node.data)
+        if hasImage { try unmount(node.data) }
     }
 
     private func unmount(_ directory: String) throws(LocalFailure) {
@@ -90,6 +91,9 @@ package struct OwnDisk {
         try Privileges.requireRoot("a node's disk can be mounted")
         try mount()
         guard !isMounted else { return }
+        guard !OwnDisk.isMountPoint(node.data) else {
+            throw .failed("\(node.data) is a file system of your own, which Warren does not fill or freeze")
+        }
         let format = try Privileges.tool(
             "mkfs.ext4", ["-q", "-F", "-m", "0", "-E", "root_owner=\(geteuid()):\(getegid())", draft],
             package: "e2fsprogs")
@@ -122,9 +126,15 @@ package struct OwnDisk {
     private func moveDataBackWhileLocked() throws(LocalFailure) {
         guard hasImage else { return try unmount() }
         let copy = node.directory + "/data.new"
+        try thaw()
         _ = try removeBallast()
         try Files.remove(copy)
-        try copyData(to: copy)
+        do {
+            try copyData(to: copy)
+        } catch {
+            try? Files.remove(copy)
+            throw error
+        }
         try unmount()
         guard rename(copy, node.data) == 0 else { throw .system("replace \(node.data)") }
         try Files.remove(image)
@@ -132,21 +142,33 @@ package struct OwnDisk {
 
     /// The same for a node that may be running.
     package func remove() async throws(LocalFailure) {
-        guard isMounted && hasImage else { return }
+        guard isMounted else { return }
         try await whileStopped(moveDataBackWhileLocked)
     }
 
     // MARK: Faults
 
+    /// A fault must never reach the file system below, as it would once another command has moved the data back.
+    private func whileMounted(_ fault: () throws(LocalFailure) -> Void) throws(LocalFailure) {
+        try Files.exclusively(in: node.directory) { () throws(LocalFailure) in
+            guard isMounted else { throw .failed("node \(node.number) no longer has its own file system") }
+            try fault()
+        }
+    }
+
     /// Blocks all writes until `thaw` is called.
     package func freeze() throws(LocalFailure) {
-        try Files.write("", to: frozenMarker)
-        try Privileges.rootTool("fsfreeze", ["-f", node.data], package: "util-linux").run(to: "freeze \(node.data)")
+        let tool = try Privileges.rootTool("fsfreeze", ["-f", node.data], package: "util-linux")
+        try whileMounted { () throws(LocalFailure) in
+            try Files.write("", to: frozenMarker)
+            try tool.run(to: "freeze \(node.data)")
+        }
     }
 
     /// - Returns: whether the disk was frozen.
     @discardableResult
     package func thaw() throws(LocalFailure) -> Bool {
+        guard isMounted else { return false }
         func attempt() -> PipedProcess.Result? {
             var tool = try? Privileges.rootTool("fsfreeze", ["-u", node.data], package: "util-linux")
             tool?.environment["LC_ALL"] = "C"
@@ -169,8 +191,10 @@ package struct OwnDisk {
         return statvfs(node.data, &status) == 0 ? Int(status.f_bavail) * Int(status.f_frsize) : 0
     }
 
+    package func fill() throws(LocalFailure) { try whileMounted(growBallast) }
+
     /// Grows the ballast file by one large piece, and then block by block until a write fails.
-    package func fill() throws(LocalFailure) {
+    private func growBallast() throws(LocalFailure) {
         let file = open(ballast, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o666)
         guard file >= 0 else { throw .system("write \(ballast)") }
         defer { close(file) }

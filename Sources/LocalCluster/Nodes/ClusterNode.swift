@@ -102,14 +102,19 @@ package struct ClusterNode: Sendable {
 
     /// Stops the node gracefully, and waits until it has exited.
     package func stop() throws(LocalFailure) {
-        try requestStop()
-        try awaitExit()
+        try awaitExit(of: try requestStop())
     }
 
-    func requestStop() throws(LocalFailure) {
-        try Files.write("stop\n", to: endFile)
-        try send(SIGCONT)
-        try send(SIGTERM)
+    /// - Returns: the process that was asked to stop.
+    func requestStop(with signal: Int32 = SIGTERM) throws(LocalFailure) -> Int32? {
+        var id: Int32?
+        try Files.exclusively(in: directory) { () throws(LocalFailure) in
+            id = processID
+            try Files.write("stop\n", to: endFile)
+            try send(SIGCONT)
+            try send(signal)
+        }
+        return id
     }
 
     /// - Parameter isFault: healing then restarts the node even if all others are down too.
@@ -121,9 +126,10 @@ package struct ClusterNode: Sendable {
         if !isFault { try awaitRelease() }
     }
 
-    func awaitExit() throws(LocalFailure) {
-        Interruption.poll(for: nil) { !isRunning }
-        try awaitRelease()
+    /// Another command may start the node again at once.
+    func awaitExit(of id: Int32?) throws(LocalFailure) {
+        Interruption.poll(for: nil) { id == nil || processID != id }
+        if !isRunning { try awaitRelease() }
     }
 
     /// A process that has exited holds the node's data until its last write has returned.

@@ -14,6 +14,7 @@ package struct Reaper {
         defer { close(ends[0]) }
         _ = fcntl(ends[1], F_SETFD, FD_CLOEXEC)
         var command = Subprocess([Invocation.executable, "local", "reap"] + (keepsData ? ["--keep"] : []))
+        command.keepsRoot = true
         command.environment.merge(cluster.variables) { $1 }
         id = try command.start(.daemon, input: ends[0], output: nowhere)
     }

@@ -12,8 +12,7 @@ package struct Shutdown {
         try Healing(cluster).endFaults()
         try await cluster.refreshMembership()
         let nodes = cluster.configuredNodes
-        for node in nodes { try node.requestStop() }
-        for node in nodes { try node.awaitExit() }
+        try stop(nodes, with: SIGTERM)
         try RelayControl(cluster).stop()
         for node in nodes {
             try node.reclaimFiles()
@@ -26,6 +25,11 @@ package struct Shutdown {
         }
     }
 
+    private func stop(_ nodes: [ClusterNode], with signal: Int32) throws(LocalFailure) {
+        let ids = try nodes.map { node throws(LocalFailure) in try node.requestStop(with: signal) }
+        for (node, id) in zip(nodes, ids) { try node.awaitExit(of: id) }
+    }
+
     /// Kills all nodes and deletes their data. The certificate stays, because clients may trust it.
     package func delete() async throws(LocalFailure) {
         try cluster.load.stop()
@@ -34,9 +38,8 @@ package struct Shutdown {
         let nodes = Cluster.numbers(in: cluster.directory).map(cluster.node).filter {
             $0.isConfigured || Cluster.sizes.contains($0.number)
         }
-        for node in nodes { try node.send(SIGKILL) }
+        try stop(nodes, with: SIGKILL)
         for node in nodes {
-            try node.awaitExit()
             try node.disk.unmount()
             try node.reclaimFiles()
             try Files.remove(node.directory)

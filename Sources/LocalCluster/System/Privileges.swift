@@ -16,17 +16,24 @@ package enum Privileges {
     /// Whether this program runs as root on behalf of another user.
     static var isSetAside: Bool { getuid() == 0 && geteuid() != 0 }
 
-    /// Acts as the owner of a cluster's directory from now on, if this program runs as root. A new directory is the
-    /// caller's if the caller could create it.
+    /// Acts as the owner of a cluster's directory from now on, if this program runs as root.
     static func becomeOwner(of directory: String) throws(LocalFailure) {
-        guard geteuid() == 0 else { return }
-        var nearest = directory
-        while !Files.exists(nearest) && nearest != "/" { nearest = Files.parent(of: nearest) }
-        guard let status = Files.status(nearest) else { return }
-        let isOpenToCaller = status.st_uid == caller || status.st_mode & S_IWOTH != 0
-        guard let user = nearest == directory ? status.st_uid : isOpenToCaller ? caller : nil, user != 0 else { return }
-        var group =
-            user == status.st_uid ? status.st_gid : Invocation.variable("SUDO_GID").flatMap { gid_t($0) } ?? user
+        if let status = Files.status(directory) { return try become(status.st_uid, group: status.st_gid) }
+        let parents = sequence(first: directory) { $0.count > 1 ? Files.parent(of: $0) : nil }
+        try becomeCaller(toCreateIn: parents.first(where: Files.exists) ?? "/")
+    }
+
+    /// Acts as the caller of `sudo` from now on, if that user can create something in the directory.
+    static func becomeCaller(toCreateIn parent: String) throws(LocalFailure) {
+        guard let caller, let status = Files.status(parent), status.st_uid == caller || status.st_mode & S_IWOTH != 0
+        else { return }
+        try become(caller, group: Invocation.variable("SUDO_GID").flatMap { gid_t($0) } ?? caller)
+    }
+
+    /// - Parameter group: counts only for a user without an account.
+    private static func become(_ user: uid_t, group: gid_t) throws(LocalFailure) {
+        guard geteuid() == 0, user != 0 else { return }
+        var group = group
         if let account = getpwuid(user)?.pointee {
             group = account.pw_gid
             initgroups(account.pw_name, group)
