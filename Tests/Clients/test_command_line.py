@@ -306,8 +306,10 @@ def commands():
     found = {}
 
     def visit(command, words):
-        subcommands = [
-            one for one in command.get("subcommands", []) if one["commandName"] != "help" and one["shouldDisplay"]]
+        subcommands = [one for one in command.get("subcommands", []) if one["commandName"] != "help"]
+        # The local cluster starts some hidden commands for its own use.
+        if words in (("local",), ("chaos",)):
+            subcommands = [one for one in subcommands if one["shouldDisplay"]]
         for one in subcommands:
             visit(one, (*words, one["commandName"]))
         if not subcommands:
