@@ -1,4 +1,5 @@
 """The failover probe with each of its faults, for a few trials: it measures, heals, and tells a regression."""
+import contextlib
 import json
 import os
 import shutil
@@ -7,7 +8,7 @@ import subprocess
 
 import pytest
 
-from conftest import NODES, OFFSET, ROOT, ask, exchange, run, wait_for
+from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, exchange, run, wait_for
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="cuts and frozen disks are made by root only")
 # The default run measures a pause in the test of regressions, and a stop in test_reports.py.
@@ -31,10 +32,12 @@ def drop_rules():
 
 
 def paused():
+    """Reads the nodes' files, because three scripts can take longer than a pause lasts."""
     for node in NODES:
-        pid = run("Cluster/node", node, "pid", check=False).stdout.strip()
-        if pid and open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split()[0] == "T":
-            return node
+        with contextlib.suppress(OSError):
+            pid = (CLUSTER / f"node-{node}/pid").read_text().strip()
+            if open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split()[0] == "T":
+                return node
     return None
 
 
