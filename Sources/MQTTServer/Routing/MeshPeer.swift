@@ -109,6 +109,8 @@ final class MeshPeer {
 
     /// Closes the open batch, and makes everything so far part of a barrier.
     func seal(barrier: UInt64, now: Instant) {
+        // A suspended stream is empty because it drops its records. Only the next stream's state confirms a barrier.
+        guard !isSuspended else { return }
         if !open.isEmpty { closeBatch(now: now) }
         guard !unacknowledged.isEmpty else { return confirmedBarrier = barrier }
         unacknowledged[unacknowledged.count - 1].barrier = barrier
