@@ -21,6 +21,11 @@ package enum Files {
         return slash == path.startIndex ? "/" : String(path[..<slash])
     }
 
+    /// The path itself, and then each directory above it.
+    static func ancestors(of path: String) -> some Sequence<String> {
+        sequence(first: path) { $0.count > 1 ? parent(of: $0) : nil }
+    }
+
     /// Reads to the end, so that it also works for pipes and the files of /proc.
     package static func bytes(_ path: String) -> [UInt8]? {
         let file = open(path, O_RDONLY | O_CLOEXEC)

@@ -9,7 +9,7 @@ package enum Privileges {
     /// directory that is closed to that user.
     static var caller: uid_t? {
         guard getuid() == 0, let user = Invocation.variable("SUDO_UID").flatMap({ uid_t($0) }) else { return nil }
-        let paths = sequence(first: Invocation.executable) { $0.count > 1 ? Files.parent(of: $0) : nil }
+        let paths = Files.ancestors(of: Invocation.executable)
         return paths.compactMap(Files.status).allSatisfy { $0.st_uid == user || $0.st_mode & S_IXOTH != 0 } ? user : nil
     }
 
@@ -19,8 +19,7 @@ package enum Privileges {
     /// Acts as the owner of a cluster's directory from now on, if this program runs as root.
     static func becomeOwner(of directory: String) throws(LocalFailure) {
         if let status = Files.status(directory) { return try become(status.st_uid, group: status.st_gid) }
-        let parents = sequence(first: directory) { $0.count > 1 ? Files.parent(of: $0) : nil }
-        try becomeCaller(toCreateIn: parents.first(where: Files.exists) ?? "/")
+        try becomeCaller(toCreateIn: Files.ancestors(of: directory).first(where: Files.exists) ?? "/")
     }
 
     /// Acts as the caller of `sudo` from now on, if that user can create something in the directory.
