@@ -11,10 +11,9 @@ import pika
 import pytest
 from conftest import wait_for
 from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
+from test_failover import needs_root
 
 # ruff: noqa: F811
-
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="the test stands in for sudo")
 
 
 def confirm_seconds(node):
