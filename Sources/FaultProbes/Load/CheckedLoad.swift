@@ -9,7 +9,7 @@ import Primitives
 package final class CheckedLoad: @unchecked Sendable {
     package static let rate = 200
     /// How long the publisher waits for a confirm before it tries the next node.
-    private static let patience = Interval.seconds(2)
+    private static let confirmTimeout = Interval.seconds(2)
     /// The most unconfirmed messages.
     private static let window = 1_000
 
@@ -99,7 +99,7 @@ package final class CheckedLoad: @unchecked Sendable {
         guard let progress = lastProgress, let channel = publisher.channel, channel.isOpen else { return }
         if unconfirmed.isEmpty {
             lastProgress = now
-        } else if now - progress > CheckedLoad.patience {
+        } else if now - progress > CheckedLoad.confirmTimeout {
             return publisher.drop("no confirm")
         }
         for number in toResend {

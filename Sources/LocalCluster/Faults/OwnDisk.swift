@@ -122,7 +122,7 @@ package struct OwnDisk {
     /// Undoes `create` for a stopped node.
     func moveDataBack() throws(LocalFailure) { try exclusively(moveDataBackWhileLocked) }
 
-    /// The image goes last, and counts for as long as it exists.
+    /// The image is deleted last. It holds the valid copy of the data for as long as it exists.
     private func moveDataBackWhileLocked() throws(LocalFailure) {
         guard hasImage else { return try unmount() }
         let copy = node.directory + "/data.new"
@@ -140,7 +140,7 @@ package struct OwnDisk {
         try Files.remove(image)
     }
 
-    /// The same for a node that may be running.
+    /// Undoes `create`, and restarts the node for that if it is running.
     package func remove() async throws(LocalFailure) {
         guard isMounted else { return }
         try await whileStopped(moveDataBackWhileLocked)

@@ -126,7 +126,7 @@ package struct ClusterNode: Sendable {
         if !isFault { try awaitRelease() }
     }
 
-    /// Another command may start the node again at once.
+    /// Waits for this process and not for the node, because another command may restart the node at once.
     func awaitExit(of id: Int32?) throws(LocalFailure) {
         Interruption.poll(for: nil) { id == nil || processID != id }
         if !isRunning { try awaitRelease() }

@@ -33,7 +33,7 @@ final class RelayedConnection {
         }
     }
 
-    /// What to wait for on each side. A socket is left out otherwise, because its end would be reported all the time.
+    /// The events to poll for on each side. A socket without any is omitted, because poll always reports a hang-up.
     var interests: [pollfd] {
         sides.map { side in
             let events = Int16((side.sent.acceptsInput ? POLLIN : 0) | (side.isFull ? POLLOUT : 0))

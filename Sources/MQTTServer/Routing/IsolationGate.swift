@@ -3,9 +3,9 @@ import Primitives
 
 /// Holds back the confirms of other protocols while this node may be cut off from the majority.
 ///
-/// New subscribers there do not wait for a silent node, and are disconnected for what they have missed only when they
-/// hear it again. A message that it confirmed in the meantime would be lost unnoticed if it never returned.
-/// The majority may also have created a store, so the gate lets confirms pass only with current metadata.
+/// A client that subscribes on the majority's side does not wait for a silent node, and is disconnected for missed
+/// messages only when that node is heard again. If the node never returned, a message that it had confirmed would be
+/// lost unnoticed. The majority may also have created a store, so the gate opens only with current metadata.
 final class IsolationGate {
     /// The bytes of waiting messages at which their publishers are slowed down. A mandatory one stays in memory.
     private static let limit = 8 << 20

@@ -198,7 +198,7 @@ package final class MQTTRouter: TopicBridge {
             let mayMissStore = host.store.group == nil && !targets.needsStore && (isolation.isClosed || mayLackStores)
             if mayMissStore || message.qos != .atMostOnce && isolation.isClosed {
                 confirmation.expect()
-                // Sending the message to the store only then would put it behind its publisher's later ones.
+                // A message that has missed a new store is refused, because sending it late would reorder it.
                 isolation.wait(size: view.properties.count + view.body.count) { [unowned broker] in
                     let hasMissedStore = mayMissStore && broker.node.topology.mqttStore(vhost: vhost) != nil
                     confirmation.answer(hasMissedStore ? .refused(.unavailable) : .unroutable)
@@ -302,7 +302,7 @@ package final class MQTTRouter: TopicBridge {
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         (lastTick, lastAwake) = (now, broker.node.wallTime)
         if isIsolated || expectsClients && (!hasMajority || isolation.isClosed) { lastIsolation = broker.metadataAge }
-        // The gate's check of the metadata ends the doubt, even if no publisher waits for a confirm.
+        // An empty waiter makes the gate check the metadata, which clears `mayLackStores`.
         if expectsClients && mayLackStores && isolation.isIdle { isolation.wait(size: 0) {} }
         if !hasFollowedStores { followAllStores() }
         mesh.tick()

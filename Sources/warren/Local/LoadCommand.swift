@@ -14,7 +14,8 @@ struct LoadCommand: LocalSubcommand {
             status is 1 if a confirmed message is missing.
 
             A message is delivered again if its acknowledgement was lost, or if the publisher has resent it for lack \
-            of a confirm. In a long outage, it resends up to 1,000 messages on every new connection.
+            of a confirm. In a long outage, it resends up to 1,000 messages on every new connection. The load \
+            also consumes any other messages in its queue.
             """)
 
     enum Action: String, ExpressibleByArgument, CaseIterable {
