@@ -1,4 +1,5 @@
 """`warren demo`, `warren local` and `warren chaos` for a user who has only the executable."""
+import contextlib
 import json
 import os
 import re
@@ -229,18 +230,40 @@ def test_a_wrong_configuration_is_named_and_changes_nothing(user):
         user.warren("local", "down", env=environment)
 
 
+@contextlib.contextmanager
+def mounted(directory, *source):
+    directory.mkdir(exist_ok=True)
+    subprocess.run(["mount", *source, directory], check=True)
+    try:
+        yield directory
+    finally:
+        subprocess.run(["umount", "--quiet", directory], check=False)
+
+
 @needs_root
-def test_a_file_system_that_the_user_has_mounted_is_left_alone(user):
+def test_a_file_system_that_the_user_has_mounted_is_the_nodes_disk(user):
     user.warren("local", "up", "--nodes", 1)
     user.warren("local", "down")
-    data = user.cluster / "node-1/data"
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "none", data], check=True)
-    try:
-        assert "of your own" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
+    with mounted(user.cluster / "node-1/data", "-t", "tmpfs", "-o", "size=1m", "none") as data:
+        assert "its disk is full" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 0)
+        assert "cannot freeze" in finish(user.start_sudo("chaos", "slow-disk", 1, "--for", 1), 1)
+        assert not list(user.cluster.glob("node-1/disk.*"))
         user.sudo("local", "down")
-        assert data.is_mount()
-    finally:
-        subprocess.run(["umount", data], check=True)
+        assert not data.is_mount()
+
+
+@needs_root
+def test_a_file_system_that_others_use_is_neither_filled_nor_emptied(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("local", "down")
+    with (
+        mounted(user.cluster.parent / "other disk", "-t", "tmpfs", "-o", "size=1m", "none") as other,
+        mounted(user.cluster / "node-1/data", "--bind", other),
+    ):
+        (other / "kept").touch()
+        assert "mounted elsewhere too" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
+        user.sudo("local", "up", "--fresh", "--nodes", 1)
+        assert [file.name for file in other.iterdir()] == ["kept"]
 
 
 @needs_root

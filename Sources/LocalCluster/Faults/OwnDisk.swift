@@ -1,7 +1,9 @@
 import Glibc
 import Primitives
 
-/// A node's data on a loop-mounted ext4 image, so that a fault can fill or freeze it and nothing else.
+/// A file system that holds only one node's data, so that a fault can fill or freeze it and nothing else.
+///
+/// It is a loop-mounted ext4 image, unless the user has mounted a file system at the node's data directory.
 package struct OwnDisk {
     let node: ClusterNode
 
@@ -15,14 +17,11 @@ package struct OwnDisk {
 
     var hasImage: Bool { Files.exists(image) }
     /// Whether root has anything to undo.
-    var isInUse: Bool { hasImage || OwnDisk.isMountPoint(draftPlace) }
+    var isInUse: Bool { hasImage || [node.data, draftPlace].contains(where: MountTable().isMountPoint) }
 
-    /// Without an image, a mount is the user's own, which no command may fill, freeze or unmount.
-    package var isMounted: Bool { hasImage && OwnDisk.isMountPoint(node.data) }
-
-    private static func isMountPoint(_ path: String) -> Bool {
-        Files.status(path).map { $0.st_dev != Files.status(path + "/..")?.st_dev ?? $0.st_dev } ?? false
-    }
+    package var isMounted: Bool { MountTable().isMountPoint(node.data) }
+    /// The user has mounted a file system that other programs use too, which no fault may touch.
+    private var isShared: Bool { !hasImage && MountTable().isShared(node.data) }
 
     // MARK: Mounting
 
@@ -47,11 +46,11 @@ package struct OwnDisk {
         try unmount(draftPlace)
         rmdir(draftPlace)
         unlink(draft)
-        if hasImage { try unmount(node.data) }
+        try unmount(node.data)
     }
 
     private func unmount(_ directory: String) throws(LocalFailure) {
-        guard OwnDisk.isMountPoint(directory) else { return }
+        guard MountTable().isMountPoint(directory) else { return }
         try Privileges.requireRoot("a node's disk can be unmounted")
         let tool = try Privileges.rootTool("umount", [directory], package: "mount")
         // The last threads of a killed node may keep files open for a moment.
@@ -90,10 +89,7 @@ package struct OwnDisk {
     package func create() async throws(LocalFailure) {
         try Privileges.requireRoot("a node's disk can be mounted")
         try mount()
-        guard !isMounted else { return }
-        guard !OwnDisk.isMountPoint(node.data) else {
-            throw .failed("\(node.data) is a file system of your own, which Warren does not fill or freeze")
-        }
+        guard !isMounted else { return try requireUnshared() }
         let format = try Privileges.tool(
             "mkfs.ext4", ["-q", "-F", "-m", "0", "-E", "root_owner=\(geteuid()):\(getegid())", draft],
             package: "e2fsprogs")
@@ -142,16 +138,22 @@ package struct OwnDisk {
 
     /// Undoes `create`, and restarts the node for that if it is running.
     package func remove() async throws(LocalFailure) {
-        guard isMounted else { return }
+        guard hasImage, isMounted else { return }
         try await whileStopped(moveDataBackWhileLocked)
     }
 
     // MARK: Faults
 
+    private func requireUnshared() throws(LocalFailure) {
+        guard isShared else { return }
+        throw .failed("the file system at \(node.data) is mounted elsewhere too, so Warren does not fill or freeze it")
+    }
+
     /// A fault must never reach the file system below, as it would once another command has moved the data back.
     private func whileMounted(_ fault: () throws(LocalFailure) -> Void) throws(LocalFailure) {
         try Files.exclusively(in: node.directory) { () throws(LocalFailure) in
             guard isMounted else { throw .failed("node \(node.number) no longer has its own file system") }
+            try requireUnshared()
             try fault()
         }
     }
@@ -160,15 +162,22 @@ package struct OwnDisk {
     package func freeze() throws(LocalFailure) {
         let tool = try Privileges.rootTool("fsfreeze", ["-f", node.data], package: "util-linux")
         try whileMounted { () throws(LocalFailure) in
+            let wasFrozen = Files.exists(frozenMarker)
             try Files.write("", to: frozenMarker)
-            try tool.run(to: "freeze \(node.data)")
+            do throws(LocalFailure) {
+                try tool.run(to: "freeze \(node.data)")
+            } catch {
+                // A file system that cannot be frozen, such as tmpfs, cannot be thawed either.
+                if !wasFrozen { unlink(frozenMarker) }
+                throw error
+            }
         }
     }
 
     /// - Returns: whether the disk was frozen.
     @discardableResult
     package func thaw() throws(LocalFailure) -> Bool {
-        guard isMounted else { return false }
+        guard isMounted, !isShared else { return false }
         func attempt() -> PipedProcess.Result? {
             var tool = try? Privileges.rootTool("fsfreeze", ["-u", node.data], package: "util-linux")
             tool?.environment["LC_ALL"] = "C"
