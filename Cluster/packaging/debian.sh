@@ -60,6 +60,7 @@ make_debian_package() {
         -e "s|@size@|$(du -sk --exclude=DEBIAN "$root" | cut -f1)|; s|@libraries@|$libraries|" \
         -e "s|@built-using@|$built_using|; /^Static-Built-Using: $/d" \
         "$PACKAGING/debian/control" >"$root/DEBIAN/control"
-    # What newer systems compress with unless told is unknown to older ones.
-    dpkg-deb --root-owner-group -Zxz --build "$root" "$2" >&2 || die "dpkg-deb made no package"
+    # Older systems cannot unpack zstd, which some newer ones use by default.
+    dpkg-deb --root-owner-group -Z"${DPKG_DEB_COMPRESSOR_TYPE:-xz}" --build "$root" "$2" >&2 ||
+        die "dpkg-deb made no package"
 }

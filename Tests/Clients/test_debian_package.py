@@ -60,6 +60,8 @@ class Machine:
         self.write("/usr/bin/systemctl", SYSTEMCTL)
         self.run("mkdir", "-p", "/run/systemd/system")
         self.run("rm", "-f", "/usr/sbin/policy-rc.d")
+        # Otherwise man-db indexes all of the machine's manual pages after an installation.
+        self.run("rm", "-f", "/var/lib/man-db/auto-update")
         # A server that ran on the real machine may have left these. They are removed only from the overlay.
         self.run("rm", "-rf", "/etc/warren", "/var/lib/warren", "/var/log/warren")
 
@@ -115,8 +117,8 @@ def machine(tmp_path):
 def packages(tmp_path_factory):
     """The package of this release, and the same with a later release's number."""
     place = tmp_path_factory.mktemp("packages")
-    # Packed loosely, as that takes a tenth of the time.
-    quick = {"DPKG_DEB_COMPRESSOR_LEVEL": "0"}
+    # Even the fastest level of xz takes seconds at every installation.
+    quick = {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
     first, second, tree = place / "first.deb", place / "second.deb", place / "tree"
     # A release build leaves this record beside its executable.
     (place / "warren").symlink_to(os.path.abspath(BINARY))
