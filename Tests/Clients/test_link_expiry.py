@@ -125,3 +125,21 @@ def test_a_waiting_shovel_leaves_an_auto_delete_queue(warren, rabbitmq, proxy, n
         wait_for(lambda: rabbitmq.get(f"queues/%2F/{control}").get("consumers") == 1)
     wait_for(lambda: rabbitmq.get(f"queues/%2F/{control}").get("consumers") == 0)
     assert bodies(rabbitmq, name, 10) == numbered(0, 10)
+
+
+@LONG
+def test_a_waiting_shovel_leaves_an_auto_delete_queue_of_rabbitmq_3_8(warren, rabbitmq, proxy, name):
+    rabbitmq.put(f"users/{name}", {"password": "secret", "tags": ""})
+    rabbitmq.put(f"permissions/%2F/{name}", {"configure": "^$", "write": "^$", "read": ".*"})
+    rabbitmq.put(f"queues/%2F/{name}", {"durable": True, "auto_delete": True})
+    rabbitmq.publish(name, numbered(0, 10))
+    old, away = proxy(rabbitmq.amqp), proxy(warren.amqp)
+    away.cut()
+    # The proxy imitates that version, which ignores a consumer's offset.
+    version = rabbitmq.get("overview")["rabbitmq_version"].encode()
+    old.rewrite = lambda data: data.replace(version, b"3.8.".ljust(len(version), b"1")).replace(
+        b"x-stream-offset", b"x-unknown-field")
+    ends = rabbitmq.uri(port=old.port, login=f"{name}:secret"), warren.uri(port=away.port)
+    with Shovel(warren, name, *ends, src_queue=name, dest_queue=name) as shovel:
+        wait_for(lambda: "configure permission" in shovel.status().get("reason", "") or rabbitmq.depth(name) is None)
+    assert rabbitmq.depth(name) == 10

@@ -115,15 +115,20 @@ final class SourceKeeper {
     /// Finds out the queue's type without the configure permission. Every type refuses this consumer, and a quorum
     /// queue names its type at the end of the error, unless long names have cut that off.
     private func probeByConsuming(_ queue: String, on connection: LinkConnection) {
+        // A version without streams would accept the consumer.
+        guard connection.serverProperties.isRabbitMQ(atLeast: [3, 9]) else { return reportUnknownType() }
         let impossible = BasicConsume(queue: queue, consumerTag: "", arguments: [StreamSource.offsetKey: true])
         connection.ask(.basicConsume(impossible)) { [self] answer in
             guard case .failure(let refused) = answer else { return connection.fail("the broker accepts any offset") }
             guard asked === connection else { return }
             guard refused.text.hasSuffix("...") else { return decide(mayHold: refused.text.hasSuffix("quorum_queue")) }
-            asked = nil
-            note("the user needs the configure permission to find out its type")
-            nextQuestion = nextAttempt
+            reportUnknownType()
         }
+    }
+
+    private func reportUnknownType() {
+        note("the user needs the configure permission to find out its type")
+        (asked, nextQuestion) = (nil, nextAttempt)
     }
 
     private func decide(mayHold: Bool) { (self.mayHold, asked, nextQuestion) = (mayHold, nil, context.now) }
@@ -190,6 +195,11 @@ extension FieldTable {
     var rabbitMQVersion: Int? {
         guard self["product"] == "RabbitMQ", case .string(let version)? = self["version"] else { return nil }
         return Int(version.prefix { $0 != "." })
+    }
+
+    fileprivate func isRabbitMQ(atLeast minimum: [Int]) -> Bool {
+        guard rabbitMQVersion != nil, case .string(let version)? = self["version"] else { return false }
+        return !version.split(separator: ".").map { Int($0) ?? 0 }.lexicographicallyPrecedes(minimum)
     }
 }
 
