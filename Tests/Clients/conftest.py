@@ -161,4 +161,4 @@ def warren_cluster(tmp_path):
 def proxy():
     """Starts proxies: `proxy(target_port)`."""
     with contextlib.ExitStack() as stack:
-        yield lambda target: stack.enter_context(contextlib.closing(Proxy(target)))
+        yield lambda target, port=None: stack.enter_context(contextlib.closing(Proxy(target, port)))

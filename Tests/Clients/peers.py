@@ -285,8 +285,8 @@ class RabbitMQCluster(Cluster):
 class Proxy:
     """Forwards TCP connections from `port` to another loopback port, and breaks them on request."""
 
-    def __init__(self, target):
-        self.target, self.port = target, free_port()
+    def __init__(self, target, port=None):
+        self.target, self.port = target, port or free_port()
         self.accepted = self.forwarded = 0
         self.planned_cuts = []
         self.rewrite = lambda data: data

@@ -213,6 +213,22 @@ def test_a_gap_needs_the_stream_listener_only_if_the_uri_names_it(here, rabbitmq
         collect(here, f"{name}-copy", sent[2:])
 
 
+@pytest.mark.long
+def test_a_gap_waits_for_a_default_stream_listener_that_has_answered(here, rabbitmq, proxy, name):
+    listener = proxy(rabbitmq.stream, port=5552)
+    rabbitmq.declare(name, STREAM)
+    append(rabbitmq.stream, name, [plain(b"a")], [plain(b"b")])
+    with shovel_from(here, name, rabbitmq.uri(), "first") as shovel:
+        assert bodies(here, f"{name}-copy", 2) == [b"a", b"b"]
+        assert listener.accepted
+        listener.cut()
+        append(rabbitmq.stream, name, [plain(b"c")])
+        wait_for(lambda: "cannot be asked" in shovel.status().get("reason", "") or here.depth(f"{name}-copy"))
+        assert here.depth(f"{name}-copy") == 0
+        listener.restore()
+        assert bodies(here, f"{name}-copy", 1) == [b"c"]
+
+
 @pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
 def test_a_compressed_sub_batch_stops_the_shovel(here, stream_port, name, protocol):
     here.declare(name, STREAM)

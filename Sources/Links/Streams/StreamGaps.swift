@@ -36,6 +36,8 @@ final class StreamGaps {
     private var unchecked = Ring<Gap>()
     private var nextAttempt = Instant.zero
     private var hasReported = false
+    /// Whether the stream listener has ever answered. A failure after that is an outage, which the shovel waits out.
+    private var hasListener = false
     /// Offsets with messages that the shovel cannot get. It must not pass them.
     var obstacle: Range<Int64>?
     /// Called when the last gap has turned out to be harmless.
@@ -99,10 +101,13 @@ final class StreamGaps {
     }
 
     private func take(_ answer: Result<ChunkFinder.Chunk?, ChunkFinder.Failure>, for gap: Gap, at listener: LinkURI) {
+        if case .success = answer { hasListener = true }
         switch answer {
         case .failure(let failure):
             let problem = "RabbitMQ's stream listener at port \(listener.port) cannot be asked: \(failure.reason)"
-            guard listener.streamPort == nil else { return fail("the stream has left out offsets, and \(problem)") }
+            guard listener.streamPort == nil, !hasListener else {
+                return fail("the stream has left out offsets, and \(problem)")
+            }
             for index in 0..<unchecked.count { report(unchecked[index], "\(StreamGaps.advice) (\(problem))") }
             (unchecked, nextAttempt) = (Ring(), context.now + StreamGaps.retryDelay)
         case .success(nil) where gap.isExact: return fail("RabbitMQ's stream listener lacks the offset \(gap.end)")
