@@ -96,6 +96,7 @@ def test_a_redelivery_is_not_taken_for_an_identical_message(route, name):
     # The key is that of version 0.2.0, which compared the contents of messages.
     with way.shovel(dest_deduplicate=True) as shovel:
         shovel.wait_until(state="running")
+        wait_for(lambda: "'dest-deduplicate' has no effect" in way.target.log())
         with way.source.channel() as source, way.target.channel() as target:
             source.confirm_delivery()
             arrivals = target.consume(name, auto_ack=True, inactivity_timeout=20)

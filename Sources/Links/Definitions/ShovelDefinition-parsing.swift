@@ -102,8 +102,7 @@ extension ShovelDefinition {
         isTargetPredeclared = try fields.flag("dest-predeclared") ?? false
         addsForwardHeaders = try fields.flag(key("add-forward-headers")) ?? false
         addsTimestampHeader = try fields.flag(key("add-timestamp-header")) ?? false
-        // Definitions of version 0.2.0 may have this key, which has no effect.
-        _ = try fields.flag("dest-deduplicate")
+        asksForDeduplication = try fields.flag("dest-deduplicate") ?? false
         keepsRouting = try fields.flag("dest-keep-routing") ?? false
         if keepsRouting {
             guard case .queue = target, targetURIs.allSatisfy({ $0.host == nil && $0.user == nil }) else {

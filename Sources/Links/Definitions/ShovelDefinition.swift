@@ -78,6 +78,8 @@ package struct ShovelDefinition: Hashable, Sendable {
     package var sectionChanges = SectionChanges()
     /// Whether messages enter the target queue with their own exchange and routing key (`dest-keep-routing`).
     package var keepsRouting = false
+    /// Whether the definition sets `dest-deduplicate`, a key of version 0.2.0 that only causes a warning.
+    var asksForDeduplication = false
     /// Whether the shovel is protected from `DELETE /api/shovels`.
     package var isInternal = false
 

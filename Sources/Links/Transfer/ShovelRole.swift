@@ -16,6 +16,7 @@ final class ShovelRole: LinkRole {
     private let context: LinkContext
     /// The queue that a shovel from an exchange binds to it. Another exchange or key gets another queue.
     private let bufferName: String?
+    private var hasWarned = false
 
     init(_ id: LinkID, token: UInt64, _ definition: ShovelDefinition, _ context: LinkContext) {
         (self.id, self.definition, self.context) = (id, definition, context)
@@ -45,7 +46,13 @@ final class ShovelRole: LinkRole {
 
     var wantsMessages: Bool { true }
 
-    func update(_ link: Link, topologyChanged: Bool) {}
+    func update(_ link: Link, topologyChanged: Bool) {
+        guard definition.asksForDeduplication, !hasWarned else { return }
+        hasWarned = true
+        context.broker.logger.warning(
+            "'dest-deduplicate' has no effect: a message that another broker redelivers is stored again",
+            metadata: id.metadata)
+    }
 
     // MARK: Declaring
 
