@@ -25,8 +25,8 @@ package struct StreamChecks {
             MigrationFinding(
                 .warning, "streams-in-use", names { $0.state == .inUse },
                 "These streams already have messages on Warren, so they are not copied. A consumer that resumes at an "
-                    + "offset of RabbitMQ SKIPS MESSAGES there. Start such consumers at 'first', or delete the stream "
-                    + "on Warren and run the command again."),
+                    + "offset of RabbitMQ SKIPS MESSAGES there. Start such consumers at 'first', or save the messages "
+                    + "that only Warren has, delete the stream there and run the command again."),
             MigrationFinding(
                 .warning, "stream-offsets", names(where: \.hasUnlistedNames), StreamChecks.unlistedNames),
             MigrationFinding(

@@ -27,6 +27,9 @@ actor StreamCopier {
         var sent = StreamNames()
     }
 
+    private static let redeclared =
+        "it was declared again; save the copy's messages, which only Warren has, and then delete it there"
+
     private let source: SourceBroker
     private let reader: SourceStreams
     private let target: TargetBroker
@@ -122,7 +125,7 @@ actor StreamCopier {
             return
         }
         if first.firstOffset < copied && first.time > time {
-            throw StreamFailure("it is newer than its copy, so it was declared again; delete it on Warren")
+            throw StreamFailure("it is newer than its copy, so \(StreamCopier.redeclared)")
         }
     }
 
@@ -132,7 +135,7 @@ actor StreamCopier {
             do {
                 let end = try await reader.end(of: stream)
                 guard end ?? copied >= copied else {
-                    throw StreamFailure("it ends before its copy, so it was declared again; delete it on Warren")
+                    throw StreamFailure("it ends before its copy, so \(StreamCopier.redeclared)")
                 }
                 known[stream.id]?.sourceEnd = end ?? 0
                 known[stream.id]?.wasRead = true
