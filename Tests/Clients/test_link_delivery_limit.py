@@ -143,3 +143,15 @@ def test_the_end_of_a_link_is_no_failed_delivery(request, warren, proxy, name, o
             shovel.wait_until(state="terminated")
         shovel.pause()
         wait_for(lambda: source.depth(name) == 10, describe=lambda: source.depth(name))
+
+
+@LONG
+def test_an_unstable_connection_does_not_use_up_the_delivery_limit(warren, rabbitmq, proxy, name):
+    link, sent = proxy(rabbitmq.amqp), numbered(0, 500, 10_000)
+    # This is the default of RabbitMQ 4.
+    rabbitmq.declare(name, {"x-delivery-limit": 20})
+    rabbitmq.publish(name, sent)
+    warren.declare(name)
+    link.cut_at(*range(100_000, 3_000_000, 100_000))
+    with Shovel(warren, name, rabbitmq.uri(port=link.port), src_queue=name, dest_queue=name):
+        collect(warren, name, sent)

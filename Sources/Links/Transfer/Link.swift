@@ -230,7 +230,7 @@ package final class Link {
         guard window.count + messages.count <= 2 * Int(options.prefetch) else {
             return connection.fail("the broker delivers more messages than the prefetch count allows")
         }
-        recovery.received(count: messages.count)
+        recovery.received(messages)
         for index in messages.indices {
             (messages[index].fingerprint, messages[index].receivedAt) = (fingerprint(of: messages[index]), lastDelivery)
         }
@@ -399,7 +399,8 @@ extension Link: LinkConnectionOwner {
         guard mayCount || window.hasKeptMessages else { return window.resetSource() }
         let unread = intake.isReading ? 0 : max(0, Int(recovery.limit(prefetch: intake.prefetch)) - window.count)
         let isStalled = !isTargetReady || window.isRefused || retries.isBackingOff || loopGuard?.problem != nil
-        recovery.sourceFailed(&window, isTargetStalled: isStalled, unread: unread, at: context.now)
+        recovery.sourceFailed(
+            &window, isTargetStalled: isStalled, unread: unread, prefetch: options.prefetch, at: context.now)
     }
 
     func failed(_ connection: any EndConnection, _ reason: String) {
