@@ -110,7 +110,12 @@ package struct ClusterNode: Sendable {
         var id: Int32?
         try Files.exclusively(in: directory) { () throws(LocalFailure) in
             id = processID
-            try Files.write("stop\n", to: endFile)
+            do throws(LocalFailure) {
+                try Files.write("stop\n", to: endFile)
+            } catch {
+                // A node is killed in order to delete it, which has to work on a full disk too.
+                guard signal == SIGKILL else { throw error }
+            }
             try send(SIGCONT)
             try send(signal)
         }

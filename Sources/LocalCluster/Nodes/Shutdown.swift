@@ -31,12 +31,14 @@ package struct Shutdown {
     }
 
     /// Kills all nodes and deletes their data. The certificate stays, because clients may trust it.
-    package func delete() async throws(LocalFailure) {
+    ///
+    /// - Parameter nextSize: the number of nodes that replace them, whose directories have to be empty.
+    package func delete(nextSize: Int = 0) async throws(LocalFailure) {
         try cluster.load.stop()
         try Healing(cluster).endFaults()
         // An interrupted deletion may have taken a node's configuration and left its data.
         let nodes = Cluster.numbers(in: cluster.directory).map(cluster.node).filter {
-            $0.isConfigured || Cluster.sizes.contains($0.number)
+            $0.isConfigured || Cluster.sizes.prefix(nextSize).contains($0.number)
         }
         try stop(nodes, with: SIGKILL)
         for node in nodes {

@@ -3,6 +3,8 @@ import Primitives
 
 /// Creates or grows a local cluster, and starts its nodes.
 package struct Startup {
+    private static let defaultSize = 3
+
     /// The number of nodes; nil for the present number, or three for a new cluster.
     package var size: Int?
     /// A file whose lines are added to every node's configuration.
@@ -24,8 +26,9 @@ package struct Startup {
         }
         var cluster = existing
         if isFresh {
-            try await Shutdown(existing).delete()
-            let ports = try Cluster.requestedPorts() ?? existing.ports
+            try await Shutdown(existing).delete(nextSize: size ?? Startup.defaultSize)
+            // For the scripts, a missing variable has always meant the default ports.
+            let ports = try Cluster.requestedPorts() ?? (Invocation.script == nil ? existing.ports : Ports(offset: 0))
             cluster = Cluster(directory: existing.directory, portsIfNew: ports)
         }
         try await start(cluster, NodeConfiguration(cluster, extra: extra))
@@ -43,7 +46,7 @@ package struct Startup {
         if let requested = try Cluster.requestedPorts(), requested.offset != cluster.ports.offset {
             Output.warn("the cluster keeps its port offset of \(cluster.ports.offset); --fresh replaces the cluster")
         }
-        let target = size ?? (former.isEmpty ? 3 : 0)
+        let target = size ?? (former.isEmpty ? Startup.defaultSize : 0)
         try checkPorts(of: cluster, size: target, configuration)
         try ClusterSecrets(cluster).createIfMissing()
         let numbers = cluster.members.map(\.number) + newNumbers(in: cluster, size: target)
