@@ -5,9 +5,11 @@ import Primitives
 // What the nodes know about their cluster.
 extension Cluster {
     func client(of nodes: [ClusterNode], timeout seconds: Int) -> ManagementClient {
-        ManagementClient(
+        // The scripts have always used this variable. For `warren local`, it may be meant for another cluster.
+        let token = Invocation.script == nil ? nil : Invocation.variable("WARREN_TOKEN")
+        return ManagementClient(
             nodes: nodes.compactMap { NodeAddress($0.httpURL) }, user: "guest", password: "guest",
-            silenceLimit: .seconds(seconds))
+            token: token?.split(whereSeparator: \.isWhitespace).first.map(String.init), silenceLimit: .seconds(seconds))
     }
 
     /// Asks a running node for the members, and records which nodes `warren cluster forget` has removed.

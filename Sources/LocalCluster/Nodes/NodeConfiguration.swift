@@ -77,7 +77,7 @@ struct NodeConfiguration {
     func checkExtra(from file: String, for node: ClusterNode, members: [Int]) throws(LocalFailure) {
         let draft = cluster.directory + "/checked.conf"
         let contents = contents(for: node, members: members)
-        try Files.write(contents, to: draft)
+        try Files.write(contents, to: draft, mode: 0o600)
         defer { try? Files.remove(draft) }
         var check = Subprocess([cluster.executable, "config", "check", "--config", draft])
         check.environment = cluster.environmentOfNodes
@@ -115,13 +115,14 @@ struct NodeConfiguration {
         return nil
     }
 
-    /// Nil if the directory has no cluster.
+    /// Nil if the directory has no cluster. The first HTTP port decides, because the user may choose other peer ports.
     static func ports(ofClusterIn directory: String) -> Ports? {
         for node in Cluster.numbers(in: directory) {
             guard let contents = Files.bytes("\(directory)/node-\(node)/warren.conf"),
-                let port = port("\(memberKey)\(node)", in: contents)
+                let port = contents.split(separator: UInt8(ascii: "\n"))
+                    .compactMap({ NodeConfiguration.port("management.tcp.port", in: Array($0)) }).first
             else { continue }
-            let offset = port - Ports(offset: 0)[.peer, node]
+            let offset = port - Ports(offset: 0)[.http, node]
             if Ports.offsets.contains(offset) { return Ports(offset: offset) }
         }
         return nil

@@ -68,7 +68,7 @@ package enum Files {
         return true
     }
 
-    /// Replaces a file in one step, so that no reader sees a part of it.
+    /// Replaces a file in one step, so that no reader sees a part of it. The file gains no permissions.
     package static func write(_ text: String, to path: String, mode: UInt32 = 0o666) throws(LocalFailure) {
         try write(Array(text.utf8), to: path, mode: mode)
     }
@@ -76,7 +76,7 @@ package enum Files {
     static func write(_ bytes: [UInt8], to path: String, mode: mode_t = 0o666) throws(LocalFailure) {
         let draft = "\(parent(of: path))/.new-\(getpid())"
         unlink(draft)
-        let file = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode)
+        let file = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode & (status(path)?.st_mode ?? mode))
         guard file >= 0 else { throw .system("write \(path)") }
         defer { close(file) }
         guard write(bytes, to: file), rename(draft, path) == 0 else {
