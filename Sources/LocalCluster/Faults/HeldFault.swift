@@ -29,15 +29,21 @@ package struct HeldFault {
         for file in Files.names(in: cluster.directory) where file.hasPrefix("fault-") && Int(file.dropFirst(6)) != nil {
             let note = "\(cluster.directory)/\(file)"
             let text = Files.text(note)
-            guard let holder = ProcessStatus(identity: text) else {
+            guard let holder = ProcessStatus(identity: text) ?? script(ofNote: file, text: text) else {
                 unlink(note)
                 continue
             }
-            let name = text?.split(whereSeparator: \.isWhitespace).last ?? ""
+            let name = text?.split { $0.isWhitespace || $0 == "/" }.last ?? ""
             try holder.send(SIGTERM, as: "the fault \(name)")
-            Interruption.poll(for: .seconds(10)) { !Files.exists(note) || ProcessStatus(identity: text) == nil }
+            Interruption.poll(for: .seconds(10)) { !Files.exists(note) || ProcessStatus(holder.id) == nil }
             lines.append("Interrupted and ended \(name) (pid \(holder.id)).")
         }
         return lines
+    }
+
+    /// The note of a script of release 0.2.0 contains only the path by which the script was called.
+    private static func script(ofNote file: String, text: String?) -> ProcessStatus? {
+        guard let process = pid_t(file.dropFirst(6)).flatMap({ ProcessStatus($0) }) else { return nil }
+        return process.arguments.contains { $0 + "\n" == text } ? process : nil
     }
 }

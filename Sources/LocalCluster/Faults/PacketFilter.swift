@@ -70,7 +70,8 @@ struct PacketFilter {
 
     /// - Returns: the number of rules.
     func removeAll() throws(LocalFailure) -> Int {
-        guard getuid() == 0 || Files.exists(marker) else { return 0 }
+        // The scripts of release 0.2.0 leave no marker, and rules outlast a deleted directory.
+        guard Files.exists(marker) || Privileges.hasRoot else { return 0 }
         guard Privileges.askForRoot("a partition can be ended") else {
             Output.warn("root may have left a partition; to end it, run sudo \(Invocation.chaos("heal"))")
             return 0

@@ -9,7 +9,10 @@ package enum Interruption {
     /// From now on, these signals only end the waits of this type.
     package static func trap() {
         _ = received.load(ordering: .relaxed)
-        for number in [SIGINT, SIGTERM, SIGHUP] {
+        var hangup = sigaction()
+        sigaction(SIGHUP, nil, &hangup)
+        // Under `nohup`, SIGHUP is ignored and has to stay so. The default action is a null pointer.
+        for number in [SIGINT, SIGTERM] + (hangup.__sigaction_handler.sa_handler == nil ? [SIGHUP] : []) {
             signal(number) { Interruption.received.store($0, ordering: .relaxed) }
         }
         signal(SIGPIPE, SIG_IGN)

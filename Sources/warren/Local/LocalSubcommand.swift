@@ -32,7 +32,7 @@ struct Seconds: ExpressibleByArgument, CustomStringConvertible {
     let description: String
 
     init?(argument: String) {
-        guard let value = Double(argument), (0.001..<1e6).contains(value) else { return nil }
+        guard let value = Double(argument), (0.001..<1e10).contains(value) else { return nil }
         interval = Interval(nanoseconds: UInt64(value * 1e9))
         description = argument
     }
