@@ -30,7 +30,19 @@ package struct Cluster: Sendable {
             if let named = Invocation.variable("WARREN_CLUSTER_DIR") { named } else { try defaultDirectory() }
         if !directory.hasPrefix("/") { directory = FileManager.default.currentDirectoryPath + "/" + directory }
         try Privileges.becomeOwner(of: directory)
-        return Cluster(directory: directory, portsIfNew: try requestedPorts() ?? Ports(offset: 0))
+        let ports = try requestedPorts() ?? Ports(offset: 0)
+        if Privileges.isSetAside, let resolved = Files.resolved(directory) {
+            try Cluster(directory: resolved, portsIfNew: ports).reclaimFiles()
+        }
+        return Cluster(directory: directory, portsIfNew: ports)
+    }
+
+    /// Under `sudo`, the scripts of release 0.2.0 created these as root. A node's data may be frozen, so it is
+    /// reclaimed only when it is needed.
+    private func reclaimFiles() throws(LocalFailure) {
+        let (nodes, secrets) = (configuredNodes, ClusterSecrets(self))
+        guard !nodes.isEmpty else { return }
+        try Privileges.reclaim(nodes.map(\.directory) + [secrets.peerSecret, secrets.key, secrets.certificate, report])
     }
 
     /// A cluster in a new temporary directory, on ports that stay reserved for as long as this process runs.
@@ -153,4 +165,6 @@ package struct Cluster: Sendable {
     package var load: BackgroundProcess { BackgroundProcess(name: "the load", stem: directory + "/load") }
     /// The file in which that process keeps its counts.
     package var loadTotals: String { directory + "/load.json" }
+    /// The report of the demo.
+    package var report: String { directory + "/failover-report.html" }
 }

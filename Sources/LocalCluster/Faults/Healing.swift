@@ -17,6 +17,7 @@ package struct Healing {
         for line in try HeldFault.endAll(in: cluster) { say(line) }
         for node in cluster.members where node.disk.isMounted {
             if try node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
+            try node.reclaimDisk()
             if try node.disk.removeBallast() { say("Freed the disk space of node \(node.number).") }
         }
         let filterRules = try PacketFilter(cluster).removeAll()

@@ -95,6 +95,9 @@ package struct ClusterNode: Sendable {
         try Privileges.rootTool("chown", arguments, package: "coreutils").run(to: "return \(directory) to its owner")
     }
 
+    /// Like `reclaimFiles`, but only for a node on an image. A file system of the user's own keeps its owners.
+    package func reclaimDisk() throws(LocalFailure) { if disk.hasImage { try reclaimFiles() } }
+
     package func start() async throws(LocalFailure) {
         try launch()
         if let remark = try await waitUntilReady() { Output.warn(remark) }

@@ -14,15 +14,16 @@ package struct Shutdown {
         let nodes = cluster.configuredNodes
         try stop(nodes, with: SIGTERM)
         try RelayControl(cluster).stop()
-        for node in nodes {
-            try node.reclaimFiles()
-            guard node.disk.isInUse else { continue }
+        for node in nodes where node.disk.isInUse {
             if Privileges.askForRoot("a node's disk can be unmounted") {
+                try node.disk.mount()
+                try node.reclaimDisk()
                 try node.disk.moveDataBack()
             } else {
                 Output.warn("node \(node.number) keeps its own disk until root runs \(Invocation.local("down"))")
             }
         }
+        for node in nodes { try node.reclaimFiles() }
     }
 
     private func stop(_ nodes: [ClusterNode], with signal: Int32) throws(LocalFailure) {

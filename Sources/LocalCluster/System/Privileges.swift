@@ -16,8 +16,12 @@ package enum Privileges {
     /// Whether this program runs as root on behalf of another user.
     static var isSetAside: Bool { getuid() == 0 && geteuid() != 0 }
 
-    /// Acts as the owner of a cluster's directory from now on, if this program runs as root.
+    /// Acts as the owner of a cluster's directory from now on, if this program runs as root. It stays root if nobody
+    /// else can reach the directory or this program, as in root's home.
     static func becomeOwner(of directory: String) throws(LocalFailure) {
+        let paths = [Files.resolved(directory) ?? "/", Invocation.executable].flatMap { Files.ancestors(of: $0) }
+        guard paths.compactMap(Files.status).allSatisfy({ $0.st_uid != 0 || $0.st_mode & (S_IXGRP | S_IXOTH) != 0 })
+        else { return }
         if let status = Files.status(directory) { return try become(status.st_uid, group: status.st_gid) }
         try becomeCaller(toCreateIn: Files.ancestors(of: directory).first(where: Files.exists) ?? "/")
     }
@@ -40,6 +44,15 @@ package enum Privileges {
             setgroups(1, &group)
         }
         guard setegid(group) == 0, seteuid(user) == 0 else { throw .system("act as user \(user)") }
+    }
+
+    /// Gives those of the files that are root's to the owner, without the contents of directories. It skips a path
+    /// with a symbolic link, which could lead out of the cluster.
+    static func reclaim(_ paths: [String]) throws(LocalFailure) {
+        let owned = paths.filter { Files.status($0)?.st_uid == 0 && Files.resolved($0) == $0 }
+        guard isSetAside, !owned.isEmpty else { return }
+        try rootTool("chown", ["-h", "--from=0", "\(geteuid()):\(getegid())"] + owned, package: "coreutils")
+            .run(to: "return \(owned[0]) to its owner")
     }
 
     /// Returns a command that starts as root, and runs `arguments` without any way back to it.

@@ -17,7 +17,7 @@ struct DemoCommand: LocalSubcommand {
         let cluster = try await Startup().run(on: cluster)
         cluster.summary.forEach(Output.say)
         Output.say("\n== Publishing one message per millisecond and killing the queue's leader, three times")
-        let report = cluster.directory + "/failover-report.html"
+        let report = cluster.report
         do {
             try await FailoverCommand.parse(["--fault", "kill", "--trials", "3", "--report", report]).run()
         } catch let code as ExitCode where code.rawValue != 130 {

@@ -84,6 +84,7 @@ struct FillDiskCommand: LocalSubcommand {
         let node = try cluster.member(named: node)
         let disk = node.disk
         try await disk.create()
+        try node.reclaimDisk()
         try HeldFault.hold("fill-disk", in: cluster) { fault in
             let before = disk.freeBytes
             // The node may free some space in the meantime.
