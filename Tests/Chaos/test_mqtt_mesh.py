@@ -189,6 +189,30 @@ def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(conn
 
 
 @needs_root
+def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(connect):
+    first = connect(1, "first", will=Will("lost/state", b"first"))
+    leader = store_leader()
+    remote = next(node for node in NODES if node != leader)
+    with contextlib.closing(connect_amqp(remote)) as owner:
+        channel = owner.channel()
+        channel.queue_declare("lost", durable=True, arguments={
+            "x-quorum-initial-group-size": 1, "x-consumer-disconnected-timeout": 1})
+        channel.queue_bind("lost", "amq.topic", "lost.#")
+        # This will opens the session.
+        first.close()
+        assert wait_for(lambda: channel.basic_get("lost", auto_ack=True)[2]) == b"first"
+        monitor = connect(leader).subscribe("lost/#", options=0)
+        with cut(leader, remote):
+            await_absence(leader, seen_from=remote)
+            for body in BODIES[:3]:
+                connect(leader, body.decode(), will=Will("lost/state", body)).close()
+                assert monitor.take().payload == body
+        assert connect(leader, "2").publish("lost/state", b"Online") == 0
+        assert drain("lost", remote) == [*BODIES[:3], b"Online"]
+        channel.queue_delete("lost")
+
+
+@needs_root
 def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, connect):
     """The node has a queue of its own for the message, and has never heard of an MQTT client."""
     with amqp.Connection(f"127.0.0.1:{5672 + OFFSET}") as connection:

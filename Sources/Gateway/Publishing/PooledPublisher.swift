@@ -96,6 +96,7 @@ package final class PooledPublisher {
     ///
     /// - Parameters:
     ///   - id: lets the queues drop a repetition of the message.
+    ///   - connection: nil for a will. No client repeats that, so it is sent again if a queue's session expires.
     ///   - done: called once with the worst answer of the queues, possibly at once.
     package func publish(
         _ body: Bytes, properties: BasicProperties, on route: Route, id: PublishingID?,
@@ -119,6 +120,14 @@ package final class PooledPublisher {
             open -= 1
             if open == 0 { done(outcome) }
         }
+        var resend: ((GroupID) -> Void)?
+        if connection == nil {
+            resend = { [self] group in
+                var single = route
+                (single.queues, single.histories) = ([group], [])
+                publish(body, properties: properties, on: single, id: id, from: nil, done: answer)
+            }
+        }
         body.withUnsafeBytes { body in
             if broker.tracing.isCopying(route.vhost) {
                 connection?.copyPublish(head, body, to: route.queues, channel: 1)
@@ -126,10 +135,13 @@ package final class PooledPublisher {
             for group in route.histories { broker.notices.store(head, body, in: group) }
             for group in route.queues {
                 let target = targets.target(group, broker)
-                let finish = { [self, ways = route.ways, isTransient = target.isTransient] (result: PublishOutcome) in
+                let finish = { [self, ways = route.ways, resend] (result: PublishOutcome) in
+                    // Waiting for the answers of the other queues would let later wills overtake this one.
+                    if let resend, target.hasExpired { return resend(group) }
                     guard result == .refused(.queueDeleted) else { return answer(result) }
                     // The node-local queue of a subscriber who has left was no target.
-                    if isTransient { answer(.unroutable) } else { answerForDeletedQueue(routedAt: ways, answer) }
+                    guard !target.isTransient else { return answer(.unroutable) }
+                    answerForDeletedQueue(routedAt: ways, answer)
                 }
                 if !target.publish(head, body, options, finish) { finish(.refused(.queueDeleted)) }
             }

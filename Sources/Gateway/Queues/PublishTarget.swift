@@ -48,6 +48,8 @@ final class PublishTarget: QueueUser {
     private var lastUse: Instant
     /// The sequence number of the last message that the queue refused.
     private var lastRefusal: UInt64 = 0
+    /// Whether the queue has closed the session, and would accept a new one.
+    private(set) var hasExpired = false
 
     fileprivate init(_ handle: QueueHandle, _ session: SessionID, among all: PublishTargets) {
         self.handle = handle
@@ -107,6 +109,7 @@ final class PublishTarget: QueueUser {
 
     func ended(_ end: SessionEnd) {
         forget()
+        if case .lost(let loss) = end { hasExpired = loss != .refused(.limit) }
         let reason: PublishOutcome.Reason = if case .queueGone = end { .queueDeleted } else { .unavailable }
         while let publish = unconfirmed.popFirst() { publish.answer(.refused(reason)) }
     }
