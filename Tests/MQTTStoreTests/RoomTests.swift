@@ -38,6 +38,20 @@ import Testing
         #expect((5_000...5_100).contains { store.connect("c\($0)", $0, expiry: 0, will: will) == .quotaExceeded })
     }
 
+    @Test func willsThatAreNotForwardedAreBounded() {
+        let store = TestStore(rules: .second(capacity: 8_192))
+        let will = Will(message("w", "bye"), delay: 0)
+        for number: UInt64 in 1...1_000 {
+            store.connect("device", number, clean: true, expiry: 0, will: will)
+            store.disconnect(number, will: true)
+        }
+        #expect(store.machine.approximateSnapshotSize < 8_192 * 4 / 3)
+        for number in 1...UInt64(store.items(nil).count) {
+            store.send(.acknowledge(connection: StoreCommand.noConnection, number: number))
+        }
+        #expect(store.connect("device", 1_001, clean: true, expiry: 0, will: will) != .quotaExceeded)
+    }
+
     @Test(arguments: [Filling.retained, .queued]) func messagesAreRefusedBeforeNewSessions(filling: Filling) {
         let store = TestStore(rules: .second(capacity: 16_384))
         store.connect("offline", 2, to: subscription("offline"))

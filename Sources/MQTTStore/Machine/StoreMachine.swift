@@ -212,7 +212,8 @@ package struct StoreMachine: Sendable {
         // A returning client is what empties a full store.
         if isReturning && request.will == nil { return true }
         if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionShare {
-            return true
+            // A published will leaves that share, but stays in the store for as long as its queue is unavailable.
+            return room > -rules.willReserve
         }
         return room > -(isReturning ? rules.reserve : rules.sessionReserve)
     }
