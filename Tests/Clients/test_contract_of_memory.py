@@ -9,6 +9,7 @@ import pytest
 from conftest import Management
 from protocols import PROTOCOLS, Ended, is_silent, publish
 from peers import wait_for
+from proton import Described, symbol, ulong
 from single import free_port
 
 pytest_plugins = ["protocols"]
@@ -333,6 +334,23 @@ def test_a_backlog_of_few_large_messages_is_given_up_too(serve, dial):
     assert slow.wire.try_subscribe("t") == [1]
     publish(dial(server.port).log_in(), "t", b"never acknowledged", *(os.urandom(MIB) for _ in range(50)))
     wait(lambda: "the node needs their memory" in server.text())
+
+
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
+@pytest.mark.parametrize("credit", [0, 1])
+def test_stream_links_without_credit_do_not_read_ahead(serve, dial, credit):
+    server = serve(LIMIT)
+    assert server.put("queues/%2F/log", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
+    client, offset = dial(server.port).log_in(), symbol("rabbitmq:stream-offset-spec")
+    publish(client, "log", *(os.urandom(50_000) for _ in range(300)))
+    session, before = client.wire.begin(), resident(server)
+    for number in range(200):
+        session.receiver("/queues/log", credit=credit, filter={offset: Described(offset, ulong(number))})
+    # The last link's read follows those of the others.
+    session.receiver("/queues/log", credit=1, filter={offset: Described(offset, ulong(299))})
+    for _ in range(200 * credit + 1):
+        session.expect("transfer", where=lambda transfer: not transfer.more)
+    assert resident(server) - before < 120 * MIB
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
