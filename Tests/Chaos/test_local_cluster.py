@@ -90,9 +90,11 @@ def test_a_partition_in_the_relay_lasts_until_it_is_healed(user, scope):
     nodes = {pid for pid, line in user.processes().items() if line.startswith("server")}
     assert "in the relay" in user.warren("chaos", "partition", 3, *scope)
     wait_for(lambda: not is_healthy(user))
+    assert "a network fault has been injected" in user.warren("local", "status", status=None)
     confirm_seconds(1)
     user.warren("chaos", "heal")
     wait_for(lambda: is_healthy(user))
+    assert "network fault" not in user.warren("local", "status", status=None)
     confirm_seconds(3)
     assert len(nodes) == 3 and nodes < set(user.processes())
 

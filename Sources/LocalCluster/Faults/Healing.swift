@@ -6,6 +6,9 @@ package struct Healing {
 
     package init(_ cluster: Cluster) { self.cluster = cluster }
 
+    /// Whether a partition or a delay has been injected and not healed. The nodes cannot tell it from a real one.
+    package var hasNetworkFault: Bool { PacketFilter(cluster).mayHaveRules || !RelayControl(cluster).faults.isEmpty }
+
     /// - Returns: whether there was a fault.
     @discardableResult
     func endFaults() throws(LocalFailure) -> Bool {

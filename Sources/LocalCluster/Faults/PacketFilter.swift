@@ -16,6 +16,7 @@ struct PacketFilter {
 
     /// Tells a user who is not root that there may be rules to remove.
     private var marker: String { cluster.directory + "/filtered" }
+    var mayHaveRules: Bool { Files.exists(marker) }
 
     /// The same for every spelling of the directory.
     private var prefix: String { prefix(for: Files.resolved(cluster.directory) ?? cluster.directory) }
@@ -71,7 +72,7 @@ struct PacketFilter {
     /// - Returns: the number of rules.
     func removeAll() throws(LocalFailure) -> Int {
         // The scripts of release 0.2.0 leave no marker, and rules outlast a deleted directory.
-        guard Files.exists(marker) || Privileges.hasRoot else { return 0 }
+        guard mayHaveRules || Privileges.hasRoot else { return 0 }
         guard Privileges.askForRoot("a partition can be ended") else {
             Output.warn("root may have left a partition; to end it, run sudo \(Invocation.chaos("heal"))")
             return 0

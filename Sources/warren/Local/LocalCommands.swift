@@ -94,6 +94,9 @@ struct LocalCommands: AsyncParsableCommand {
                 Output.warn("ignoring the arguments: \(StatusCommand.message(for: error))")
                 status = try StatusCommand.parse(nodes)
             }
+            if Healing(cluster).hasNetworkFault {
+                Output.warn("a network fault has been injected; \(Invocation.chaos("heal")) ends it")
+            }
             try await status.run()
         }
     }
