@@ -24,7 +24,9 @@ let settings: [SwiftSetting] =
 
 let optimized: [SwiftSetting] = []
 /// The default for tests: optimizing them takes longer than it saves, except where models run for millions of steps.
-let unoptimized: [SwiftSetting] = [.unsafeFlags(["-Onone"], .when(configuration: .release))]
+let unoptimized: [SwiftSetting] = [
+    .unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"], .when(configuration: .release))
+]
 /// For modules that no message passes through. Their `assert`s stay disabled, as in any release build.
 let offMessagePath: [SwiftSetting] =
     isQuickBuild ? [.unsafeFlags(["-Onone", "-assert-config", "Release", "-no-emit-module-separately-wmo"])] : []
