@@ -1,0 +1,171 @@
+"""What worked with the shell scripts of release 0.2.0, and the cluster directories that they have left."""
+import base64
+import hmac
+import json
+import os
+import signal
+import subprocess
+import time
+
+import pytest
+from conftest import ROOT, run
+from ordinary_user import OWN_OFFSET, UID, user  # noqa: F401
+from test_failover import needs_root
+
+# ruff: noqa: F811
+
+
+@pytest.fixture
+def directory(tmp_path):
+    """The scripts act on a cluster in this directory."""
+    place = tmp_path / "cluster"
+    place.mkdir()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("WARREN_CLUSTER_DIR", str(place))
+        patch.setenv("WARREN_PORT_OFFSET", str(OWN_OFFSET))
+        yield place
+        run("Cluster/down")
+
+
+def up(*arguments, **options):
+    return run("Cluster/up", "--nodes", 1, *arguments, **options)
+
+
+def test_fresh_keeps_a_directory_that_neither_was_nor_becomes_a_node(directory):
+    for name in ("node-1", "node-6"):
+        (directory / name).mkdir()
+        (directory / name / "file").touch()
+    up("--fresh")
+    assert list(directory.glob("*/file")) == [directory / "node-6/file"]
+
+
+@needs_root
+def test_fresh_replaces_a_cluster_that_has_filled_the_disk(directory):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300m", "none", directory], check=True)
+    try:
+        up()
+        run("Cluster/down")
+        with pytest.raises(OSError, match="No space"), (directory / "node-1/log").open("ab") as log:
+            log.writelines(bytes(1 << 20) for _ in range(300))
+        up("--fresh")
+        run("Cluster/down")
+    finally:
+        subprocess.run(["umount", "--lazy", directory], check=True)
+
+
+@needs_root
+def test_fresh_without_an_offset_returns_to_the_default_ports(directory):
+    commands = "ip link set lo up; ./up --nodes 1; unset WARREN_PORT_OFFSET; ./up --nodes 1 --fresh; ./down"
+    output = subprocess.check_output(["unshare", "--net", "sh", "-c", commands], cwd=ROOT / "Cluster", text=True)
+    assert "127.0.0.1:5672 " in output
+
+
+def test_a_peer_port_of_the_users_choice_moves_no_other_port(directory):
+    extra = directory.parent / "own.conf"
+    extra.write_text(f"cluster_formation.classic_config.nodes.1 = warren-1@127.0.0.1:{25677 + OWN_OFFSET}\n")
+    up("--config", extra)
+    run("Cluster/status")
+
+
+def test_a_private_configuration_stays_private(directory):
+    up()
+    (directory / "node-1/warren.conf").chmod(0o600)
+    up("--config", os.devnull)
+    assert (directory / "node-1/warren.conf").stat().st_mode & 0o777 == 0o600
+
+
+def test_the_scripts_log_in_with_the_token_in_the_environment(directory):
+    def encode(value):
+        raw = value if isinstance(value, bytes) else json.dumps(value).encode()
+        return base64.urlsafe_b64encode(raw).rstrip(b"=").decode()
+
+    secret, key, extra = os.urandom(32), directory.parent / "key", directory.parent / "own.conf"
+    key.write_text(json.dumps({"kty": "oct", "k": encode(secret)}))
+    extra.write_text(
+        f"auth_backends.1 = oauth2\nauth_oauth2.resource_server_id = w\nauth_oauth2.signing_keys.own = {key}\n")
+    claims = {"sub": "me", "aud": "w", "exp": int(time.time()) + 600, "scope": "w.tag:administrator w.read:*/*"}
+    signed = f"{encode({'alg': 'HS256', 'kid': 'own'})}.{encode(claims)}"
+    environment = {"WARREN_TOKEN": f"{signed}.{encode(hmac.digest(secret, signed.encode(), 'sha256'))}"}
+    up("--config", extra, env=environment)
+    assert "no queue 'absent'" in run("Cluster/leader", "absent", env=environment, check=False).stderr
+
+
+def test_a_fault_under_nohup_outlasts_a_hangup(directory):
+    up()
+    with subprocess.Popen(["nohup", ROOT / "Chaos/pause-node", "1", "--for", "1"], stdout=subprocess.PIPE) as fault:
+        assert b"is paused" in fault.stdout.readline()
+        fault.send_signal(signal.SIGHUP)
+        assert fault.wait(20) == 0
+
+
+def test_a_full_disk_may_last_for_months(directory):
+    assert "there is no cluster" in run("Chaos/fill-disk", 1, "--for", 9999999, check=False).stderr
+
+
+def test_heal_ends_a_fault_that_a_released_script_holds(directory):
+    with (
+        subprocess.Popen(["bash", "-c", "read", "Chaos/slow-disk"], stdin=subprocess.PIPE) as holder,
+        subprocess.Popen(["bash", "-c", "read"], stdin=subprocess.PIPE) as stranger,
+    ):
+        for process in (holder, stranger):
+            (directory / f"fault-{process.pid}").write_text("Chaos/slow-disk\n")
+        assert "Interrupted and ended slow-disk" in run("Chaos/heal").stdout
+        assert (holder.poll(), stranger.poll()) == (-signal.SIGTERM, None)
+
+
+def test_heal_ends_a_released_scripts_partition_through_sudo(user):
+    rule = f'INPUT -m comment --comment "warren +{OWN_OFFSET} {user.cluster} ring;" -j DROP'
+    tools = {"sudo": 'shift; "$@"', "iptables-save": f"echo '-A {rule}'", "iptables-restore": "/bin/cat >changes"}
+    for name, text in tools.items():
+        user.executable.with_name(name).write_text(f"#!/bin/sh\n{text}\n")
+        user.executable.with_name(name).chmod(0o755)
+    assert "Ended the network partition" in user.warren("chaos", "heal")
+    assert f"-D {rule}" in (user.home / "changes").read_text()
+
+
+def give_to_root(*paths):
+    subprocess.run(["chown", "-R", "0:0", *paths], check=True)
+
+
+@needs_root
+@pytest.mark.parametrize("command", ["down", "up", "up --fresh --nodes 1"])
+def test_sudo_returns_a_cluster_that_root_has_created_in_the_users_directory(user, command):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("local", "down")
+    give_to_root(*user.cluster.iterdir())
+    user.sudo("local", *command.split())
+    user.warren("local", "up")
+
+
+@needs_root
+def test_sudo_fills_and_frees_a_disk_that_root_has_created(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.sudo("chaos", "slow-disk", 1, "--prepare")
+    data = user.cluster / "node-1/data"
+    (data / ".ballast").touch()
+    give_to_root(data)
+    assert "Freed the disk space" in user.sudo("chaos", "heal")
+    give_to_root(data)
+    assert "its disk is full" in user.sudo("chaos", "fill-disk", 1, "--for", 0.1)
+
+
+@needs_root
+def test_down_keeps_the_owners_on_a_file_system_that_the_user_has_mounted(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("local", "down")
+    other, data = user.home / "other", user.cluster / "node-1/data"
+    other.mkdir()
+    (other / "file").touch()
+    subprocess.run(["mount", "--bind", other, data], check=True)
+    try:
+        user.sudo("local", "down")
+        assert (other / "file").stat().st_uid == 0
+    finally:
+        subprocess.run(["umount", "--quiet", data], check=False)
+
+
+@needs_root
+def test_root_uses_a_directory_that_its_owner_cannot_reach(directory):
+    directory.parent.chmod(0o700)
+    os.chown(directory, UID, UID)
+    up()
