@@ -269,6 +269,27 @@ def test_a_file_system_that_others_use_is_neither_filled_nor_emptied(user):
 
 
 @needs_root
+def test_a_directory_of_a_file_system_that_is_mounted_out_of_sight_is_not_filled(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("local", "down")
+    with mounted(user.cluster.parent / "host", "-t", "tmpfs", "-o", "size=1m", "none") as host:
+        (host / "volume").mkdir()
+        with mounted(user.cluster / "node-1/data", "--bind", host / "volume"):
+            subprocess.run(["umount", host], check=True)
+            assert "mounted elsewhere too" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 1)
+
+
+@needs_root
+def test_a_mount_that_hides_an_image_does_not_replace_its_data(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("local", "down")
+    user.sudo("chaos", "slow-disk", 1, "--prepare")
+    with mounted(user.cluster / "node-1/data", "-t", "tmpfs", "-o", "size=1m", "none") as data:
+        user.sudo("local", "down")
+        assert (data / "store").exists() and not data.is_mount()
+
+
+@needs_root
 def test_a_disk_fault_ends_when_another_command_takes_the_disk_away(user):
     """The directory below is a tmpfs, so that a failure cannot freeze the machine's disk."""
     user.cluster.mkdir(parents=True)

@@ -46,7 +46,7 @@ package struct OwnDisk {
         try unmount(draftPlace)
         rmdir(draftPlace)
         unlink(draft)
-        try unmount(node.data)
+        while isMounted { try unmount(node.data) }
     }
 
     private func unmount(_ directory: String) throws(LocalFailure) {
@@ -123,6 +123,9 @@ package struct OwnDisk {
         guard hasImage else { return try unmount() }
         let copy = node.directory + "/data.new"
         try thaw()
+        // The user may have mounted something else in its place, which must not be taken for the image's data.
+        try unmount()
+        try mountWhileLocked()
         _ = try removeBallast()
         try Files.remove(copy)
         do {

@@ -2,6 +2,7 @@
 struct MountTable {
     private struct Mount {
         let device: Substring
+        let isWhole: Bool
         let escapedPath: Substring
     }
 
@@ -10,17 +11,18 @@ struct MountTable {
     init() {
         mounts = (Files.text("/proc/self/mountinfo") ?? "").split(separator: "\n").compactMap { line in
             let fields = line.split(separator: " ", maxSplits: 5)
-            return fields.count > 4 ? Mount(device: fields[2], escapedPath: fields[4]) : nil
+            return fields.count > 4 ? Mount(device: fields[2], isWhole: fields[3] == "/", escapedPath: fields[4]) : nil
         }
     }
 
     /// A symbolic link is not a mount point, even if it leads to one.
     func isMountPoint(_ path: String) -> Bool { mount(at: path) != nil }
 
-    /// Whether the file system at this mount point is mounted elsewhere too.
+    /// Whether the file system at this mount point is mounted elsewhere too. A container sees only the directory that
+    /// it was given as a volume, so a mount of one directory counts as well.
     func isShared(_ path: String) -> Bool {
         guard let own = mount(at: path) else { return false }
-        return mounts.contains { $0.device == own.device && $0.escapedPath != own.escapedPath }
+        return !own.isWhole || mounts.contains { $0.device == own.device && $0.escapedPath != own.escapedPath }
     }
 
     private func mount(at path: String) -> Mount? {
