@@ -117,6 +117,15 @@ def test_many_retained_messages_are_cleared_in_several_entries(own_site):
     assert store_of(site)["retained_messages"] == count // 2 and store_of(site)["last_index"] > before + 2
 
 
+def test_retained_messages_of_overlapping_replays_keep_their_order_and_options(site):
+    """Each replay has more than one page, and the first still waits for an acknowledgement when the others begin."""
+    expected = [(f"{name}/{number}", qos) for name, qos in [("a", 1), ("b", 0), ("c", 1)] for number in range(2500)]
+    assert publish_all(site.connect(), [(topic, b"x") for topic, _ in expected], retain=True) == len(expected)
+    reader = site.connect(receive_maximum=100).subscribe("a/#").subscribe("b/#", options=0).subscribe("c/#")
+    assert [(message.topic, message.qos) for message in (reader.take() for _ in expected)] == expected
+    assert reader.is_silent()
+
+
 def test_a_full_store_accepts_a_clean_client_with_a_will(own_site):
     site = own_site()
     await_new_rules(site)

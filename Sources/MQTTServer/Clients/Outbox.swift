@@ -59,8 +59,7 @@ final class Outbox: VolatileBacklog {
     private(set) var sentThrough: UInt64 = 0
     /// The last stored message that is a retained one for a new subscription.
     private var retainedThrough: UInt64 = 0
-    /// The retained messages for a clean session that have not been fetched.
-    private var unfetched = Ring<(message: UInt64, qos: QoS, subscriptionID: UInt32)>()
+    private var unfetched = UnfetchedRetained()
     private var isFetching = false
     private var awaitsTurn = false
     private var awaitsBackend = false
@@ -79,7 +78,7 @@ final class Outbox: VolatileBacklog {
 
     func end() {
         while let delivery = waiting.popFirst() ?? held.popFirst() { count(delivery, -1) }
-        (waiting, held, unfetched, output.backlog) = (Ring(), Ring(), Ring(), nil)
+        (waiting, held, unfetched, output.backlog) = (Ring(), Ring(), UnfetchedRetained(), nil)
     }
 
     // MARK: Arriving messages
@@ -196,10 +195,7 @@ final class Outbox: VolatileBacklog {
     /// - Parameter page: the messages of the first matches.
     func replay(_ matches: [RetainedMatch], _ page: MessagePage, for subscriptions: [MQTTSubscription]) {
         let isFirst = unfetched.isEmpty && waiting.isEmpty
-        for match in matches where match.filter < subscriptions.count {
-            let subscription = subscriptions[match.filter]
-            unfetched.append((match.message, subscription.options.qos, subscription.identifier))
-        }
+        unfetched.append(matches, for: subscriptions)
         if isFirst { take(page) }
     }
 
@@ -211,14 +207,13 @@ final class Outbox: VolatileBacklog {
             header.add(subscriptionID: wanted.subscriptionID)
             enqueue(Delivery(message: fetched.content, header: header, age: fetched.age, arrival: host.broker.now))
         }
-        if unfetched.isEmpty { unfetched.removeAll() }
     }
 
     private func fetchRetained() {
         isFetching = true
-        host.store.ask(.messages((0..<min(unfetched.count, 2_048)).map { unfetched[$0].message })) { [self] answer in
+        host.store.ask(.messages(unfetched.messages(atMost: 2_048))) { [self] answer in
             isFetching = false
-            if case .messages(let page) = answer { take(page) } else { unfetched.removeAll() }
+            if case .messages(let page) = answer { take(page) } else { unfetched = UnfetchedRetained() }
             drain()
         }
     }
