@@ -27,8 +27,8 @@ package struct StoreRules: Hashable, Sendable {
     var reserve: Int { capacity / 12 }
     /// How far beyond its capacity the store takes new sessions and subscriptions.
     var sessionReserve: Int { isSecond ? reserve / 2 : 0 }
-    /// How far beyond its capacity published wills may fill the store before it accepts no further ones.
-    var willReserve: Int { reserve + sessionReserve }
+    /// The space that published wills may take in a full store before it accepts no further ones.
+    var willReserve: Int { reserve }
     /// The space for wills and clean sessions that nothing else can use.
     var connectionShare: Int { isSecond ? capacity / 8 : 0 }
 

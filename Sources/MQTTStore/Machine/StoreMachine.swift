@@ -213,7 +213,8 @@ package struct StoreMachine: Sendable {
         if isReturning && request.will == nil { return true }
         if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionShare {
             // A published will leaves that share, but stays in the store for as long as its queue is unavailable.
-            return room > -rules.willReserve
+            let published = pendingWills.count * (8 + StoredMessage.snapshotSize + PendingWills.snapshotSize)
+            if published < rules.willReserve { return true }
         }
         return room > -(isReturning ? rules.reserve : rules.sessionReserve)
     }
