@@ -212,8 +212,15 @@ final class Outbox: VolatileBacklog {
     private func fetchRetained() {
         isFetching = true
         host.store.ask(.messages(unfetched.messages(atMost: 2_048))) { [self] answer in
-            isFetching = false
             if case .messages(let page) = answer { take(page) } else { unfetched = UnfetchedRetained() }
+            // A store on this event loop answers at once, so page would follow page without a poll of the sockets.
+            isFetching = !unfetched.isEmpty
+            if isFetching {
+                host.router.turns.wait { [self] in
+                    isFetching = false
+                    drain()
+                }
+            }
             drain()
         }
     }
