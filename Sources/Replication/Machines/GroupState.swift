@@ -1,21 +1,21 @@
 package import Primitives
 package import Topology
 
-/// The state machine of a group: all that a shard has to know of it to replicate it, keep its log short and recover it.
+/// The replicated state machine of a group, as a shard needs it for replication, log compaction and recovery.
 ///
-/// The same entries must give the same state on every replica, and `apply` must take any bytes. It is a value: large
-/// ones are encoded on another thread, from a copy.
+/// The same entries must produce the same state on every replica, and `apply` must tolerate arbitrary bytes. The type
+/// must have value semantics, because a large state is copied and encoded on another thread.
 package protocol GroupState: Sendable {
-    /// What follows from an entry besides the state.
+    /// A side effect of applying an entry.
     associatedtype Effect
 
     /// The state of a group that was just created.
     static var initial: Self { get }
-    /// Commands that do nothing but bring the time.
+    /// A no-op proposal whose entry only advances the state machine's time.
     static var tick: Proposal { get }
     init(snapshot: Bytes) throws(DecodingFailure)
 
-    /// Applies a committed entry. All come, in order, those without commands too.
+    /// Applies a committed entry. It is called for every entry in order, including entries without commands.
     mutating func apply(_ entry: Entry, into effects: inout [Effect])
     func encodeSnapshot(into writer: inout ByteWriter)
 
@@ -23,13 +23,13 @@ package protocol GroupState: Sendable {
     var appliedIndex: LogIndex { get }
     /// About how many bytes `encodeSnapshot` writes.
     var approximateSnapshotSize: Int { get }
-    /// The entries up to `appliedIndex` that the state refers to: they stay, and are sent with its snapshots.
+    /// The entries up to `appliedIndex` that the state refers to. They survive compaction and are sent with snapshots.
     var liveIndices: [ClosedRange<LogIndex>] { get }
-    /// The timestamp of the last entry, as far as the state keeps it.
+    /// The timestamp of the last entry; zero if the state does not track time.
     var time: WallTime { get }
-    /// When it needs an entry, should none come by itself; the leader proposes `tick` then.
+    /// When the state next has time-based work. The leader proposes `tick` then, unless another entry triggers it.
     var nextTimeout: WallTime? { get }
-    /// False when it has met what only a newer release understands, which a snapshot would lose.
+    /// False after applying data that only a newer release understands. A snapshot would lose that data.
     var isUnderstood: Bool { get }
 }
 
@@ -40,7 +40,7 @@ extension GroupState {
     package var nextTimeout: WallTime? { nil }
     package var isUnderstood: Bool { true }
 
-    /// The canonical bytes as an LZ4 frame; nil when they are more than a snapshot may have.
+    /// Returns the canonical encoding as an LZ4 frame; nil if the encoding exceeds `SnapshotLimits.size`.
     func compressed() -> Bytes? {
         var writer = ByteWriter()
         encodeSnapshot(into: &writer)
@@ -48,7 +48,7 @@ extension GroupState {
         return LZ4Frame.compress(writer.take())
     }
 
-    /// The state of a snapshot, from this disk or another node's, that must be one at `index`.
+    /// Decodes a local or received snapshot. Throws if it is malformed or its applied index is not `index`.
     init(decompressing compressed: Bytes, at index: LogIndex) throws {
         try self.init(snapshot: LZ4Frame.decompress(compressed, limit: SnapshotLimits.size))
         guard appliedIndex == index else { throw DecodingFailure.invalid("snapshot index") }
@@ -56,9 +56,9 @@ extension GroupState {
 }
 
 enum SnapshotLimits {
-    /// Most bytes of a state, before compression.
+    /// The maximum size of an encoded state in bytes, before compression.
     static let size = 256 << 20
-    /// The same, compressed: LZ4 makes what cannot be compressed a little longer.
+    /// The maximum size after compression. LZ4 slightly expands incompressible data.
     static let compressedSize = size + size / 200
 }
 

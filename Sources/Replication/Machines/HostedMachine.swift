@@ -41,8 +41,8 @@ package protocol HostedMachine: AnyObject {
     func startServing()
     /// The replica no longer leads.
     func didStepDown()
-    /// Whether the members that have left in a revision may delete their replicas, whose files the log cannot replace.
-    /// After false, the machine calls `ReplicaHandle.reviewMembers` once they may.
+    /// Whether the members removed in `revision` may delete their replicas, whose files cannot be rebuilt from the log.
+    /// If the machine returns false, it calls `ReplicaHandle.reviewMembers` once they may.
     func canReleaseLeavingMembers(revision: UInt64) -> Bool
     /// The state of another node has changed. Called on the leader only.
     func peerChanged(_ peer: NodeID, _ change: PeerChange)
@@ -71,7 +71,7 @@ package protocol HostedMachine: AnyObject {
 
 /// A change in the state of another node.
 package enum PeerChange: Sendable {
-    /// The node is heard again, or has a new data connection.
+    /// The node's heartbeats have resumed, or it has a new data connection.
     case returned
     /// The data connection is closed, and messages in flight are lost.
     case linkLost

@@ -2,7 +2,7 @@ package import Primitives
 import Raft
 package import Topology
 
-/// What a `MachineService` may use of its shard. It is valid as long as the shard exists.
+/// A `MachineService`'s interface to its shard. It is valid as long as the shard exists.
 package final class MachineHost {
     private unowned let shard: Shard
     package let node: NodeID
@@ -35,7 +35,7 @@ package final class MachineHost {
 
     // MARK: Groups
 
-    /// Returns the lowest group with a replica on this node that is not below `group`.
+    /// Returns the lowest group ID at or above `group` that has a replica on this shard.
     package func firstGroup(from group: GroupID) -> GroupID? {
         let place = shard.place(of: group)
         return place < shard.groups.count ? shard.groups[place] : nil
@@ -59,7 +59,7 @@ package final class MachineHost {
     /// See `Shard.progress(of:)`.
     package func progress(of group: GroupID) -> GroupProgress? { shard.progress(of: group) }
 
-    /// The other members of a group that has a replica on this node.
+    /// The other members of a group; empty if this shard has no replica of it.
     package func peers(in group: GroupID) -> [NodeID] { shard.replicas[group]?.peers ?? [] }
 
     /// Writes a line about a group to the node's log.
@@ -72,18 +72,18 @@ package final class MachineHost {
     /// The other nodes of the cluster, ascending.
     package var peerNodes: [NodeID] { shard.peerNodes }
 
-    /// Whether a node's heartbeats are heard; true for this node.
+    /// Whether the failure detector considers a node up; true for this node.
     package func isUp(_ other: NodeID) -> Bool { shard.isUp(other) }
 
     /// Whether the link to a peer has more data than it can take.
     package func isBackedUp(_ peer: NodeID) -> Bool { shard.peers[peer]?.isBackedUp ?? false }
 
-    /// The incarnation of a node that was heard last.
+    /// The last known incarnation of a node.
     package func incarnation(of other: NodeID) -> Incarnation? {
         other == node ? shard.incarnation : shard.peers[other]?.incarnation
     }
 
-    /// When a peer was lost; nil while it is heard.
+    /// When a peer became unreachable; nil while it is up.
     package func downSince(_ peer: NodeID) -> Instant? { shard.peers[peer].flatMap { $0.isUp ? nil : $0.lostAt } }
 
     /// Whether the process of a peer has certainly ended.

@@ -8,7 +8,7 @@ package protocol MachineService: AnyObject {
     static var kind: GroupKind { get }
     static var stateType: any GroupState.Type { get }
 
-    /// The shard has not restored its replicas yet.
+    /// Called before the shard restores its replicas.
     init(host: MachineHost)
 
     /// Creates the machine of a replica. It starts with the initial state; the shard calls `restore` next.

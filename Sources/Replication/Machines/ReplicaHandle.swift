@@ -2,7 +2,7 @@ package import LogStore
 package import Primitives
 import Raft
 
-/// What a `HostedMachine` may use of its replica. It is valid until `HostedMachine.willBeRemoved` returns.
+/// A `HostedMachine`'s interface to its replica. It is valid until `HostedMachine.willBeRemoved` returns.
 package final class ReplicaHandle {
     private unowned let shard: Shard
     private unowned let replica: Replica
@@ -33,7 +33,7 @@ package final class ReplicaHandle {
     /// Whether commands have been proposed or appended that are not applied yet.
     package var hasUnapplied: Bool { replica.hasPending || replica.applied < replica.raft.lastIndex }
 
-    /// The time that an entry would get now.
+    /// The timestamp that an entry would get now.
     package var time: WallTime { shard.clock.time(of: replica, now: shard.now) }
 
     /// Stops or continues applying committed entries, so that a machine with files of its own can bound its backlog.
@@ -48,13 +48,13 @@ package final class ReplicaHandle {
     /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.
     package func propose(_ proposal: Proposal) { shard.submit(proposal, to: replica) }
 
-    /// Has the shard call `answerRead` and `flush` at the end of this tick.
+    /// Asks the shard to call `answerRead` and `flush` at the end of this tick.
     package func setNeedsFlush() { shard.enqueue(replica) }
 
     /// Tells the nodes without a replica that this node leads the group.
     package func announceLeadership() { shard.leaders.announce(replica) }
 
-    /// Continues a change of the members that has waited for the machine.
+    /// Resumes a membership change that was waiting for the machine.
     package func reviewMembers() { shard.membership.review(replica) }
 
     /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
@@ -89,11 +89,11 @@ package final class ReplicaHandle {
     /// Where a durable entry is stored.
     package func location(of index: LogIndex) -> EntryLocation? { replica.locations[index] }
 
-    /// Reads entries from disk, and returns the number under which `entriesRead` delivers them.
+    /// Starts reading entries from disk, and returns the request ID that `entriesRead` will be called with.
     package func read(_ locations: [EntryLocation]) -> UInt64 {
         shard.entryLoader.request(locations, of: group, for: .machine)
     }
 
-    /// Has an entry that could not be read fetched from another member.
+    /// Reports an unreadable entry, so that the shard fetches it from another member.
     package func reportDamage(at location: EntryLocation) { shard.repair.noteDamage(replica, location) }
 }

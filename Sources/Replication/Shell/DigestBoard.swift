@@ -1,7 +1,7 @@
 import Primitives
 import Synchronization
 
-/// The digests that heartbeats carry: written by the loop, read by the heartbeat thread.
+/// The leadership digests that heartbeats carry. The main loop writes them, and the heartbeat thread reads them.
 final class DigestBoard: Sendable {
     private let digests: Mutex<[NodeID: UInt64]>
 

@@ -2,15 +2,15 @@ package import LogStore
 package import PeerLink
 package import Primitives
 
-/// How far the data directories of other nodes had come, in the file `known-stores` of this one's: when all nodes start
-/// anew, nothing else says that one of the directories is an older copy. A line for each: its identity as two numbers,
-/// the number of a start, and the last durable frame of its log.
+/// The file `known-stores`, which holds the last known log position of each peer's data directory. After all nodes
+/// restart, it may be the only evidence that a directory was rolled back. Each line has a directory's ID as two
+/// numbers, an incarnation, and the last durable frame of its log.
 package enum KnownStores {
     private static let fileName = "known-stores"
     private static let sizeLimit = 1 << 16
     static let interval = Interval.seconds(5)
 
-    /// Nothing where there is no such file, or none that can be read: then what the others say has to do.
+    /// Returns no positions if the file is missing or unreadable. The node then relies on what its peers report.
     package static func read(from disk: FileDisk) -> [StoreID: ProcessFrame] {
         var stores: [StoreID: ProcessFrame] = [:]
         guard let text = try? disk.text(of: fileName, limit: sizeLimit) else { return stores }
@@ -27,7 +27,7 @@ package enum KnownStores {
         if try disk.list().contains(fileName) { try disk.remove(fileName) }
     }
 
-    /// All or nothing. A power failure may bring back the one before, which is a few seconds older.
+    /// Replaces the file atomically. A power failure may restore the previous version, which is a few seconds older.
     package static func write(_ stores: [StoreID: ProcessFrame], to disk: FileDisk) throws(DiskFailure) {
         let lines = stores.sorted { $0.key < $1.key }.map { store, last in
             "\(store.high) \(store.low) \(last.incarnation.rawValue) \(last.frame)\n"

@@ -4,7 +4,7 @@ import NIOCore
 import Primitives
 import Synchronization
 
-/// Passes the news of the log writer's thread to the shards that they concern.
+/// Forwards completions and other callbacks from the log writer's thread to the shards that they concern.
 final class LogInbox: Sendable {
     private let eventLoop: any EventLoop
     private let waiting = Mutex<[LogCompletion]>([])
@@ -38,7 +38,7 @@ final class LogInbox: Sendable {
 
     func asked(_ locations: [EntryLocation], answer: @escaping @Sendable ([Bool]) -> Void) {
         onNode { node in
-            // The records that made an entry dead go ahead of the answer.
+            // The records that made an entry obsolete must be submitted before the answer.
             node.flush()
             node.shard.workers.isLive(locations, answer: answer)
             if !node.workers.isEmpty { node.setNeedsFlush() }

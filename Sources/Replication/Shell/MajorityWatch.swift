@@ -1,10 +1,9 @@
 package import Primitives
 
-/// Notices when groups of this node stay without a leader: mostly because too few of their nodes can be reached, as
-/// elections are over much sooner.
+/// Detects when this node has leaderless groups for much longer than an election takes, usually for lack of a quorum.
 package struct MajorityWatch {
     package enum Verdict: Hashable {
-        /// So many groups cannot do anything.
+        /// The given number of groups have no leader and are unavailable.
         case lost(Int)
         case regained
     }
@@ -16,8 +15,7 @@ package struct MajorityWatch {
 
     package init() {}
 
-    /// - Parameter leaderless: groups without a leader.
-    /// - Returns: what operators have to know now.
+    /// Returns the change to report to the operator, if any, given the current number of leaderless groups.
     package mutating func look(leaderless: Int, at now: Instant) -> Verdict? {
         guard leaderless > 0 else {
             defer { self = MajorityWatch() }

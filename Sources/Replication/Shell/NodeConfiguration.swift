@@ -2,7 +2,7 @@ package import LogStore
 package import PeerLink
 package import Primitives
 
-/// What a node needs to know to replicate.
+/// The settings of a `ReplicationNode`.
 package struct NodeConfiguration: Sendable {
     /// The configured number of this node.
     package var node: NodeID
@@ -14,23 +14,22 @@ package struct NodeConfiguration: Sendable {
     package var bindPort: UInt16?
     /// The other nodes.
     package var peers: [PeerEndpoint]
-    /// What peers prove to each other: the first is used, all are accepted.
+    /// The shared secrets that authenticate peers. The node uses the first and accepts any of them.
     package var secrets: [PeerSecret]
-    /// Others may have joined a node that has no `peers`: on an empty store it listens for them before it founds a
-    /// cluster of its own.
+    /// Whether other nodes may have joined this one although it has no `peers`. If its data directory is empty, the
+    /// node then waits for them to connect before it bootstraps a new cluster.
     package var mayHaveJoiners = false
-    /// For what the nodes send to each other; nil for plain text.
+    /// The encryption of peer connections; nil for plain text.
     package var encryption: PeerEncryption?
-    /// Timing and bounds of the replicas.
+    /// Timeouts and limits of the replicas.
     package var shard = ShardConfiguration()
     /// Segments and pacing of the node log.
     package var log = LogConfiguration()
-    /// How cold segments of the node log are read in the background.
+    /// Background verification of the node log's cold segments.
     package var scrub = ScrubConfiguration()
-    /// Heartbeats and suspicion.
+    /// Heartbeats and failure detection.
     package var liveness = LivenessConfiguration()
 
-    /// The rest has defaults.
     package init(
         node: NodeID, directory: String, listen: PeerAddress, peers: [PeerEndpoint], secrets: [PeerSecret]
     ) {

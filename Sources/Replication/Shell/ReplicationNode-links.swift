@@ -5,9 +5,9 @@ package import Primitives
 import Topology
 
 extension ReplicationNode: PeerLinksDelegate {
-    /// A data directory that was replaced, or whose node was taken out of the cluster, does not come back. One that the
-    /// cluster does not know may be that of a node that lost its own: it is let in, and counts for nothing before it is
-    /// taken in. A release that the cluster has left behind would not understand what it is sent.
+    /// Returns why a peer is refused; nil if it may connect. Replaced directories and those of removed nodes are
+    /// refused, as are releases below the cluster's feature level, which could not decode its messages. An unknown
+    /// directory may replace a lost one, so it may connect, but counts towards no quorum until the metadata admits it.
     package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? {
         let node = peer.identity.node
         if let reason = retirement(of: peer.identity.store, node) { return PeerRefusal(.retired, reason) }
@@ -17,7 +17,7 @@ extension ReplicationNode: PeerLinksDelegate {
                 "node \(node.rawValue) runs an older release than the rest of the cluster: start it with the "
                     + "newer release")
         }
-        // The workers have to hear of a peer that is overruled.
+        // The verdict may invalidate the peer's earlier acknowledgements, and the workers must be told.
         setNeedsFlush()
         hearFrames(of: peer.identity)
         let level = FeatureLevel(bits: peer.features)
@@ -38,7 +38,7 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// What heartbeats have said of a data directory counts up to this moment.
+    /// Gives the rollback detector the latest log positions that heartbeats have reported for a data directory.
     private func hearFrames(of peer: PeerIdentity) {
         for heard in links?.frames(of: peer.store) ?? [] {
             var process = peer
@@ -47,18 +47,18 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// The same of all that are linked.
+    /// Calls `hearFrames(of:)` for every connected peer.
     func hearFrames() {
         for peer in shard.peerNodes {
             if let identity = links?.linkedPeer(peer) { hearFrames(of: identity) }
         }
     }
 
-    /// Why a data directory does not count any more; nil for one that may.
+    /// Returns why a retired data directory is refused; nil if the directory may connect.
     private func retirement(of store: StoreID, _ node: NodeID) -> String? {
         guard shard.stores.isRetired(store, of: node) else { return nil }
         guard let current = shard.topology.store(of: node) else {
-            // It hands over what it still has to do with the metadata.
+            // A removed node may connect as long as it is still a member of the metadata group.
             if shard.votesOnMetadata(node) { return nil }
             return
                 "node \(node.rawValue) was removed from the cluster. To add it again, delete its data "
@@ -74,8 +74,8 @@ extension ReplicationNode: PeerLinksDelegate {
             + "this directory has ID \(store). Start the node with that directory or with an empty one"
     }
 
-    /// Who is in the cluster may talk to a node that does not know all of it yet. A node from outside is taken into the
-    /// metadata first, and is a peer then.
+    /// Decides whether an unknown node may connect. A cluster member may, because this node's member list can be
+    /// incomplete. A node from outside the cluster must first be added to the metadata.
     package func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool {
         let node = stranger.identity.node
         if let cluster = stranger.cluster, cluster == clusterID || formation != nil {
@@ -86,8 +86,8 @@ extension ReplicationNode: PeerLinksDelegate {
         return false
     }
 
-    /// A peer that talks and that the metadata do not know: it is in the configuration, or was told of the cluster by a
-    /// node that was behind.
+    /// Proposes to admit connected peers that are missing from the metadata. Such a peer is listed in the
+    /// configuration, or learned of the cluster from a node with stale metadata.
     func applyForUnknownPeers() {
         guard formation == nil else { return }
         for peer in shard.peerNodes where shard.clusterStore(of: peer) == nil {
@@ -97,7 +97,7 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// Has the metadata take a node in.
+    /// Proposes to add a node to the metadata, at most once per `applicationInterval`.
     private func apply(for peer: PeerIdentity, at address: PeerAddress) {
         let node = peer.node
         guard shard.topologyLeader != nil else { return }
@@ -128,7 +128,7 @@ extension ReplicationNode: PeerLinksDelegate {
                     + "with that release")
             return
         }
-        // One that came back with its older release while the others left that behind.
+        // Disconnect peers that restarted with an older release while the cluster raised its feature level.
         for peer in shard.peerNodes {
             guard let features = links?.features(of: peer) else { continue }
             if FeatureLevel(bits: features) < shard.topology.featureLevel { links?.reset(peer, .closed) }
@@ -160,12 +160,12 @@ extension ReplicationNode: PeerLinksDelegate {
     /// The node's name in the cluster's metadata.
     package func name(of node: NodeID) -> String? { shard.topology.node(node)?.name }
 
-    /// A peer refuses this node.
+    /// Handles a peer's refusal of this node.
     package func notAdmitted(_ refusal: PeerRefusal) {
         if refusal.code == .wentBack { return setAside(refusal.text) }
         if refusal.code == .older { return holdBack(refusal.text) }
-        // A member that some stranger refuses goes on; a node that is no member yet has nothing to go on with, and one
-        // on a directory that was replaced must not.
+        // A cluster member keeps running when it is refused. A node that has not joined yet cannot continue, and a node
+        // whose data directory is retired must not.
         guard formation != nil || refusal.code == .retired else {
             logger.error("a peer refused this node: \(refusal.text)")
             return
@@ -173,8 +173,8 @@ extension ReplicationNode: PeerLinksDelegate {
         delegate?.failed(refusal.text)
     }
 
-    /// What this data directory has acknowledged is not all in it, and others that are like it may be a majority with
-    /// it: they must not go on by themselves.
+    /// Stops this node from voting because its data directory lacks acknowledged writes. Otherwise it could form a
+    /// majority with other rolled-back nodes.
     private func holdBack(_ reason: String) {
         guard !shard.rollbacks.isHeldBack else { return }
         logger.error("this node will not vote until this is resolved: \(reason)")
@@ -182,8 +182,8 @@ extension ReplicationNode: PeerLinksDelegate {
         setNeedsFlush()
     }
 
-    /// What this data directory has acknowledged is not all in it: it counts for nothing any more. It is kept, as it
-    /// may hold what is nowhere else, and the node starts on an empty one.
+    /// Restarts the node with an empty data directory, because the current one was rolled back or has diverged. The old
+    /// contents are kept, since they may include data that no other node has.
     private func setAside(_ reason: String) {
         restart("\(reason): the directory's contents are set aside, and the node copies all data from the other nodes")
         {
@@ -192,8 +192,8 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// The others know a later start of this node than this one: its clock was behind when the directory was made, or
-    /// another directory had the node's place while this one was away.
+    /// Restarts the node with a higher incarnation, because the peers know a later one than the current one. Either the
+    /// clock was behind when the data directory was created, or the node has used another directory in the meantime.
     package func outrun(by known: Incarnation) {
         restart("the peers have seen a later start of this node, so its clock is or was behind") {
             order, disk throws(DiskFailure) in
@@ -207,7 +207,7 @@ extension ReplicationNode: PeerLinksDelegate {
         event.log(to: logger, of: shard)
         leaderships.take(event, at: .now)
         switch event {
-        // It is told at the next handshake: to end, or that it gets everything anew.
+        // The next handshake tells the peer to shut down, or to copy all data from the other nodes.
         case .foreignStore(let node, _), .wentBack(let node, _): links?.reset(node, .closed)
         case .outrun(let known): outrun(by: known)
         case .copyVerified: renewStamp()
@@ -217,7 +217,7 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// The data connection to a peer stands; `bootstrap` says what its store knows.
+    /// Handles a new data connection to a peer. `bootstrap` is the peer's encoded `StoreReport`.
     package func linkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
         if formation != nil {
             do throws(DecodingFailure) {
@@ -237,7 +237,7 @@ extension ReplicationNode: PeerLinksDelegate {
         setNeedsFlush()
     }
 
-    /// The data connection to a peer is gone.
+    /// Handles the loss of the data connection to a peer.
     package func linkDown(_ node: NodeID, reason: LinkDownReason) {
         formation?.forget(node)
         if let process = shard.histories.process(on: node) { hearFrames(of: process) }
@@ -247,20 +247,20 @@ extension ReplicationNode: PeerLinksDelegate {
         setNeedsFlush()
     }
 
-    /// A payload of a peer.
+    /// Passes a peer's payload to the shard, and resets the peer link if the shard rejects it.
     package func received(_ payload: Bytes, from node: NodeID) {
         if !shard.receive(payload, from: node, now: .now) { links?.reset(node) }
         setNeedsFlush()
     }
 
-    /// A link that had too much to send can take more.
+    /// Resumes sending on a peer link that was backed up.
     package func linkDrained(_ node: NodeID) {
         shard.setBackedUp(node, false, now: .now)
         delegate?.observe(.linkDrained(node))
         setNeedsFlush()
     }
 
-    /// Nodes are heard, suspected, or this one stood still.
+    /// Handles the failure detector's verdicts: a peer is up, a peer is suspected, or this node has stalled.
     package func livenessChanged(_ verdicts: [LivenessVerdict]) {
         for verdict in verdicts {
             switch verdict {
@@ -286,7 +286,7 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// Lets the heartbeat thread have the digests of this moment.
+    /// Publishes the leadership digests to the heartbeat thread if they have changed.
     func publishDigests() {
         guard shard.leaders.takeDigestChange() else { return }
         var digests: [NodeID: UInt64] = [:]
@@ -294,7 +294,7 @@ extension ReplicationNode: PeerLinksDelegate {
         self.digests.publish(digests)
     }
 
-    /// Compares what the peers' heartbeats say they lead with what is believed here.
+    /// Processes each peer's last heartbeat: its log position, wall clock, leadership digest and failure timeout.
     func receiveDigests() {
         for peer in shard.peerNodes {
             let linked = links?.linkedPeer(peer)

@@ -11,15 +11,15 @@ import Topology
 package enum NodeStartFailure: Error, CustomStringConvertible {
     case store(directory: String, LogStoreFailure)
     case peers(String)
-    /// The store held records, but not the one that names the cluster's members. What is missing never means that it
-    /// never was: such a node may not found a cluster.
+    /// The data directory has been used, but lacks the record of the cluster's members. The record may have been lost,
+    /// so the node must not bootstrap a new cluster.
     case clusterUnknown(directory: String)
-    /// The data directory is another node's: the numbers of the configuration are the nodes' identity.
+    /// The data directory belongs to another node. Nodes are identified by their configured numbers.
     case otherNode(directory: String, owner: NodeID, configured: NodeID)
     /// The data directory holds a group whose state machine this release does not have.
     case unknownKind(directory: String, UnknownGroupKind)
 
-    /// For the operator.
+    /// The error message for the operator.
     package var description: String {
         switch self {
         case .store(let directory, let failure): "cannot use the data directory \(directory): \(failure)"
@@ -37,15 +37,13 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
     }
 }
 
-/// What opening a store took.
+/// The timing and the result of opening a data directory.
 package struct StoreOpening: Sendable {
-    /// When it began.
     package let startedAt: WallTime
-    /// How long it took.
     package let duration: Interval
-    /// The number of this start.
+    /// The incarnation of this process.
     package let incarnation: Incarnation
-    /// What was read and met.
+    /// What log recovery read, and the damage that it found.
     package let report: RecoveryReport
 
     package init(startedAt: WallTime, duration: Interval, incarnation: Incarnation, report: RecoveryReport) {
@@ -56,21 +54,21 @@ package struct StoreOpening: Sendable {
     }
 }
 
-/// What was read from the data directory, on its way to the node's loop.
+/// The state recovered from the data directory, to be passed to the node's event loop.
 package struct OpenedStore: Sendable {
     let configuration: NodeConfiguration
     let log: NodeLog<FileDisk>
     let recovered: RecoveredStore
     let opening: StoreOpening
-    /// What the others are told that was found; nil for a copy that an operator has accepted as it is.
+    /// The log position found at startup, which is reported to peers; nil if an operator has accepted an older copy.
     let found: StoreMark?
-    /// How far the directories of other nodes had come, as far as an earlier start knew.
+    /// The log positions of the peers' data directories, as saved by an earlier run.
     let knownStores: [StoreID: ProcessFrame]
     /// The directory is a file-level copy; see `DirectoryStamp`.
     let isCopy: Bool
 
-    /// Opens the data directory and recovers the log; `logger` is told how far it has come, each second, and what it
-    /// found. Blocks; not for an event loop.
+    /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
+    /// blocks, so it must not run on an event loop.
     ///
     /// - Throws: `NodeStartFailure.store`.
     package init(configuration: NodeConfiguration, logger: Logger) throws(NodeStartFailure) {
@@ -84,7 +82,7 @@ package struct OpenedStore: Sendable {
             do throws(DiskFailure) {
                 disk = try FileDisk(path: configuration.directory)
                 order = try NextStart(on: disk)
-                // What the abandoned data knew of other nodes must not be held against them.
+                // Log positions saved with the abandoned data must not make peers appear rolled back.
                 if order.setAside != nil { try KnownStores.remove(from: disk) }
             } catch {
                 throw .disk(error)
@@ -109,7 +107,7 @@ package struct OpenedStore: Sendable {
             found =
                 order.acceptsOlderCopy
                 ? nil : StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
-            // Until the metadata know of this start, the next one has to say it, too.
+            // Keep the operator's acceptance for the next start, until the metadata has recorded this one.
             var left = NextStart()
             left.acceptsOlderCopy = order.acceptsOlderCopy
             do throws(DiskFailure) { try left.write(to: disk) } catch { throw .disk(error) }
@@ -127,12 +125,12 @@ package struct OpenedStore: Sendable {
             "data directory opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
     }
 
-    /// Incarnations of a node grow from one data directory to the next, as those of one directory do, and none is used
-    /// twice. An empty directory has nothing to count on from, and one that was put back to an older copy has too
-    /// little. So each start takes the seconds of the clock, or the next number where that is higher.
+    /// Returns the minimum incarnation for this start: the wall clock in seconds. A node's incarnations must increase
+    /// strictly, even across data directories, but an empty directory has no counter and a rolled-back one has a stale
+    /// counter. Each start therefore uses the clock or the next counter value, whichever is higher.
     private static func firstIncarnation(_ now: WallTime) -> Incarnation {
         let seconds = now.milliseconds / 1_000
-        // What a clock says that is decades ahead would leave no room for later starts.
+        // Ignore a clock that is decades ahead, because it would leave no incarnations for later starts.
         return Incarnation(seconds < UInt64(clockLimit) ? UInt32(max(1, seconds)) : 1)
     }
 
@@ -157,7 +155,7 @@ package struct OpenedStore: Sendable {
 }
 
 extension ReplicationNode {
-    /// Puts a node together. Called on the event loop; `start` sets it going.
+    /// Creates a node, which is inactive until `start`. Must be called on the event loop.
     ///
     /// - Parameters:
     ///   - services: the kinds of state machines that the node can host.
@@ -185,10 +183,10 @@ extension ReplicationNode {
         if store.isCopy { shard.histories.startsOnUnverifiedCopy() }
     }
 
-    /// Listens for peers, dials them and begins to take part.
+    /// Listens for peers, connects to them and starts replication.
     ///
-    /// - Throws: `NodeStartFailure.peers` when the peer address cannot be listened on, `.clusterUnknown` when the store
-    ///   is damaged where it names the cluster.
+    /// - Throws: `NodeStartFailure.peers` if the node cannot listen on the peer address; `.clusterUnknown`,
+    ///   `.otherNode` or `.unknownKind` if it cannot use the data directory.
     package func start() throws(NodeStartFailure) {
         guard !isLost else { throw .clusterUnknown(directory: configuration.directory) }
         if let owner = shard.stores.ownerOfLocalStore, owner != configuration.node {
@@ -234,7 +232,7 @@ extension ReplicationNode {
         flush()
     }
 
-    /// What recovery met that the operator should know.
+    /// Logs the damage, data loss and voting restrictions that recovery found.
     private func reportDamage() {
         let recovery = opening.report
         let directory: Logger.MetadataValue = "\(configuration.directory)"
@@ -274,7 +272,7 @@ extension ReplicationNode {
             """, metadata: ["directory": directory])
     }
 
-    /// All nodes compute it from the members that founded the cluster, so it needs no agreement of its own.
+    /// Every node derives the ID from the cluster's initial members, so it needs no separate consensus.
     var clusterID: ClusterID? {
         let members = shard.founders
         guard !members.isEmpty else { return nil }
@@ -287,7 +285,7 @@ extension ReplicationNode {
         return ClusterID(high: high.next(), low: low.next())
     }
 
-    /// How long members take to find a node that does not know of them: some of their pauses between dials.
+    /// How long to wait for existing members to connect before bootstrapping. It spans several reconnect attempts.
     private static let joinersPatience = Interval.seconds(2)
 
     func act(on decision: Formation.Decision) {
@@ -316,7 +314,7 @@ extension ReplicationNode {
         shard.found(members: founders, now: .now)
         links?.bootstrap = StoreReport(members: founders).encoded()
         links?.cluster = clusterID
-        // Who was told that this store is empty is told anew.
+        // Reconnect to the peers that were told that this store is empty, so that they get the new report.
         let unsafe = UncheckedReference(self)
         eventLoop.execute { for peer in waiting { unsafe.value.links?.reset(peer, .closed) } }
         setNeedsFlush()

@@ -5,13 +5,13 @@ import PeerLink
 import Primitives
 
 extension ReplicationNode {
-    /// How long leaderships may take to find successors before the node stops without.
+    /// How long a stopping node waits for its leadership transfers.
     private static let handOverLimit = Interval.seconds(2)
     private static let handOverStep = TimeAmount.milliseconds(5)
-    /// A leadership that is still here is offered again after this: its successor may have gone, or not been there yet.
+    /// The retry interval for leadership transfers, whose target may have gone down or not been available yet.
     private static let handOverRepeat = Interval.milliseconds(250)
 
-    /// Hands every leadership over; done when this node leads nothing, after two seconds, or at `revive`.
+    /// Transfers all leaderships. Completes when this node leads no group, after two seconds, or on `revive`.
     package func handOver() -> EventLoopFuture<Void> {
         let promise = eventLoop.makePromise(of: Void.self)
         let began = Instant.now
@@ -41,30 +41,30 @@ extension ReplicationNode {
         }
     }
 
-    /// Takes leaderships again after `handOver`, or in the middle of it.
+    /// Lets the node lead groups again, during or after `handOver`.
     package func revive() {
         shard.balancer.revive(now: .now)
         setNeedsFlush()
     }
 
-    /// Asks the others for the leaderships that this node should have; they come back as after a restart.
+    /// Asks the peers to transfer back the groups that this node should lead, as they do after it restarts.
     package func reclaimLeaderships() {
         shard.balancer.reclaimLeaderships(now: .now)
         setNeedsFlush()
     }
 
-    /// Closes the links; then `closeStore` may be called.
+    /// Stops the timers and workers and closes the peer links. `storeCloser` may be run once this has completed.
     package func stop() -> EventLoopFuture<Void> {
         flush()
         stopTimers()
         for line in leaderships.takeAll() { line.log(to: logger, of: shard, at: .now) }
-        // The next start may be the only witness of how far another node had come.
+        // After a restart, the saved log positions may be the only evidence that a peer was rolled back.
         let noted = noteKnownStores().recover { _ in }
         let closed = links?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
         return .andAllSucceed([closed, noted] + workers.map { $0.stop() }, on: eventLoop)
     }
 
-    /// What closes the store with the mark of an orderly stop. Blocks; to be run off the loop, after `stop`.
+    /// A closure that closes the store and records a clean shutdown. It blocks; run it off the event loop after `stop`.
     package var storeCloser: @Sendable () -> Void {
         { [io] in
             io.snapshotThread.shutdownGracefully { _ in }

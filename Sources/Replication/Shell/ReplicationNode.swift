@@ -6,51 +6,51 @@ package import PeerLink
 package import Primitives
 import Topology
 
-/// The thin shell around a shard: gives it time, the node log, the peer links and the loop's ticks.
+/// The I/O shell of the main shard. It connects the shard to the clock, the node log and the peer links.
 ///
-/// Confined to its event loop. All inputs of one turn of the loop share a tick: the shard's work is collected and done
-/// once at its end.
+/// Confined to its event loop. All inputs of one loop iteration share a tick, at whose end the shard's output is
+/// collected and performed.
 package final class ReplicationNode {
-    /// What the node was told at start. Only the peers' addresses change later.
+    /// The configuration at startup. Only the peers' addresses change later.
     package internal(set) var configuration: NodeConfiguration
-    /// The main shard. `Shard.workers` leads to the others.
+    /// The main shard. The other shards are reached through `Shard.workers`.
     package let shard: Shard
     /// What opening the store found, and how long it took.
     package let opening: StoreOpening
-    /// Where all calls are made.
+    /// The event loop on which all methods must be called.
     package let eventLoop: any EventLoop
-    /// The node's event loops besides; the peers hear of it when one of them hangs.
+    /// The node's other event loops. A stall of any of them is reported to the peers.
     let otherLoops: [any EventLoop]
     let logger: Logger
-    /// What this start found in the data directory, as the others are told.
+    /// The log position found at startup; see `OpenedStore.found`.
     let found: StoreMark?
     /// The data directory.
     package let disk: FileDisk
     let io: ShardIO
-    /// The worker with the number N is at N - 1.
+    /// Worker N is at index N - 1.
     private(set) var workers: [WorkerLoop] = []
     let digests: DigestBoard
     var links: PeerLinks?
     var formation: Formation?
-    /// The store once held something, and no longer knows the cluster that it belongs to.
+    /// Whether the data directory has been used, but lacks the record of the cluster that it belongs to.
     let isLost: Bool
-    /// Its owner; to be set before `start`.
+    /// The node's owner. It must be set before `start`.
     package weak var delegate: (any ReplicationNodeDelegate)?
 
     /// When nodes last asked to join the cluster.
     var applications: [NodeID: Instant] = [:]
     static let applicationInterval = Interval.seconds(2)
 
-    /// When this start of the node began.
+    /// When this instance was created, which is after log recovery.
     package let startedAt = Instant.now
-    /// What the log says only once.
+    /// Which of the one-time messages have been logged.
     private var isTold = (waiting: false, joiners: false)
-    /// What the log has yet to say of the leaderships of queues.
+    /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
-    /// As the data directory has them.
+    /// The peers' log positions as last read from or submitted to the file `known-stores`.
     private var knownStores: [StoreID: ProcessFrame]
     private var nextKnownStores = Instant.zero
-    /// An operator has accepted the data directory as it is, and the metadata have not heard of this start.
+    /// Whether an operator has accepted an older copy of the data directory, and the metadata is not current yet.
     private lazy var isAccepted = found == nil
     private var isRestarting = false
     private var majorities = MajorityWatch()
@@ -101,7 +101,7 @@ package final class ReplicationNode {
 
     // MARK: Ticks
 
-    /// Asks for the end of the tick after the events that the loop has at hand.
+    /// Schedules a flush, which ends the tick, after the events that are already pending on the loop.
     package func setNeedsFlush() {
         needsFlush = true
         guard !isFlushScheduled, !isFlushing else { return }
@@ -115,7 +115,7 @@ package final class ReplicationNode {
         flush()
     }
 
-    /// Passes within one tick: what one pass sets off here, the next one does.
+    /// The maximum number of flush passes in a tick. Each pass handles the local work that the previous one caused.
     private static let passLimit = 4
 
     func flush() {
@@ -123,7 +123,7 @@ package final class ReplicationNode {
         for _ in 0..<ReplicationNode.passLimit {
             needsFlush = false
             delegate?.flush(now: .now)
-            // First, so that an interruption between the two readings cannot put the groups' times ahead for good.
+            // Read the wall clock first, so that a pause between the readings cannot advance group time permanently.
             let wall = WallTime.now
             let output = shard.flush(now: .now, wall: wall)
             io.perform(output, answer: answerShard)
@@ -209,10 +209,10 @@ package final class ReplicationNode {
     // MARK: Time
 
     private static let delegateTick = Interval.milliseconds(100)
-    /// How long a first start may wait for the others before the operator is told.
+    /// How long bootstrapping may wait for the other nodes before a notice is logged.
     private static let formationPatience = Interval.seconds(5)
 
-    /// Starts the regular tick of the delegate.
+    /// Starts the periodic timer for housekeeping and `NodeEvent.tick`.
     func startTicking() {
         let unsafe = UncheckedReference(self)
         let interval = TimeAmount.nanoseconds(Int64(ReplicationNode.delegateTick.nanoseconds))
@@ -243,7 +243,7 @@ package final class ReplicationNode {
         setNeedsFlush()
     }
 
-    /// A node that is configured to be alone founds its cluster when nobody has come, and warns when somebody has.
+    /// On a node without configured peers, bootstraps the cluster if no peer connects, and warns if it has peers.
     private func watchJoiners() {
         if let formation { return act(on: formation.decision) }
         guard !isTold.joiners, !shard.peerNodes.isEmpty else { return }
@@ -256,7 +256,7 @@ package final class ReplicationNode {
             """)
     }
 
-    /// The metadata know this start on a data directory that an operator has accepted: the next one is like any other.
+    /// Clears the operator's acceptance of an older copy once the metadata is current, so the next start is checked.
     private func endAcceptance() {
         guard isAccepted, shard.isMetadataCurrent else { return }
         isAccepted = false
@@ -284,8 +284,8 @@ package final class ReplicationNode {
         }
     }
 
-    /// Leaves word of the other nodes' data directories for the next start.
-    /// - Returns: done when the word is on the disk, or cannot be put there.
+    /// Saves the peers' log positions for the next start.
+    /// - Returns: a future that completes when the write has finished or failed.
     @discardableResult
     func noteKnownStores() -> EventLoopFuture<Void> {
         nextKnownStores = .now + KnownStores.interval
@@ -319,9 +319,9 @@ package final class ReplicationNode {
         }
     }
 
-    // MARK: Starting anew
+    // MARK: Restarting
 
-    /// Leaves the next start something to do, and has it come.
+    /// Lets `leave` write instructions for the next start, then asks the delegate to restart the process.
     func restart(_ reason: String, _ leave: (inout NextStart, FileDisk) throws(DiskFailure) -> Void) {
         guard !isRestarting else { return }
         isRestarting = true
@@ -334,7 +334,7 @@ package final class ReplicationNode {
         }
     }
 
-    // MARK: Calls of the owner
+    // MARK: Interface for the owner
 
     /// Proposes a change of the metadata; the answer is in `ShardOutput.topologyApplied` or `topologyExpired`.
     func propose(_ command: TopologyCommand) -> TopologyRequestID {
@@ -342,13 +342,13 @@ package final class ReplicationNode {
         return shard.propose(command, now: .now)
     }
 
-    /// How long writes of the node log with their syncs took, and the bytes written.
+    /// The latency of node log writes, including their syncs, and the number of bytes written.
     package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { io.writer.totals }
 
     /// What the scrub of the node log has done so far.
     package var scrubTotals: ScrubTotals { io.writer.scrubTotals }
 
-    /// Whether a node is heard; true for this one.
+    /// Whether the failure detector considers a node up; true for this node.
     package func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
 
     /// The links to the other nodes, ascending by node.

@@ -26,6 +26,6 @@ package enum NodeEvent: Sendable {
     case linkReset(NodeID)
     /// The link to a node can take more data again.
     case linkDrained(NodeID)
-    /// The node log has begun or ceased to lack space.
+    /// The node log has run short of disk space, or has enough again.
     case logSpaceChanged(LogSpace)
 }

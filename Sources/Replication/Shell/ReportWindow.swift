@@ -6,7 +6,7 @@ import NIOConcurrencyHelpers
 /// A gateway pauses a slow consumer only after it has been given the deliveries. A worker that ran ahead of the main
 /// loop could read a whole backlog into memory by then.
 final class ReportWindow: Sendable {
-    /// A worker goes on after this in any case, so that it still answers its peers while the main loop hangs.
+    /// The maximum wait, so that a worker still answers its peers while the main loop is stalled.
     private static let patience = DispatchTimeInterval.milliseconds(100)
 
     private let limit: Int
@@ -27,7 +27,7 @@ final class ReportWindow: Sendable {
             defer { state.isAwaited = false }
             return !state.isAwaited
         }
-        // Otherwise the signal would end the next wait.
+        // Consume a signal that raced with the timeout, or it would end the next wait early.
         if isSignalled { opened.wait() }
     }
 

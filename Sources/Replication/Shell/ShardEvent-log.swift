@@ -5,12 +5,11 @@ import Raft
 import Topology
 
 extension ShardEvent {
-    /// Writes its line.
-    /// - Parameter shard: has told of it, and knows the names.
+    /// Logs the event. `shard` provides the names of nodes and queues.
     func log(to logger: Logger, of shard: Shard) {
         func name(of node: NodeID) -> String { shard.topology.name(of: node) }
         switch self {
-        // Queues have a line together, by `LeadershipSummary`.
+        // Queues use the debug level, because `LeadershipSummary` logs their changes in aggregate.
         case .becameLeader(let group, let term, let before):
             let level: Logger.Level = group == .topology ? .info : .debug
             guard level >= logger.logLevel else { return }
@@ -52,7 +51,7 @@ extension ShardEvent {
                 older copy while the nodes with newer data were down. They do not replicate to each other; the side \
                 without a majority will set its data aside
                 """, metadata: ["node": "\(node)"])
-        // The restart has its own line.
+        // These events cause a restart, which is logged separately.
         case .outrun, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:
             logger.warning(
@@ -127,8 +126,7 @@ extension ShardEvent {
 }
 
 extension LeadershipSummary.Line {
-    /// Writes it. It comes a little after what it tells of, and says by how much.
-    /// - Parameter shard: knows the names.
+    /// Logs the summary, including how long ago its first change happened. `shard` provides the queue's name.
     func log(to logger: Logger, of shard: Shard, at now: Instant) {
         var metadata: Logger.Metadata = queues == 1 ? shard.topology.logMetadata(of: group, in: term) : [:]
         metadata["queues"] = "\(queues)"
@@ -153,7 +151,7 @@ extension Topology {
     /// The node's name for log messages; its number if the metadata has no name for it.
     fileprivate func name(of node: NodeID) -> String { self.node(node)?.name ?? "node \(node.rawValue)" }
 
-    /// A group as people know it.
+    /// The log fields that identify a group to an operator.
     fileprivate func logMetadata(of group: GroupID, in term: Term) -> Logger.Metadata {
         let queue = self.queue(group: group)
         let name = group == .topology ? "the cluster's metadata" : queue?.name ?? ""

@@ -7,12 +7,12 @@ import Primitives
 struct ShardIO: Sendable {
     let writer: LogWriter
     let reader: LogReader
-    /// Encodes and decodes snapshots.
+    /// Encodes and decodes snapshots, and writes small files such as `known-stores`.
     let snapshotThread = NIOThreadPool(numberOfThreads: 1)
 
     /// Starts the work of a tick.
     ///
-    /// - Parameter answer: is called on another thread with each input that the shard has to be given.
+    /// - Parameter answer: called on another thread with a closure that passes a result to the shard.
     func perform(_ output: ShardOutput, answer: @escaping @Sendable (@escaping @Sendable (Shard) -> Void) -> Void) {
         if !output.records.isEmpty {
             let isWorker = ShardLayout.shard(ofTicket: output.ticket) > 0
@@ -42,7 +42,7 @@ final class ShardTimer {
 
     init(on eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// Has `action` run at `time`, unless the timer fires earlier anyway.
+    /// Schedules `action` for `time`, unless the timer is already set to fire by then.
     func fire(by time: Instant, _ action: @escaping () -> Void) {
         guard time < deadline else { return }
         timer?.cancel()

@@ -16,7 +16,7 @@ extension WallTime {
     /// The system's wall clock.
     package static var now: WallTime { WallTime(milliseconds: nanoseconds / 1_000_000) }
 
-    /// What it shows, since 1970.
+    /// The system's wall clock in nanoseconds since 1970.
     fileprivate static var nanoseconds: UInt64 {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)

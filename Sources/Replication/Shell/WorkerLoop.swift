@@ -7,8 +7,8 @@ import Synchronization
 
 /// Runs a worker on an event loop of its own, with its timer and its peer connections.
 ///
-/// A lock guards the worker, so that the main loop can visit it. The worker's loop takes the lock once for each input
-/// and each tick, and never waits for the main loop while it holds it.
+/// A lock guards the worker, so that the main loop can access it through `visit`. The worker's loop takes the lock once
+/// for each input and each tick, and never waits for the main loop while it holds it.
 final class WorkerLoop: @unchecked Sendable {
     private enum Mail {
         case batch(WorkerBatch)
@@ -16,7 +16,7 @@ final class WorkerLoop: @unchecked Sendable {
         case task(@Sendable (Shard) -> Void)
     }
 
-    /// If more bytes than this wait for the worker, the main loop waits too, and with it the sockets that it reads.
+    /// If more bytes than this are queued for the worker, the main loop blocks, which also pauses its socket reads.
     private static let mailLimit = 16 << 20
     private static let trafficInterval = Interval.milliseconds(100)
 
@@ -25,7 +25,7 @@ final class WorkerLoop: @unchecked Sendable {
     private let io: ShardIO
     private let report: @Sendable (WorkerReport) -> Void
     private let mail = NIOLockedValueBox<(items: [Mail], bytes: Int)>(([], 0))
-    /// No more mail is taken, because the event loop is about to be shut down.
+    /// Whether new inputs are dropped because the event loop is about to be shut down.
     private let isClosed = Atomic(false)
     private let lastTraffic = NIOLockedValueBox<[(peer: NodeID, traffic: PeerTraffic)]>([])
 
@@ -86,9 +86,9 @@ final class WorkerLoop: @unchecked Sendable {
     /// The traffic of the worker's connections, at most `trafficInterval` before its last tick; from any thread.
     var traffic: [(peer: NodeID, traffic: PeerTraffic)] { lastTraffic.withLockedValue { $0 } }
 
-    // MARK: Mail and the lock
+    // MARK: Mailbox and lock
 
-    /// - Returns: the bytes that are waiting now.
+    /// Queues an input for the worker, and returns the total number of queued bytes.
     @discardableResult
     private func add(_ item: Mail, bytes: Int = 0) -> Int {
         guard !isClosed.load(ordering: .relaxed) else { return 0 }
@@ -109,7 +109,7 @@ final class WorkerLoop: @unchecked Sendable {
         return body(worker)
     }
 
-    /// The mail precedes every other input. The caller holds the lock.
+    /// Processes the mailbox, which must precede any other input. The caller holds the lock.
     private func takeMail() {
         let items = mail.withLockedValue { mail in
             defer { mail = ([], 0) }
@@ -139,7 +139,7 @@ final class WorkerLoop: @unchecked Sendable {
         guard !isStopped else { return }
         let (output, hasWorkLeft, deadline) = withWorker { worker in
             if isTimerDue { worker.shard.tick(now: .now) }
-            // First, so that an interruption between the two readings cannot put the groups' times ahead for good.
+            // Read the wall clock first, so that a pause between the readings cannot advance group time permanently.
             let wall = WallTime.now
             let output = worker.route(worker.shard.flush(now: .now, wall: wall))
             return (output, worker.shard.hasPostponedWork, worker.shard.nextDeadline)

@@ -1,7 +1,7 @@
 import LogStore
 package import Primitives
 
-/// What `LogBudget` needs of its shard.
+/// The shard interface that `LogBudget` depends on.
 protocol LogBudgetHost: ShardContext {
     var snapshotTaker: SnapshotTaker { get }
 }
@@ -24,7 +24,7 @@ package final class LogBudget {
     private static let leastGain = 512
     /// A disk alarm divides the budget by this.
     private static let alarmDivisor = 64
-    /// The replicas that a small sweep examines at most.
+    /// The maximum number of replicas that a small sweep examines.
     private static let batchSize = 256
     /// Examining a replica costs as much as measuring this many entries.
     private static let replicaWork = 1_000
@@ -34,8 +34,8 @@ package final class LogBudget {
     private unowned let shard: any LogBudgetHost
     private var releasable = ReleasableBytes()
     private var hasDiskAlarm = false
-    /// The budget was exceeded, and the sum is not back at three quarters of it. Without that distance, idle replicas
-    /// could fill the budget, and a busy one would take a snapshot in every sweep.
+    /// Set from when the budget is exceeded until the sum falls to three quarters of it. Without this hysteresis, idle
+    /// replicas could fill the budget, and a busy one would take a snapshot in every sweep.
     private var isReleasing = false
 
     init(_ shard: any LogBudgetHost) { self.shard = shard }
@@ -60,7 +60,7 @@ package final class LogBudget {
         replica.snapshots.estimate.index = replica.applied
     }
 
-    /// The replica has begun a snapshot, or was removed.
+    /// Drops the estimate of a replica that has begun a snapshot or was removed.
     func forget(_ group: GroupID) { releasable.remove(group) }
 
     /// Takes a bounded number of snapshots if the budget is exceeded. Called at the end of a sweep.
@@ -83,7 +83,7 @@ package final class LogBudget {
         if isReleasing { requestSweep() }
     }
 
-    /// Takes a snapshot if it releases about as much as was estimated, and otherwise corrects the estimate.
+    /// Takes a snapshot if it releases at least half of the estimate, and otherwise corrects the estimate.
     private func examine(_ replica: Replica, estimate: Int) {
         guard replica.applied > replica.locations.base else { return }
         guard shard.snapshotTaker.canTake(replica), let state = replica.machine?.state else {

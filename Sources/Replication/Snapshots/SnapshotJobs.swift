@@ -1,6 +1,6 @@
 package import Primitives
 
-/// What `SnapshotJobs` needs of its shard.
+/// The shard interface that `SnapshotJobs` depends on.
 protocol SnapshotJobsHost: ShardContext {
     var snapshotTaker: SnapshotTaker { get }
     var snapshotSender: SnapshotSender { get }
@@ -33,7 +33,7 @@ package final class SnapshotJobs {
         shard.output.snapshotWork.append(work)
     }
 
-    /// Takes the result of an item of `ShardOutput.snapshotWork`.
+    /// Handles the result of a job from `ShardOutput.snapshotWork`.
     package func finished(_ id: UInt64, _ result: SnapshotWorkResult, now: Instant) {
         shard.now = now
         guard let (group, purpose) = open.removeValue(forKey: id), let replica = shard.replicas[group] else {

@@ -1,26 +1,26 @@
 package import Primitives
 
-/// The dialogue by which a follower that is behind the leader's log gets a snapshot. The leader offers; the follower
-/// asks for one part after the other, each when the one before is on its disk, so that a transfer needs bounded memory
-/// and goes on where it was after a broken link.
+/// A message of the protocol that transfers a snapshot to a follower whose next entry the leader has compacted. The
+/// leader offers the snapshot, and the follower requests each part once it has stored the previous one. A transfer
+/// therefore needs bounded memory and can resume after a peer link fails.
 ///
-/// Layout, little-endian: u8 kind, u64 index and u64 term of the snapshot, then what the case says.
+/// Layout, little-endian: u8 kind, u64 index and u64 term of the snapshot, then the fields listed for each case.
 package enum SnapshotMessage: Sendable {
-    /// Leader: there is a snapshot. u64 term of the leader, u64 byte count, then the live ranges: varint count, and for
-    /// each varint distance from the end of the one before and varint length - 1; then, when an entry brought the
-    /// members at the snapshot's index, u64 index of the entry and the descriptor, length-prefixed.
+    /// The leader offers a snapshot. u64 leader term, u64 byte count, varint number of live ranges, and for each range
+    /// a varint distance from the end of the previous one and a varint length - 1. If the configuration at the
+    /// snapshot's index comes from a log entry, that entry's u64 index and the length-prefixed descriptor follow.
     case offer(SnapshotOffer)
-    /// Follower: send the live entries above `after`, or, when there are none, the state's bytes from `offset` on.
-    /// u64 after, u64 offset.
+    /// The follower requests the live entries above `after` or, once it has them all, the state from `offset` on. u64
+    /// after, u64 offset.
     case request(SnapshotName, after: LogIndex, offset: Int)
-    /// Leader: the live entries above `after` up to `through`, as far as they are still needed. u64 after, u64
+    /// The leader sends the live entries above `after` and up to `through` that are still needed. u64 after, u64
     /// through, then the encoded entries.
     case entries(SnapshotName, after: LogIndex, through: LogIndex, [Entry])
-    /// Leader: bytes of the state from `offset` on. u64 offset, then the bytes.
+    /// The leader sends a part of the state that starts at `offset`. u64 offset, then the bytes.
     case chunk(SnapshotName, offset: Int, Bytes)
 }
 
-/// The last entry that a snapshot covers.
+/// Identifies a snapshot by the index and term of the last entry that it covers.
 package struct SnapshotName: Hashable, Sendable {
     package var index: LogIndex
     package var term: Term
@@ -31,19 +31,19 @@ package struct SnapshotName: Hashable, Sendable {
     }
 }
 
-/// What a follower must know of a snapshot before it asks for it.
+/// The description of a snapshot that a follower needs in order to request its parts.
 package struct SnapshotOffer: Hashable, Sendable {
     package var name: SnapshotName
-    /// The term that the sender leads in.
+    /// The sender's current term.
     package var leaderTerm: Term
-    /// Bytes of the state, compressed.
+    /// The size of the compressed state.
     package var byteCount: Int
     /// The entries at or below the snapshot's index that are still needed; ascending and disjoint.
     package var live: [ClosedRange<LogIndex>]
-    /// The members at the snapshot's index; nil for those that the group was created with.
+    /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
     package var configuration: Configuration?
 
-    /// Members and the entry that brought them.
+    /// A Raft configuration and the index of the entry that introduced it.
     package struct Configuration: Hashable, Sendable {
         package var index: LogIndex
         package var descriptor: GroupDescriptor
@@ -113,7 +113,7 @@ extension SnapshotMessage {
         writer.write(name.term.rawValue)
     }
 
-    /// - Throws: `DecodingFailure` for anything that is not one message of `group`.
+    /// - Throws: `DecodingFailure` unless `content` is exactly one valid message for `group`.
     package init(decoding content: Bytes, group: GroupID) throws(DecodingFailure) {
         let (message, offset) = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
@@ -168,7 +168,7 @@ extension SnapshotMessage {
         _ reader: inout ByteReader, through last: LogIndex
     ) throws(DecodingFailure) -> [ClosedRange<LogIndex>] {
         let count = Int(clamping: try reader.readVarint())
-        // Each takes two octets at least.
+        // Each range takes at least two bytes.
         guard count <= reader.remaining / 2 else { throw .truncated }
         var ranges: [ClosedRange<LogIndex>] = []
         ranges.reserveCapacity(count)

@@ -5,34 +5,34 @@ package import Primitives
 /// A snapshot is taken when it would free more than a threshold and more than its own size, which is the policy of
 /// RabbitMQ's quorum queues. It is also taken when a restart would otherwise have to replay too much.
 package struct SnapshotPolicy {
-    /// Bytes that a snapshot should set free.
+    /// The minimum number of bytes that a snapshot should free.
     package let threshold: Int
-    /// What the log held when it was last looked at, up to where it was applied, and when that was.
+    /// The log size, the applied index and the time of the last check.
     private var checkedBytes = 0
     private var checkedIndex: LogIndex
     private var checkedAt = Instant.zero
 
-    /// After so long the log is looked at although it has hardly grown: a backlog may have drained.
+    /// After this time the log is checked even if it has hardly grown, because a backlog may have drained.
     private static let interval = Interval.milliseconds(500)
 
-    /// - Parameter threshold: bytes; spread over the groups by the caller, so that not all are due at once.
+    /// - Parameter threshold: in bytes. The caller varies it by group, so that the groups are not all due at once.
     package init(threshold: Int, applied: LogIndex) {
         self.threshold = threshold
         checkedIndex = applied
     }
 
-    /// Whether the log is to be looked at, now or a little later.
+    /// Whether the log needs a check, now or later.
     package func isPending(byteCount: Int, applied: LogIndex) -> Bool {
         byteCount >= threshold && applied > checkedIndex
     }
 
-    /// Whether enough has happened since the last look.
+    /// Whether a pending check should run now, because the log has grown enough or enough time has passed.
     package func isDue(byteCount: Int, applied: LogIndex, now: Instant) -> Bool {
         isPending(byteCount: byteCount, applied: applied)
             && (byteCount - checkedBytes >= threshold || now - checkedAt >= SnapshotPolicy.interval)
     }
 
-    /// Takes note of a look. Returns whether a snapshot is worth it.
+    /// Records a check, and returns whether a snapshot would free enough space.
     package mutating func check(
         byteCount: Int, liveBytes: Int, snapshotSize: Int, applied: LogIndex, now: Instant
     ) -> Bool {
@@ -42,9 +42,9 @@ package struct SnapshotPolicy {
         return byteCount - liveBytes >= max(threshold, snapshotSize)
     }
 
-    /// A snapshot that frees nothing is at most this fraction of the log that it covers.
+    /// To shorten a restart, the log to replay must be at least this many times the size of the snapshot.
     private static let replayFactor = 10
-    /// A leader keeps this many thresholds of log for a follower that is behind, since entries are cheaper to send.
+    /// Multiplies the replay threshold while a follower lags, because entries are cheaper to send than a snapshot.
     private static let followerFactor = 64
 
     /// Whether a snapshot should be taken to shorten the next restart.
@@ -55,6 +55,6 @@ package struct SnapshotPolicy {
         return replayBytes >= max(least, snapshotSize * SnapshotPolicy.replayFactor)
     }
 
-    /// A snapshot was taken: the log holds `byteCount` bytes now.
+    /// Records the size of the log after a snapshot.
     package mutating func taken(byteCount: Int) { checkedBytes = byteCount }
 }

@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Raft
 
-/// What `SnapshotReceiver` needs of its shard.
+/// The shard interface that `SnapshotReceiver` depends on.
 protocol SnapshotReceiverHost: ShardContext {
     var barriers: DurabilityBarriers { get set }
     var readiness: ReplicaReadiness { get }
@@ -39,7 +39,7 @@ struct SnapshotReception {
         snapshot?.install?.hold(message, entries, from: node)
     }
 
-    /// Takes a durable entry, and returns whether it belongs to the snapshot.
+    /// Records a durable entry if it belongs to the snapshot, and returns whether it does.
     mutating func claim(_ location: EntryLocation) -> Bool { snapshot?.append(location) ?? false }
 
     func needs(_ location: EntryLocation) -> Bool { snapshot?.needs(location) ?? false }
@@ -48,7 +48,7 @@ struct SnapshotReception {
         snapshot?.move(location, to: copy) ?? false
     }
 
-    /// What the replica's note has to say about an installation in progress.
+    /// Describes the installation in progress, if any, for the replica's stored metadata (`ReplicaNote`).
     func installationNote(founding: GroupDescriptor) -> ReplicaNote.Installation? {
         guard let snapshot, snapshot.install != nil else { return nil }
         return ReplicaNote.Installation(
@@ -67,7 +67,7 @@ final class SnapshotReceiver {
 
     /// Starts or continues a transfer, unless the replica does not need the snapshot.
     func receiveOffer(_ offer: SnapshotOffer, _ replica: Replica, from node: NodeID) {
-        // The snapshot's mark must not put numbers on the disk that the Raft core refuses.
+        // The snapshot mark must not persist an index or term that the Raft core would reject.
         guard offer.name.index > .zero, offer.name.index.rawValue <= RaftLimits.highestNumber,
             offer.name.term > .zero, offer.name.term <= offer.leaderTerm
         else { return }
@@ -83,7 +83,7 @@ final class SnapshotReceiver {
             return
         }
         if replica.reception.snapshot?.name != offer.name {
-            // The replica's own entries count only as far as it knows them to be committed.
+            // The replica can reuse only those of its own entries that it knows to be committed.
             var incoming = IncomingSnapshot(offer, after: heldThrough(offer, replica))
             if let earlier = replica.reception.snapshot { incoming.inherit(earlier) }
             if let old = replica.reception.snapshot?.received {
@@ -153,7 +153,7 @@ final class SnapshotReceiver {
         shard.barriers.add(.snapshotPart(replica.group, index: name.index, through: through))
     }
 
-    /// The entries of a part are durable. Does nothing if another transfer has begun since.
+    /// Continues the transfer once a part's entries are durable. Does nothing if another transfer has begun since.
     func partDurable(_ replica: Replica, snapshot index: LogIndex, through: LogIndex) {
         guard let incoming = replica.reception.snapshot, incoming.name.index == index,
             incoming.writing?.through == through
@@ -168,7 +168,7 @@ final class SnapshotReceiver {
         resume(replica)
     }
 
-    /// Takes a part of the state.
+    /// Handles a chunk of the encoded state.
     func receiveChunk(
         _ bytes: Bytes, _ name: SnapshotName, offset: Int, _ replica: Replica, from node: NodeID
     ) {
@@ -207,7 +207,7 @@ final class SnapshotReceiver {
         abandon(replica)
     }
 
-    /// Abandons the transfer and releases the entries that it has brought.
+    /// Abandons the transfer and releases the entries received so far.
     func abandon(_ replica: Replica) {
         guard let incoming = replica.reception.snapshot else { return }
         replica.reception.snapshot = nil

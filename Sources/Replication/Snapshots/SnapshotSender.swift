@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Raft
 
-/// What `SnapshotSender` needs of its shard.
+/// The shard interface that `SnapshotSender` depends on.
 protocol SnapshotSenderHost: ShardContext {
     var snapshotJobs: SnapshotJobs { get }
     var repair: EntryRepair { get }
@@ -16,7 +16,7 @@ protocol SnapshotSenderHost: ShardContext {
 struct SnapshotTransmission {
     fileprivate var snapshot: OutgoingSnapshot?
 
-    /// The last part may not have reached the follower.
+    /// Lets the follower request its last part again, because the part may have been lost with the peer link.
     mutating func linkLost(to node: NodeID) { snapshot?.partLost(node) }
 }
 
@@ -25,7 +25,7 @@ struct SnapshotTransmission {
 /// The leader offers the snapshot, and each follower requests one part at a time: first the live entries, then the
 /// state.
 final class SnapshotSender {
-    /// The most bytes in one part, unless a single entry is larger.
+    /// The maximum size of a part in bytes, unless a single entry is larger.
     private static let partSize = 1 << 20
 
     private unowned let shard: any SnapshotSenderHost
@@ -35,7 +35,7 @@ final class SnapshotSender {
     /// Whether a transfer is under way. Abandons one that has timed out.
     func isSending(_ replica: Replica) -> Bool {
         guard let outgoing = replica.leadership?.transmission.snapshot else { return false }
-        // The timeout applies only while the followers are the ones to act.
+        // The timeout applies only while the leader is waiting for the followers.
         if outgoing.state == nil || !outgoing.requested.isEmpty { return true }
         if shard.now - outgoing.lastProgress < OutgoingSnapshot.timeout { return true }
         replica.leadership?.transmission.snapshot = nil
@@ -68,7 +68,7 @@ final class SnapshotSender {
         send(.offer(offer), to: node, of: replica, sizeHint: 64 + 8 * offer.live.count)
     }
 
-    /// Returns the configuration at a snapshot's index, unless that is the founding one.
+    /// Returns the configuration at a snapshot's index; nil if it is the group's initial configuration.
     private func offeredConfiguration(of replica: Replica, at index: LogIndex) -> SnapshotOffer.Configuration? {
         let placed = replica.raft.configuration(at: index)
         guard placed.index > .zero, let descriptor = replica.descriptors[placed.index] else { return nil }

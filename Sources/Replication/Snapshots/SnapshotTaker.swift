@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Raft
 
-/// What `SnapshotTaker` needs of its shard.
+/// The shard interface that `SnapshotTaker` depends on.
 protocol SnapshotTakerHost: ShardContext {
     var barriers: DurabilityBarriers { get set }
     var logBudget: LogBudget { get }
@@ -29,7 +29,7 @@ struct OwnSnapshots {
     fileprivate var writing: Pending?
     /// The snapshot on disk is damaged and has to be replaced as soon as possible.
     fileprivate(set) var isDamaged = false
-    /// A leader's snapshot has replaced a log here. Only the newest mark is kept, so every later mark repeats this.
+    /// Whether a leader's snapshot has replaced this log. Only the newest mark is kept, so later marks repeat the flag.
     var replacesLog = false
     var estimate = LogEstimate()
 
@@ -37,14 +37,14 @@ struct OwnSnapshots {
 
     init(policy: SnapshotPolicy) { self.policy = policy }
 
-    /// A leader's snapshot was installed, which left `byteCount` bytes in the log.
+    /// Records the size of the log after a leader's snapshot was installed.
     mutating func installed(byteCount: Int) { policy.taken(byteCount: byteCount) }
 }
 
 /// Takes snapshots of the local replicas. The state, without message bodies, goes into the node log, and the entries
 /// that it no longer refers to are released.
 final class SnapshotTaker {
-    /// The most bytes of a snapshot in one record.
+    /// The maximum number of snapshot bytes in one record.
     private static let chunkSize = 256 << 10
 
     private unowned let shard: any SnapshotTakerHost
@@ -83,7 +83,7 @@ final class SnapshotTaker {
         }
     }
 
-    /// Takes a snapshot if that is possible, whatever it saves.
+    /// Takes a snapshot if possible, regardless of how much space it frees.
     func takeNow(_ replica: Replica) {
         guard canTake(replica), let state = replica.machine?.state else { return }
         take(replica, state, live: state.liveIndices)
@@ -98,7 +98,7 @@ final class SnapshotTaker {
         return true
     }
 
-    /// Replaces a damaged snapshot by a newer one or by the same again. The sweep repeats this until it succeeds.
+    /// Replaces a damaged snapshot by one at the same or a later index. The sweep retries until one has begun.
     func renew(_ replica: Replica) {
         shard.stayActive(replica)
         if replica.applied > replica.locations.base {
@@ -134,7 +134,7 @@ final class SnapshotTaker {
         guard let state, !replica.reception.isActive, index >= replica.locations.base else {
             replica.snapshots.writing = nil
             guard state != nil else { return shard.output.events.append(.snapshotTooLarge(replica.group)) }
-            // The transfer may fail, and then the entries are still here.
+            // The incoming transfer may fail and leave the entries in the log, so they must be estimated again.
             replica.snapshots.estimate = LogEstimate()
             return shard.stayActive(replica)
         }
@@ -166,7 +166,7 @@ final class SnapshotTaker {
         shard.output.records.append(.snapshotCurrent(mark))
     }
 
-    /// The replica's own snapshot is durable, so its log now starts after it.
+    /// Compacts the log once the replica's own snapshot is durable.
     func snapshotDurable(_ replica: Replica) {
         guard let snapshot = replica.snapshots.writing else { return }
         replica.snapshots.writing = nil

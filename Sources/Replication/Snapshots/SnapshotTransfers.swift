@@ -8,18 +8,18 @@ struct OutgoingSnapshot {
     /// The state, compressed; nil while it is being encoded.
     var state: Bytes?
     let live: [ClosedRange<LogIndex>]
-    /// The members at its index, when an entry brought them.
+    /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
     let configuration: SnapshotOffer.Configuration?
-    /// When a follower last asked for a part that it had not asked for before.
+    /// When the state was encoded, or a follower last requested or was sent a new part.
     var lastProgress: Instant
-    /// Followers to whom it is offered once it is encoded.
+    /// The followers that get an offer once the state is encoded.
     var waiting: Set<NodeID> = []
-    /// A part whose entries are being read from disk, per follower.
+    /// The ID of the disk read in progress for each follower's part.
     var reading: [NodeID: UInt64] = [:]
     /// The furthest part that each follower asked for.
     private var places: [NodeID: Place] = [:]
 
-    /// The part that each follower waits for while the group has no turn in its `CatchUpWindow`.
+    /// Each follower's pending request, which waits for the group's turn in the follower's `CatchUpWindow`.
     var requested: [NodeID: Place] = [:]
     /// The part that each follower was sent last, and when.
     private var sent: [NodeID: (place: Place, at: Instant)] = [:]
@@ -43,7 +43,7 @@ struct OutgoingSnapshot {
         self.lastProgress = lastProgress
     }
 
-    /// Records that a follower has requested the part that starts here.
+    /// Records a follower's request. Only a request beyond its earlier ones counts as progress.
     mutating func asked(by node: NodeID, after: LogIndex, offset: Int, now: Instant) {
         if let place = places[node], (after, offset) <= (place.after, place.offset) { return }
         places[node] = Place(after: after, offset: offset)
@@ -66,18 +66,18 @@ struct OutgoingSnapshot {
     mutating func partLost(_ node: NodeID) { (requested[node], sent[node]) = (nil, nil) }
 }
 
-/// A snapshot that this replica is being sent.
+/// A snapshot that this replica is receiving.
 package struct IncomingSnapshot {
     let name: SnapshotName
     let byteCount: Int
     let live: [ClosedRange<LogIndex>]
-    /// The members at its index, when an entry brought them.
+    /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
     let configuration: SnapshotOffer.Configuration?
-    /// The live entries up to here are on this disk, or not needed any more.
+    /// All live entries up to this index are on the local disk or no longer needed.
     var through: LogIndex
     /// The durable live entries that were received with this offer or an earlier one, ascending.
     package private(set) var received: [EntryLocation] = []
-    /// The state as far as it has come, compressed.
+    /// The chunks of the compressed state received so far.
     private var chunks: [Bytes] = []
     private(set) var stateCount = 0
     /// The part being written: the index that it reaches, and the terms of its entries.
@@ -100,7 +100,7 @@ package struct IncomingSnapshot {
     /// Keeps the entries of an earlier offer that are still needed.
     mutating func inherit(_ earlier: IncomingSnapshot) {
         guard earlier.through > through else { return }
-        // Both ascend.
+        // Both lists are sorted by index.
         var ranges = live[...]
         received = earlier.received.filter { location in
             while let range = ranges.first, range.upperBound < location.index { ranges = ranges.dropFirst() }
@@ -115,15 +115,14 @@ package struct IncomingSnapshot {
         stateCount += chunk.count
     }
 
-    /// The whole state.
     var state: Bytes {
         var writer = ByteWriter(capacity: stateCount)
         for chunk in chunks { writer.write(chunk) }
         return writer.take()
     }
 
-    /// Notes that an entry is durable. One that was damaged here may come first, as a repair brought it, too.
-    /// - Returns: false when nobody waits for it.
+    /// Records a durable entry. Entries can arrive out of order, because a repair may also have fetched a damaged one.
+    /// - Returns: false if the entry is not in the part being written, or is already recorded.
     package mutating func append(_ location: EntryLocation) -> Bool {
         guard writing?.entries[location.index] == location.term else { return false }
         let place = received.position(from: location.index)
@@ -132,7 +131,7 @@ package struct IncomingSnapshot {
         return true
     }
 
-    /// Whether the entry came with the snapshot, reported as durable or not, or the installation counts on it.
+    /// Whether the entry was received in this transfer, durable or not, or the installation refers to it.
     func needs(_ location: EntryLocation) -> Bool {
         received.place(of: location) != nil || writing?.entries[location.index] == location.term
             || install?.live.place(of: location) != nil
@@ -159,7 +158,7 @@ struct SnapshotInstall {
     private(set) var held: [(message: RaftMessage, entries: [Entry], from: NodeID)] = []
     private var heldBytes = 0
 
-    /// Further appends are dropped. The leader sends them again because they are not answered.
+    /// Appends beyond this limit are dropped. The leader resends them because they are not acknowledged.
     private static let heldLimit = (bytes: 4 << 20, messages: 256)
 
     init(leader: NodeID, leaderTerm: Term, state: any GroupState, live: [EntryLocation], keepsSuffix: Bool) {

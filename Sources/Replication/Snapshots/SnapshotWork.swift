@@ -7,7 +7,7 @@ package struct SnapshotWork: Sendable {
         case decode(Bytes, as: any GroupState.Type, at: LogIndex)
     }
 
-    /// Names the work in `SnapshotJobs.finished`.
+    /// Identifies the job in `SnapshotJobs.finished`.
     package let id: UInt64
     let kind: Kind
 

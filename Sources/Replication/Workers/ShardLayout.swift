@@ -6,7 +6,7 @@ package import Primitives
 /// Shard 0 is the *main shard*. If the node has *workers*, which are numbered from 1, the main shard hosts only the
 /// metadata. Nothing on disk or in the metadata depends on the layout.
 package struct ShardLayout: Hashable, Sendable {
-    /// The most shards that can be configured.
+    /// The maximum number of shards that can be configured.
     package static let limit = 64
     /// The number of a shard is kept in the highest byte of its log tickets.
     private static let ticketShift: UInt64 = 56
@@ -22,7 +22,7 @@ package struct ShardLayout: Hashable, Sendable {
     /// Returns the number of the shard that hosts a group.
     ///
     /// Group numbers are indices of the metadata log, so an application's queues are often a fixed step apart.
-    /// Fibonacci hashing spreads such sequences evenly. Another function needs another `PeerLinkConfiguration.layout`.
+    /// Fibonacci hashing spreads them evenly. Changing the hash requires a new `PeerLinkConfiguration.layout`.
     package func shard(of group: GroupID) -> Int {
         guard workers > 0, group != .topology else { return 0 }
         return 1 + Int((group.rawValue &* 0x9E37_79B9_7F4A_7C15).multipliedFullWidth(by: UInt64(workers)).high)

@@ -1,8 +1,7 @@
 import Primitives
 import Topology
 
-/// The leaders of the workers' groups as the main shard has been told of them, so that a gateway's question never waits
-/// for a worker.
+/// The main shard's cache of the leaders of the workers' groups, so that a gateway's lookup never waits for a worker.
 struct WorkerLeaders {
     /// The groups that have a replica on a worker.
     private var hosted: Set<GroupID> = []

@@ -1,11 +1,11 @@
 import PeerLink
 import Primitives
 
-/// Counts the ticks in which the main shards of two nodes have sent each other more than gateway messages.
+/// Sequence numbers that count the ticks in which a main shard sent a peer anything other than gateway messages.
 ///
-/// A worker's messages may depend on what its main shard has sent before: the creation of a queue, or the histories
-/// that admit the link. They travel on another connection, so they name the last mark that was sent, and the receiver
-/// holds them until that mark has arrived.
+/// A worker's message may depend on an earlier one of its main shard, such as a queue's creation or the data directory
+/// histories that validate the peer link. Workers use separate connections, so a worker announces the last mark that
+/// its main shard sent, and the receiver holds the following messages until that mark has arrived.
 struct LinkMarks: Equatable, Sendable {
     var sent: UInt64 = 0
     var received: UInt64 = 0
@@ -24,20 +24,20 @@ struct LinkMarks: Equatable, Sendable {
 
 /// A worker's share of the link to one peer.
 struct WorkerLink {
-    /// The bytes that may wait for a mark. Beyond this, the link is reset.
+    /// The maximum number of bytes buffered while waiting for a mark. Beyond this, the peer link is reset.
     private static let waitingLimit = 64 << 20
 
-    /// Tells this link from earlier ones to the same peer.
+    /// Distinguishes this peer link from earlier ones to the same peer.
     let number: UInt64
     /// Nil if the main shard relays the worker's messages.
     let route: PeerRoute?
     var marks = LinkMarks()
     /// Whether the connection that carries the worker's messages has more data than it can take.
     var isBackedUp = false
-    /// The bytes that are on their way to the main shard.
+    /// The bytes passed to the main shard for relaying that it has not acknowledged yet.
     var relayedBytes = 0
     private var announcedMark: UInt64 = 0
-    /// The first mark follows the histories, without which nothing is admitted.
+    /// Starts at 1, because the first mark follows the data directory histories, which must precede all messages.
     private var awaitedMark: UInt64 = 1
     private var waiting = Ring<Bytes>()
     private var waitingBytes = 0

@@ -3,18 +3,18 @@ import PeerLink
 import Primitives
 import Topology
 
-/// The main shard's way to one worker. A server has a thread behind it, and the simulator a virtual event loop.
+/// The main shard's interface to one worker, backed by a thread in a server and by a virtual loop in the simulator.
 package protocol WorkerPort: AnyObject {
-    /// Has the worker take a batch and flush, after the batches that were posted before.
+    /// Queues a batch. The worker processes batches in order, and then flushes.
     func post(_ batch: WorkerBatch)
-    /// Stops the worker, lets it take all posted batches, and runs `body` on the caller's thread. Visits can be nested.
+    /// Pauses the worker, processes its posted batches, and runs `body` on the caller's thread. Calls can be nested.
     func visit<Value>(_ body: (Shard) throws -> Value) rethrows -> Value
     /// Keeps the worker from beginning further work until `resume`, without waiting for it. Pauses can be nested.
     func pause()
     func resume()
 }
 
-/// What one tick of the main shard has for a worker. The worker takes all of it before it handles anything else.
+/// A worker's inputs from one tick of the main shard. The worker processes all of them before any other input.
 package struct WorkerBatch: Sendable {
     /// Nil if it has not changed.
     var standing: NodeStanding?
@@ -34,7 +34,7 @@ enum WorkerInput: Sendable {
     case linkDown(NodeID)
     /// The main connection to a peer, over which the worker's messages are relayed, is backed up or has drained.
     case backedUp(NodeID, Bool)
-    /// The main shard has passed this many bytes of the worker on to the link.
+    /// The main shard has relayed this many bytes of the worker's messages to the peer.
     case relayed(NodeID, bytes: Int)
     case nodeUp(NodeID, Incarnation)
     case nodeSuspected(NodeID, hasEnded: Bool)
@@ -55,11 +55,11 @@ enum WorkerInput: Sendable {
     case isLive([EntryLocation], question: UInt64)
     case relocated([Relocation])
     case scrubbed(ScrubReport)
-    /// Work of the shard's owner.
+    /// A closure to run on the worker's shard.
     case task(@Sendable (Shard) -> Void)
 }
 
-/// What a worker needs of the main shard.
+/// A request or notification from a worker to the main shard.
 enum WorkerRequest: Sendable {
     case propose(TopologyCommand)
     /// The worker holds its output back until `WorkerInput.historiesDone`.
@@ -76,16 +76,16 @@ enum WorkerRequest: Sendable {
     case live([Bool], question: UInt64)
 }
 
-/// What has to happen to the histories of the data directories before a worker's output leaves; see `HistoryExchange`.
+/// Which data directory histories must be written or sent before a worker's output is released; see `HistoryExchange`.
 struct HistoryNeeds: Equatable, Sendable {
     /// The output has entries that must follow a record of the histories.
     var hasEntries = false
     var isNewTerm = false
-    /// The peers to which it sends votes.
+    /// The peers to which the output sends votes.
     var voters: [NodeID] = []
 }
 
-/// What one tick of a worker has for the main shard and its owner.
+/// The output of one worker tick for the main shard and its owner.
 package struct WorkerReport: Sendable {
     /// The worker's number.
     let shard: Int
@@ -96,7 +96,7 @@ package struct WorkerReport: Sendable {
     var byteCount = 0
 }
 
-/// The parts of the main shard's state by which a worker decides whom it listens to, and whether it may take part.
+/// The main shard's state that tells a worker whose messages to accept, and whether it may take part in consensus.
 struct NodeStanding: Equatable, Sendable {
     struct Peer: Equatable, Sendable {
         let node: NodeID
@@ -113,7 +113,7 @@ struct NodeStanding: Equatable, Sendable {
     var founders: [GroupDescriptor.Member] = []
     var peers: [Peer] = []
     var isIsolated = false
-    /// The histories have starts that must be written before the next entry.
+    /// Whether the data directory histories contain node starts that must be written before the next entry.
     var hasUnrecordedStarts = true
 
     init() {}

@@ -2,7 +2,7 @@ package import PeerLink
 package import Primitives
 import Topology
 
-/// The work that a tick of a worker leaves for its thread, in the order of the properties.
+/// The work that a worker's thread must perform after a tick, in the order of the properties.
 package struct WorkerOutput {
     /// The worker's own connections that have to be opened, or closed if the route is nil.
     package var routes: [(peer: NodeID, route: PeerRoute?)] = []
@@ -14,13 +14,13 @@ package struct WorkerOutput {
 
 /// Connects a worker's `Shard` to the main shard and to its own peer connections. It is pure, like the shard.
 package final class WorkerShard {
-    /// The part of a tick's output that must not overtake the histories or the output of earlier ticks.
+    /// Output that must wait for the data directory histories and for the output of earlier ticks.
     private struct Held {
-        /// The `WorkerRequest.histories` that it waits for; zero if none.
+        /// The ID of the `WorkerRequest.histories` that the output waits for; zero if none.
         var awaits: UInt64 = 0
         var work = ShardOutput()
         var payloads: [(to: NodeID, link: UInt64, payload: Bytes)] = []
-        /// The answers about live entries, which must follow the records that made the others dead.
+        /// Replies to `WorkerInput.isLive`, which must follow the records that made entries obsolete.
         var answers: [WorkerRequest] = []
     }
 
@@ -112,9 +112,9 @@ package final class WorkerShard {
         }
     }
 
-    /// The connection has more data than it can take, or has drained.
+    /// Records that the connection is backed up or has drained.
     ///
-    /// - Returns: whether that is news, so that the worker has to be flushed.
+    /// - Returns: whether the state changed, in which case the worker must be flushed.
     package func setBackedUp(_ route: PeerRoute, _ isBackedUp: Bool, now: Instant) -> Bool {
         let peer = route.peer.node
         guard let link = links[peer], link.route == route, link.isBackedUp != isBackedUp else { return false }
@@ -125,7 +125,7 @@ package final class WorkerShard {
         return true
     }
 
-    /// The connection has failed. Messages are never lost one by one, so the main shard resets the whole link.
+    /// Asks the main shard to reset the whole peer link, because a link that stays up must not lose messages.
     package func connectionLost(_ route: PeerRoute, _ reason: LinkDownReason) {
         if links[route.peer.node]?.route == route { reset(route.peer.node, reason) }
     }

@@ -5,7 +5,7 @@ import Topology
 
 /// What the owner of the main shard has to do about a worker's report.
 package struct WorkerNews {
-    /// The events and the news for the gateways, and the payloads that the main connections relay.
+    /// The events, the output for the gateways, and the payloads to relay over the main connections.
     package var output: ShardOutput
     package var resets: [(peer: NodeID, reason: LinkDownReason)] = []
     /// The peers to which commands can be sent again.
@@ -23,7 +23,7 @@ package final class WorkerShards {
         var marks = LinkMarks()
         /// The workers whose connections are backed up, and the bytes of commands that each has been given since.
         var backedUp: [Int: Int] = [:]
-        /// By worker, the relayed bytes that it has not been told of.
+        /// For each worker, the relayed bytes that have not been acknowledged with `WorkerInput.relayed` yet.
         var relayed: [Int: Int] = [:]
         /// The bytes of this tick's commands for the peer.
         var commandBytes = 0
@@ -37,7 +37,7 @@ package final class WorkerShards {
 
     private unowned let shard: Shard
     private let layout: ShardLayout
-    /// The worker with the number N is at N - 1, here and in `batches`.
+    /// Worker N is at index N - 1, here and in `batches`.
     private var ports: [any WorkerPort] = []
     private var batches: [WorkerBatch]
     package let isEmpty: Bool
@@ -70,14 +70,14 @@ package final class WorkerShards {
         ports = workers.map { port(WorkerShard($0)) }
     }
 
-    // MARK: Visits
+    // MARK: Synchronous access
 
-    /// Runs `body` with the shard that hosts a group, or would. A worker stands still meanwhile.
+    /// Runs `body` with the shard that a group is assigned to. If that is a worker, it is paused during the call.
     package func withShard<Value>(of group: GroupID, _ body: (Shard) throws -> Value) rethrows -> Value {
         shard.hosts(group) ? try body(shard) : try ports[layout.shard(of: group) - 1].visit(body)
     }
 
-    /// Returns a value of this shard and of each of its workers.
+    /// Returns the results of `body` for this shard and each of its workers.
     package func fromAll<Value>(_ body: (Shard) -> Value) -> [Value] {
         whileStopped { [body(shard)] + ports.map { $0.visit(body) } }
     }
@@ -85,8 +85,7 @@ package final class WorkerShards {
     /// Returns the sum over this shard and its workers.
     package func sum(_ count: (Shard) -> Int) -> Int { fromAll(count).reduce(0, +) }
 
-    /// Keeps all workers stopped while `body` runs. All its visits together then wait only for the longest tick that is
-    /// under way.
+    /// Pauses all workers while `body` runs, so that its visits wait only for the longest tick in progress in total.
     package func whileStopped<Value>(_ body: () throws -> Value) rethrows -> Value {
         for port in ports { port.pause() }
         defer { for port in ports { port.resume() } }
@@ -163,9 +162,9 @@ package final class WorkerShards {
 
     // MARK: Links
 
-    /// The link to a peer has opened. It must be called before `Shard.linkUp`.
+    /// Tells the workers that a peer link has opened. Must be called before `Shard.linkUp`.
     ///
-    /// - Parameter route: where the workers' own connections lead; nil if the peer has another number of shards.
+    /// - Parameter route: the target of the workers' own connections; nil if the peer has a different shard layout.
     package func linkOpened(to peer: NodeID, route: PeerRoute?) {
         guard !isEmpty else { return }
         lastLink += 1
@@ -182,9 +181,9 @@ package final class WorkerShards {
         if links[peer]?.isDirect == false { tell(.backedUp(peer, isBackedUp)) }
     }
 
-    /// Returns the bytes of commands that the workers take for a peer in this tick; nil until a connection has drained.
+    /// Returns how many more command bytes the workers accept for a peer in this tick; nil if a connection must drain.
     ///
-    /// A connection that is backed up still takes one tick's commands, so that appends cannot keep them out.
+    /// A backed-up connection still accepts one tick's worth of commands, so that appends cannot starve them.
     func commandRoom(to peer: NodeID) -> Int? {
         guard let link = links[peer] else { return .max }
         let (limit, excess) = (shard.configuration.tickBytesLimit, link.backedUp.values.max() ?? 0)
