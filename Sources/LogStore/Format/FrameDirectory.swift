@@ -4,18 +4,18 @@ import Primitives
 /// sequence numbers. Little-endian:
 ///
 ///      0  u8  kind
-///      1  u8  flags       bit 0: a relocated copy; bit 1, snapshot current: it took the place of a log
+///      1  u8  flags       bit 0: a relocated copy; bit 1 (snapshot marks only): `replacesLog`
 ///      2  u16 zero
 ///      4  u32 count       records of the run; 1 unless the kind is entries
 ///      8  u64 sequence    log sequence number of the first; a relocated copy keeps its number
 ///     16  u64 group
-///     24  u64 index       entries: of the first; truncate: the first index dropped;
-///                        hard state: the vote's node, 0 for none; snapshot chunk and current: the snapshot's
+///     24  u64 index       entries: the first index; truncate: the first index dropped; removal: the metadata index;
+///                        hard state: the node voted for, 0 for none; snapshot chunk and current: the snapshot's
 ///     32  u64 term        entries, hard state, snapshot chunk and current; else 0
 ///     40  count × { u32 length, u32 CRC32C of the record's bytes }
 ///
-/// Hard state, truncate and removal are wholly in the directory: their records have no bytes, and the next frame
-/// repeats them.
+/// Hard states, truncations and removals have no payload. They are stored entirely in the directory, of which the next
+/// frame holds a copy.
 struct DirectoryItem: Sendable {
     var kind: RecordKind
     var isRelocated: Bool
@@ -34,11 +34,11 @@ struct DirectoryItem: Sendable {
 
     static let size = 40
     static let recordSize = 8
-    /// Bytes of the longest directory item of one record.
+    /// The size in bytes of a directory item with one record.
     static let singleSize = size + recordSize
 }
 
-/// Builds a directory record by record, joining consecutive entries to runs.
+/// Builds a frame directory record by record, merging consecutive entries into runs.
 struct DirectoryEncoder: ~Copyable {
     private var writer = ByteWriter()
     private var runStart = 0
@@ -49,14 +49,14 @@ struct DirectoryEncoder: ~Copyable {
     private var runNextSequence: UInt64 = 0
     private var isRunRelocated = false
 
-    /// Adds an entry; `sequence` follows that of the record before.
+    /// Adds an entry. `sequence` follows the sequence number of the previous record.
     mutating func entry(_ entry: Entry, sequence: UInt64, checksum: UInt32) {
         self.entry(
             entry.group, entry.index, entry.term, sequence: sequence, length: UInt32(entry.bytes.count),
             checksum: checksum, isRelocated: false)
     }
 
-    /// Adds a copy of a record.
+    /// Adds a relocated copy of a record.
     mutating func relocated(_ record: PlacedRecord) {
         if record.kind == .entries {
             entry(
@@ -94,7 +94,7 @@ struct DirectoryEncoder: ~Copyable {
         writer.write(checksum)
     }
 
-    /// Adds any other record.
+    /// Adds a record that is not an entry.
     mutating func single(
         _ kind: RecordKind, sequence: UInt64, group: GroupID, index: UInt64 = 0, term: Term = .zero,
         length: Int = 0, checksum: UInt32 = 0, isRelocated: Bool = false, replacesLog: Bool = false
@@ -125,7 +125,7 @@ struct DirectoryEncoder: ~Copyable {
 }
 
 extension DirectoryItem {
-    /// Reads a directory whose checksum holds.
+    /// Decodes a directory whose checksum has been verified.
     static func decode(_ directory: Bytes, file: String) throws(LogStoreFailure) -> [DirectoryItem] {
         try directory.withUnsafeBytes { buffer throws(LogStoreFailure) in
             var reader = ByteReader(buffer)
@@ -134,7 +134,7 @@ extension DirectoryItem {
                 do throws(DecodingFailure) {
                     items.append(try DirectoryItem(decoding: &reader))
                 } catch {
-                    // The checksum holds, so a newer version wrote it.
+                    // The checksum is valid, so a newer release must have written the item.
                     throw LogStoreFailure.unsupportedVersion(file: file, version: 1)
                 }
             }
@@ -158,7 +158,7 @@ extension DirectoryItem {
             throw .invalid("record count")
         }
         guard max(index, sequence, term.rawValue) <= CounterBound.stored else { throw .invalid("record number") }
-        // A vote is a node's, in a term.
+        // A vote needs a valid node ID and a nonzero term.
         guard kind != .hardState || index == 0 || (index <= UInt16.max && term > .zero) else { throw .invalid("vote") }
         records = []
         records.reserveCapacity(count)
@@ -167,7 +167,7 @@ extension DirectoryItem {
         }
     }
 
-    /// Bytes of the run's records.
+    /// The total size of the item's records in bytes.
     var payloadLength: Int { records.reduce(0) { $0 + Int($1.length) } }
     /// The sequence number of the last record.
     var lastSequence: UInt64 { sequence + UInt64(records.count) - 1 }

@@ -1,12 +1,12 @@
 import Primitives
 
-/// The fixed head of a frame, little-endian:
+/// The fixed-size header of a frame, little-endian:
 ///
 ///      0  u32 magic "WFRM"
 ///      4  u32 checksum                   CRC32C of bytes 8 ..< 64, seeded with the segment header's checksum
 ///      8  u8  version                    1
 ///      9  u8  flags                      bit 0: the previous frame was synced before this one was written;
-///                                    bit 1: orderly stop
+///                                        bit 1: clean shutdown
 ///     10  u16 zero
 ///     12  u32 segment
 ///     16  u32 generation
@@ -16,13 +16,13 @@ import Primitives
 ///     36  u32 directoryLength
 ///     40  u32 directoryChecksum          CRC32C of the directory
 ///     44  u32 previousDirectoryLength
-///     48  u32 previousDirectoryChecksum  CRC32C of the repeated directory
+///     48  u32 previousDirectoryChecksum  CRC32C of the copy of the previous directory
 ///     52  u32 recordsLength
 ///     56  u32 incarnation                of the start that wrote it
 ///     60  u32 zero
 ///     64  the previous frame's directory, then the directory, then the records, then zeros up to a multiple of 512
 ///
-/// The checksum of each record is in the directory, so the header vouches for the whole frame.
+/// The directory holds the checksum of each record, so the header's checksum indirectly covers the whole frame.
 struct FrameHeader: Hashable, Sendable {
     var flags: Flags
     var segment: UInt32
@@ -47,9 +47,9 @@ struct FrameHeader: Hashable, Sendable {
     static let version: UInt8 = 1
     static let magic: UInt32 = 0x4D52_4657
 
-    /// Bytes of header and directories.
+    /// The size of the header and both directories.
     var headLength: Int { FrameHeader.size + previousDirectoryLength + directoryLength }
-    /// Bytes without the padding.
+    /// The size of the frame without its padding.
     var length: Int { headLength + recordsLength }
     /// Where the next frame begins, if it is in the same segment.
     var end: Int { align(offset + length, to: SegmentHeader.alignment) }
@@ -83,7 +83,7 @@ struct FrameHeader: Hashable, Sendable {
 }
 
 extension FrameHeader {
-    /// Reads a header that must stand at `offset` of the segment; nil when the bytes are anything else.
+    /// Decodes a frame header. Returns nil unless it is intact and was written for `offset` in this segment.
     static func decode(
         _ buffer: UnsafeRawBufferPointer, at offset: Int, of segment: SegmentHeader
     ) throws(LogStoreFailure) -> (header: FrameHeader, checksum: UInt32)? {

@@ -1,34 +1,34 @@
 package import Primitives
 
-/// What the node log keeps for a group.
+/// A record that the node log stores for a Raft group.
 package enum LogRecord: Sendable {
-    /// An entry of the group's Raft log. Entries follow each other by index; the same index and term again is a
-    /// repaired copy.
+    /// An entry of the group's Raft log. Entries are written in index order. A second entry with the same index and
+    /// term is a repaired copy.
     case entry(Entry)
-    /// The group's term and vote. Recovery takes the highest term and, within it, a vote over none. Nodes count from 1.
+    /// The term and vote. Recovery keeps the highest term and, within it, prefers a vote to none. Node IDs start at 1.
     case hardState(group: GroupID, term: Term, vote: NodeID?)
-    /// The group's configuration, opaque; the newest counts.
+    /// The group's opaque configuration. The newest record wins.
     case configuration(group: GroupID, Bytes)
     /// Drops the group's entries from this index on.
     case truncate(group: GroupID, from: LogIndex)
-    /// The group exists, with its parameters, opaque; the newest counts.
+    /// The group's creation, with its opaque parameters. The newest record wins.
     case groupCreated(group: GroupID, Bytes)
-    /// The group's records before this one mean nothing any more. `index` is that of the metadata's entry or snapshot
-    /// which says so: a metadata snapshot at or behind it says it again.
+    /// Invalidates all earlier records of the group. `at` is the index of the metadata entry or snapshot that removed
+    /// the group. A metadata snapshot at or after that index also implies the removal.
     case groupRemoved(group: GroupID, at: LogIndex)
-    /// A part of a snapshot; means nothing before its mark.
+    /// A part of a snapshot. It has no effect until the snapshot's mark is written.
     case snapshotChunk(SnapshotChunk)
-    /// The snapshot whose chunks were staged before is current; its predecessors mean nothing any more.
+    /// Makes the snapshot whose chunks were staged earlier current, and earlier snapshots obsolete.
     case snapshotCurrent(SnapshotMark)
 }
 
-/// The kind of a record as it stands in a frame's directory. Part of the format: values never change their meaning.
+/// A record's kind as stored in a frame directory. The values are part of the on-disk format and must not change.
 enum RecordKind: UInt8, Sendable {
     case entries = 1
     case hardState = 2
     case configuration = 3
     case truncate = 4
-    /// A part of a machine's snapshot; index and term are the snapshot's.
+    /// A part of a state machine's snapshot; index and term are the snapshot's.
     case snapshotChunk = 5
     /// The snapshot of that index and term is complete and current.
     case snapshotCurrent = 6
@@ -37,7 +37,6 @@ enum RecordKind: UInt8, Sendable {
 }
 
 extension LogRecord {
-    /// Whose it is.
     package var group: GroupID {
         switch self {
         case .entry(let entry): entry.group
@@ -49,7 +48,7 @@ extension LogRecord {
         }
     }
 
-    /// Bytes the record puts behind the directory.
+    /// The size of the record's payload, which is stored after the frame directory.
     var payloadLength: Int {
         switch self {
         case .entry(let entry): entry.bytes.count

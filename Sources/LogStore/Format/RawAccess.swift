@@ -1,13 +1,12 @@
 import Primitives
 
 extension UnsafeRawBufferPointer {
-    /// The integer at `offset`, which the caller knows to be inside.
+    /// Loads the integer at `offset`, which must be within bounds.
     func littleEndian<T: FixedWidthInteger & BitwiseCopyable>(_ type: T.Type, at offset: Int) -> T {
         precondition(offset >= 0 && offset + MemoryLayout<T>.size <= count)
         return T(littleEndian: loadUnaligned(fromByteOffset: offset, as: T.self))
     }
 
-    /// Whether every byte is zero.
     var isAllZero: Bool {
         var offset = 0
         while offset + 32 <= count {
@@ -33,7 +32,7 @@ extension ByteWriter {
 }
 
 extension ReadableDisk {
-    /// Opens a file and measures it; the caller closes it.
+    /// Opens a file and returns it with its length. The caller must close it.
     func openMeasured(_ name: String) throws(LogStoreFailure) -> (file: File, length: Int) {
         let file = try disking { () throws(DiskFailure) in try open(name) }
         do throws(DiskFailure) {
@@ -44,7 +43,7 @@ extension ReadableDisk {
         }
     }
 
-    /// The first `limit` bytes of a file, or all if it has fewer; a sector that the device does not give is zero.
+    /// Reads up to `limit` bytes from the start of a file. Unreadable sectors are returned as zeros.
     func readReadable(_ file: File, limit: Int) throws(DiskFailure) -> Bytes {
         let count = min(limit, try length(of: file))
         do throws(DiskFailure) { return try read(file, at: 0, count: count) } catch {}
@@ -60,7 +59,7 @@ extension ReadableDisk {
         return writer.take()
     }
 
-    /// As `read`, tried again a few times; nil when the device still refuses.
+    /// Calls `read` up to `LogConfiguration.readAttempts` times. Returns nil if every attempt fails.
     func readPatiently(_ file: File, at offset: Int, count: Int) -> Bytes? {
         for _ in 0..<LogConfiguration.readAttempts {
             do throws(DiskFailure) { return try read(file, at: offset, count: count) } catch {}
@@ -68,7 +67,7 @@ extension ReadableDisk {
         return nil
     }
 
-    /// `count` bytes from `offset`, fewer at the end of the file.
+    /// Reads `count` bytes at `offset`, or fewer at the end of the file.
     func read(_ file: File, at offset: Int, count: Int) throws(DiskFailure) -> Bytes {
         var writer = ByteWriter(capacity: count)
         var failure: DiskFailure?

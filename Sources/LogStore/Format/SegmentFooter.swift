@@ -1,10 +1,10 @@
 import Primitives
 
-/// The index of a sealed segment, so that recovery needs to read nothing else of it. The footer stands directly before
-/// the trailer, which is the file's last 512 bytes. Little-endian; the footer has for every frame
+/// The index of a sealed segment, which saves recovery from reading the frames. The footer directly precedes the
+/// trailer, which is the file's last 512 bytes. Both are little-endian. For each frame, the footer holds
 ///
 ///      0  u64 number
-///      8  u32 recordsOffset    in the file; 0 when the place is not known
+///      8  u32 recordsOffset    in the file; 0 if unknown
 ///     12  u32 recordsLength
 ///     16  u32 directoryLength
 ///     20  u32 flags            bit 0: holds damage, the records must be verified
@@ -23,8 +23,8 @@ import Primitives
 ///     28  u32 footerChecksum   CRC32C of the footer
 ///     32  u64 firstNumber      of the frames
 ///     40  u64 lastNumber
-///     48  u32 lastChecksum     the last frame header's
-///     52  u32 next             the segment in which the log goes on; it was durable before
+///     48  u32 lastChecksum     of the last frame's header
+///     52  u32 next             the segment in which the log continues; durable before the footer is written
 ///     56  u32 count            of frames
 ///     60  u32 zero, up to 512
 struct SegmentFooter: Sendable {
@@ -39,8 +39,8 @@ struct SegmentFooter: Sendable {
     static let version: UInt16 = 1
     private static let magic: UInt32 = 0x5254_4657
 
-    /// The footer, zeros up to a multiple of 512 in front of it, and the trailer: one piece that ends the file.
-    /// - Parameter start: where the piece begins in the file.
+    /// Encodes the end of the file: the footer, padded in front with zeros to a multiple of 512, then the trailer.
+    /// - Parameter start: The file offset at which the result will be written.
     func encode(at start: Int, seed: UInt32) -> Bytes {
         let footerLength = index.encoded.count
         var writer = ByteWriter(capacity: SegmentFooter.pieceLength(footerLength: footerLength))
@@ -72,12 +72,12 @@ struct SegmentFooter: Sendable {
         return writer.take()
     }
 
-    /// Bytes that footer and trailer take.
+    /// The size of the padded footer and the trailer.
     static func pieceLength(footerLength: Int) -> Int {
         align(footerLength, to: SegmentHeader.alignment) + trailerSize
     }
 
-    /// Where the trailer of an intact footer says that it is, and its checksum.
+    /// The contents of an intact trailer, including the footer's location and checksum.
     struct Place: Sendable {
         var offset: Int
         var length: Int
@@ -88,7 +88,7 @@ struct SegmentFooter: Sendable {
         var count: Int
     }
 
-    /// Reads a trailer of a file of `fileLength` bytes; nil when the bytes are anything else.
+    /// Decodes the trailer of a file of `fileLength` bytes. Returns nil unless it is valid for this segment.
     static func decodeTrailer(
         _ buffer: UnsafeRawBufferPointer, fileLength: Int, of segment: SegmentHeader
     ) throws(LogStoreFailure) -> Place? {
@@ -114,7 +114,7 @@ struct SegmentFooter: Sendable {
         return place
     }
 
-    /// Reads the frames of a footer whose checksum holds.
+    /// Decodes the frame summaries of a footer whose checksum has been verified.
     static func decodeFrames(_ footer: Bytes) throws(DecodingFailure) -> [FrameSummary] {
         try footer.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
@@ -125,10 +125,10 @@ struct SegmentFooter: Sendable {
     }
 }
 
-/// What the footer keeps of a frame.
+/// The footer's description of one frame.
 struct FrameSummary: Sendable {
     var number: UInt64
-    /// 0 when the place is not known.
+    /// The file offset of the records, or 0 if unknown.
     var recordsOffset: Int
     var recordsLength: Int
     var holdsDamage: Bool
@@ -157,12 +157,12 @@ extension FrameSummary {
     }
 }
 
-/// The frames of a segment as its footer will have them. Encoded from the start: a busy log syncs thousands of small
-/// frames into one segment, and as many small allocations that live so long would keep the heap from shrinking.
+/// The frame summaries for a segment's footer. They are kept encoded in one buffer: a busy log syncs thousands of
+/// frames into a segment, and a long-lived allocation for each would keep the heap from shrinking.
 struct FrameIndex: Sendable {
     private(set) var encoded: [UInt8] = []
     private(set) var count = 0
-    /// 0 when there are none.
+    /// The number of the first frame, or 0 if the index is empty.
     private(set) var firstNumber: UInt64 = 0
     private(set) var lastNumber: UInt64 = 0
 

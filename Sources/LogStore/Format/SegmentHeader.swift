@@ -1,7 +1,7 @@
 import Primitives
 
-/// The head of a segment's file: 8,192 bytes with two equal copies, at 0 and at 4,096, so that no sector or page holds
-/// both; little-endian:
+/// The header of a segment file. Its 8,192 bytes hold two identical copies, at 0 and at 4,096, so that no sector or
+/// page holds both. Each is little-endian:
 ///
 ///      0  u32 magic "WSEG"
 ///      4  u32 checksum     CRC32C of bytes 8 ..< 64
@@ -16,9 +16,9 @@ import Primitives
 ///     48  u32 incarnation  of the start that prepared it
 ///     52  zero, up to 64
 ///
-/// The header's checksum seeds the checksum of every frame header and of the trailer in the file. So no frame of
-/// another store, another segment or the file's earlier life can pass, nor a message body that imitates one, because
-/// the salt is secret.
+/// The header's checksum seeds the checksums of the file's frame headers and trailer. Verification therefore rejects a
+/// frame from another store, from another segment or from before the file was recycled. Because the salt is secret, it
+/// also rejects a message body that imitates a frame.
 struct SegmentHeader: Hashable, Sendable {
     var segment: UInt32
     var generation: UInt32
@@ -28,12 +28,12 @@ struct SegmentHeader: Hashable, Sendable {
     /// The checksum of this header.
     var seed: UInt32
 
-    /// Bytes in front of the first frame.
+    /// The size of the header, and thus the offset of the first frame.
     static let size = 8_192
-    /// Bytes at the beginning of a recycled file that are zero behind the header: an unused segment is known by them.
+    /// A recycled file is zeroed from the header up to this offset, so that recovery can recognize an unused segment.
     static var clearedSize: Int { 64 << 10 }
     static let alignment = 512
-    /// What the kernel keeps in memory as one.
+    /// The size of a page in the kernel's page cache.
     static let pageSize = 4_096
     static let version: UInt16 = 2
     static let encodedSize = 64
@@ -50,7 +50,7 @@ struct SegmentHeader: Hashable, Sendable {
         seed = encodeCopy().withUnsafeBytes { $0.littleEndian(UInt32.self, at: 4) }
     }
 
-    /// All `size` bytes.
+    /// Encodes both copies, padded to `size` bytes.
     func encode() -> Bytes {
         var writer = ByteWriter(capacity: SegmentHeader.size)
         let copy = encodeCopy()
@@ -80,7 +80,7 @@ struct SegmentHeader: Hashable, Sendable {
         return writer.take()
     }
 
-    /// The first intact copy; nil when there is none.
+    /// Decodes the first intact copy. Returns nil if neither is intact.
     init?(decoding head: Bytes, file: String) throws(LogStoreFailure) {
         for start in [0, SegmentHeader.copyStride] where head.count >= start + SegmentHeader.encodedSize {
             let copy = head[start..<start + SegmentHeader.encodedSize]
@@ -117,7 +117,7 @@ struct SegmentHeader: Hashable, Sendable {
 /// Names of segment files: `segment-` and the number in ten digits, so that they sort.
 enum SegmentName {
     private static let prefix = "segment-"
-    /// Ends the name of a segment that is still being prepared.
+    /// The suffix of a segment that is still being prepared.
     static let temporarySuffix = ".new"
 
     static func name(of segment: UInt32) -> String {
@@ -125,7 +125,7 @@ enum SegmentName {
         return prefix + String(repeating: "0", count: 10 - digits.count) + digits
     }
 
-    /// The number in a finished segment's name.
+    /// Parses the segment number from a file name. Returns nil for temporary segments and other files.
     static func number(in name: String) -> UInt32? {
         guard name.hasPrefix(prefix), let number = UInt32(name.dropFirst(prefix.count)),
             1...CounterBound.segment ~= number,
@@ -134,7 +134,7 @@ enum SegmentName {
         return number
     }
 
-    /// Whether a file is a segment, finished or not.
+    /// Whether a file is a segment, including one that is still being prepared.
     static func isSegment(_ name: String) -> Bool { number(in: name) != nil || isTemporary(name) }
 
     /// Whether a file holds messages of a stream. Such files are valid only together with the log beside them.

@@ -1,19 +1,17 @@
 package import Primitives
 
-/// A part of a machine's snapshot.
+/// A part of a state machine's snapshot.
 package struct SnapshotChunk: Sendable {
-    /// Whose machine it is.
     package var group: GroupID
     /// The last entry that the snapshot includes.
     package var index: LogIndex
     /// The term of that entry.
     package var term: Term
-    /// Where the bytes begin in the snapshot.
+    /// The offset of `bytes` in the snapshot.
     package var offset: Int
-    /// The part itself, at most 1 GiB less the record's head.
+    /// The chunk's data: at most 1 GiB minus `headSize`.
     package var bytes: Bytes
 
-    /// A part of the snapshot at `index` of `term`.
     package init(group: GroupID, index: LogIndex, term: Term, offset: Int, bytes: Bytes) {
         self.group = group
         self.index = index
@@ -22,19 +20,19 @@ package struct SnapshotChunk: Sendable {
         self.bytes = bytes
     }
 
-    /// Bytes in front of the part: its offset.
+    /// The size of the offset field that precedes the data.
     static let headSize = 8
-    /// Bytes of the longest snapshot; what claims to be longer is damaged.
+    /// The maximum size of a snapshot in bytes. A record that claims more is treated as damaged.
     static let snapshotLimit = 1 << 40
 
-    /// The record's bytes: u64 offset, then the part.
+    /// The record's payload: a u64 offset, then the data.
     var payload: [Bytes] {
         var writer = ByteWriter(capacity: SnapshotChunk.headSize)
         writer.write(UInt64(offset))
         return [writer.take(), bytes]
     }
 
-    /// The offset and the part of a record's bytes.
+    /// Splits a record's payload into offset and data.
     static func decode(_ payload: Bytes) throws(DecodingFailure) -> (offset: Int, bytes: Bytes) {
         guard payload.count >= headSize else { throw .truncated }
         let offset = payload.withUnsafeBytes { $0.littleEndian(UInt64.self, at: 0) }
@@ -43,25 +41,23 @@ package struct SnapshotChunk: Sendable {
     }
 }
 
-/// Makes a snapshot current whose chunks were staged before: entries up to its index are dropped, except for those that
-/// the machine's state still refers to.
+/// The record that makes a snapshot current after its chunks have been staged. Entries up to its index are dropped,
+/// except for those that the state machine still references.
 package struct SnapshotMark: Sendable {
-    /// Whose snapshot it is.
     package var group: GroupID
     /// The last entry that the snapshot includes.
     package var index: LogIndex
     /// The term of that entry.
     package var term: Term
-    /// Bytes of the whole snapshot.
+    /// The size of the whole snapshot.
     package var byteCount: Int
     /// The entries up to `index` that are still needed: ascending, disjoint, within 1 ... `index`.
     package var live: [ClosedRange<LogIndex>]
-    /// A log that was there up to `index` contradicts it or an earlier snapshot, or may: should the snapshot be lost,
-    /// what is left of that log says nothing. Not in the record's bytes but in the frame's directory, which the next
-    /// frame repeats.
+    /// Whether this snapshot or an earlier one replaced a log that may conflict with it up to `index`. If the snapshot
+    /// is lost, the remains of that log cannot be trusted. The flag is stored in the frame directory, of which the next
+    /// frame holds a copy, rather than in the payload.
     package var replacesLog: Bool
 
-    /// The mark of a snapshot of `byteCount` bytes.
     package init(
         group: GroupID, index: LogIndex, term: Term, byteCount: Int, live: [ClosedRange<LogIndex>],
         replacesLog: Bool = false
@@ -74,8 +70,8 @@ package struct SnapshotMark: Sendable {
         self.replacesLog = replacesLog
     }
 
-    /// The record's bytes: u64 length of the snapshot, varint count of ranges, then for each range the distance of its
-    /// first index from the end of the one before and its length less one, as varints.
+    /// The record's payload: the snapshot's length as a u64, the number of ranges as a varint, then two varints for
+    /// each range: the number of indices skipped since the previous range, and the range's length minus one.
     var payload: Bytes {
         var writer = ByteWriter(capacity: 16 + 4 * live.count)
         writer.write(UInt64(byteCount))
@@ -90,7 +86,7 @@ package struct SnapshotMark: Sendable {
         return writer.take()
     }
 
-    /// Reads a record's bytes; the rest is in the directory.
+    /// Decodes a record's payload. The other arguments come from the frame directory.
     init(decoding payload: Bytes, group: GroupID, index: LogIndex, term: Term) throws(DecodingFailure) {
         let (byteCount, live) = try payload.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Contents of the file `store`: who this data directory is, and how often a node was started on it.
+/// The contents of the file `store`: the data directory's ID, its last incarnation and its retired segments.
 ///
 /// Two equal copies, at 0 and at 4,096, each little-endian:
 ///
@@ -12,24 +12,24 @@ import Primitives
 ///     16  u64 store id, high half
 ///     24  u64 store id, low half
 ///     32  u32 segment      highest segment number at the last start; 0 until the first segment is durable
-///     36  u32 flags        bit 0: records were lost whose identity nobody knows; it stays
+///     36  u32 flags        bit 0: unidentified records were lost; never cleared
 ///     40  u32 retired      count of ranges of retired segments
 ///     44  u32 checksum     CRC32C of these ranges
 ///
-/// The ranges of retired segments stand at 8,192 and, once more, at the next multiple of 4,096 behind them: 32 bytes
-/// each, u32 first and last segment, u64 first and last frame, u32 checksum of the last frame's header, u32 next
+/// The ranges of retired segments start at 8,192, and a copy follows them at the next multiple of 4,096. Each has 32
+/// bytes: u32 first and last segment, u64 first and last frame, u32 checksum of the last frame's header, u32 next
 /// segment.
 struct StoreIdentity: Hashable, Sendable {
     var storeID: StoreID
     var incarnation: Incarnation
     var lastSegment: UInt32
-    /// Sticky: the next start may not find the traces any more.
+    /// Never cleared, because a later start may no longer find evidence of the loss.
     var hasLostRecords = false
     /// Ascending, disjoint.
     var retired: [RetiredRange] = []
 
     static let fileName = "store"
-    /// The next identity is written here. The file is kept, so that it takes no space to replace the identity.
+    /// The spare file for the next identity. It is kept so that replacing the identity needs no free space.
     static let reserveName = "store.new"
     static func isFile(_ name: String) -> Bool { name == fileName || name == reserveName }
     static let version: UInt16 = 2
@@ -37,7 +37,7 @@ struct StoreIdentity: Hashable, Sendable {
     static let copyStride = 4_096
     /// The file's length is a multiple of this, so that it changes rarely.
     private static let lengthStep = 1 << 16
-    /// Bytes of the file that are read at most: enough for a million ranges.
+    /// The maximum number of bytes read from the file: enough for a million ranges.
     private static let sizeLimit = 1 << 26
     private static let magic: UInt32 = 0x4F54_5357
 
@@ -58,7 +58,7 @@ struct StoreIdentity: Hashable, Sendable {
         return writer.take()
     }
 
-    /// Where the two copies of the retired ranges stand.
+    /// The file offsets of the two copies of the retired ranges.
     private static func tableOffsets(count: Int) -> [Int] {
         let first = 2 * copyStride
         return [first, first + align(count * RetiredRange.encodedSize, to: copyStride)]
@@ -81,7 +81,7 @@ struct StoreIdentity: Hashable, Sendable {
         writer.overwrite(at: start + 4, with: checksum)
     }
 
-    /// The first intact copy.
+    /// Decodes the first intact copy.
     init(decoding buffer: UnsafeRawBufferPointer) throws(LogStoreFailure) {
         for start in [0, StoreIdentity.copyStride] where buffer.count >= start + StoreIdentity.encodedSize {
             let copy = UnsafeRawBufferPointer(rebasing: buffer[start..<start + StoreIdentity.encodedSize])
@@ -152,21 +152,20 @@ extension StoreIdentity {
         return try bytes.withUnsafeBytes { buffer throws(LogStoreFailure) in try StoreIdentity(decoding: buffer) }
     }
 
-    /// Replaces the file and makes that durable, all or nothing: the reserve file is overwritten, then the two exchange
-    /// their names. So it takes no space, unless there is no reserve yet or the list of retired segments has outgrown
-    /// it.
+    /// Replaces the file atomically and durably by overwriting the spare file and exchanging the two names. This needs
+    /// no free space, unless the spare file does not exist yet or the list of retired segments has outgrown it.
     func write<D: Disk>(to disk: D) throws(LogStoreFailure) {
         do throws(DiskFailure) {
             try fillReserve(on: disk)
         } catch {
-            // One that lacked space is written anew as a whole the next time.
+            // If the disk is full, keep the spare file. The next attempt rewrites all of it.
             if !error.isOutOfSpace { StoreIdentity.removeReserve(from: disk) }
             throw .disk(error)
         }
         do throws(DiskFailure) {
             try StoreIdentity.promoteReserve(on: disk)
         } catch {
-            // It is not known which of the two is `store` on the disk: neither may be overwritten.
+            // Either file may now be `store` on the device, so neither may be overwritten.
             StoreIdentity.removeReserve(from: disk)
             throw .disk(error)
         }
@@ -187,7 +186,7 @@ extension StoreIdentity {
             try disk.exchange(reserveName, fileName)
         } catch {
             guard case .notFound = error else { throw error }
-            // A new store.
+            // A new store has no identity file to exchange with.
             try disk.rename(reserveName, to: fileName)
         }
         try disk.syncDirectory()
@@ -197,7 +196,7 @@ extension StoreIdentity {
         do throws(DiskFailure) {
             try disk.remove(reserveName)
         } catch {
-            // It was not made.
+            // Best effort: the file may never have been created.
         }
     }
 

@@ -4,16 +4,16 @@ package import Primitives
 package struct StoreContents: Sendable {
     /// A segment file.
     package struct Segment: Hashable, Sendable {
-        /// Its number, from 1.
+        /// The segment number, starting at 1.
         package var number: UInt32
         /// How often the file was recycled.
         package var generation: UInt32
-        /// Frames in it.
+        /// The number of frames.
         package var frames: Int
-        /// Bytes of the file.
+        /// The size of the file.
         package var bytes: Int
-        /// Bytes from the beginning of the file to the end of the last frame that is known to have been synced; all of
-        /// a sealed one.
+        /// The end offset of the last frame that is known to have been synced, or the file size if the segment is
+        /// sealed.
         package var usedBytes: Int
         /// Whether it has an intact footer and takes no more frames.
         package var isSealed: Bool
@@ -21,9 +21,9 @@ package struct StoreContents: Sendable {
 
     /// The log of one group.
     package struct Group: Sendable {
-        /// What a start would find.
+        /// The state that recovery would find.
         package var recovered: RecoveredGroup
-        /// Bytes of the records that still count, without their shares of the directories.
+        /// The size of the live records, excluding their frame directory items.
         package var liveBytes: Int
     }
 
@@ -31,7 +31,7 @@ package struct StoreContents: Sendable {
     package var storeID: StoreID
     /// The number of the last start.
     package var incarnation: Incarnation
-    /// Ascending by number; those that a start would remove are left out.
+    /// Sorted by number. Excludes retired segments, which startup would delete.
     package var segments: [Segment]
     /// Ascending by id.
     package var groups: [Group]

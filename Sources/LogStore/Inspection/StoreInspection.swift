@@ -1,13 +1,13 @@
 package import Primitives
 
-/// Looks into a store that no node works on, and changes nothing: `NodeLog.open` makes a new incarnation and clears the
-/// torn tail, this only reads.
+/// Read-only access to a store that no node is using. Unlike `NodeLog.open`, it neither starts a new incarnation nor
+/// clears the torn tail.
 package struct StoreInspection<D: ReadableDisk>: Sendable {
     private let disk: D
     private let numbers: [UInt32]
 
-    /// Looks at what files there are.
-    /// - Throws: `identityMissing` when there is neither a file `store` nor a segment: that is no store.
+    /// Lists the store's files.
+    /// - Throws: `identityMissing` if the directory has neither a `store` file nor a segment.
     package init(disk: D) throws(LogStoreFailure) {
         self.disk = disk
         let names = try disking { () throws(DiskFailure) in try disk.list() }
@@ -17,9 +17,9 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
 
     // MARK: Verification
 
-    /// Reads everything and compares it with its checksums: the file `store`, segment headers, frames, directories,
-    /// every record, and footers with the frames they stand for.
-    /// - Throws: what newer versions wrote, and a disk that does not answer. Damage is not thrown but listed.
+    /// Verifies the checksums of the `store` file, segment headers, frames, directories and all records, and compares
+    /// each footer with its segment's frames.
+    /// - Throws: If a newer release wrote the data or a disk operation fails. Damage is listed in the result instead.
     package func verify() throws(LogStoreFailure) -> StoreVerification {
         var result = StoreVerification()
         let identity = try verifyIdentity(&result)
@@ -120,7 +120,7 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
 
     // MARK: Contents
 
-    /// What a start would find, as `NodeLog.open` would decide it. Sealed segments are known from their footers.
+    /// Returns what `NodeLog.open` would recover. Sealed segments are read from their footers.
     package func contents() throws(LogStoreFailure) -> StoreContents {
         let identity = try StoreIdentity.read(from: disk)
         var scan = LogScan(disk: disk)
@@ -150,14 +150,14 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
 
     // MARK: Scanning
 
-    /// Scans the segments in order, as a start does; what is not a segment of this store is listed and passed over.
-    /// - Returns: the last frame, when its sync is in doubt: the segment (as a position in `scan.segments`) and its
-    ///   place.
+    /// Scans the segments in order, as recovery does. Files without a valid header for this store are reported and
+    /// skipped.
+    /// - Returns: The last frame's segment (an index in `scan.segments`) and byte range, if it may not be synced.
     private func run(
         _ scan: inout LogScan<D>, _ identity: StoreIdentity?, _ result: inout StoreVerification
     ) throws(LogStoreFailure) -> (segment: Int, range: Range<Int>)? {
         var retired = (identity?.retired ?? [])[...]
-        // A start removes retired segments that are still there.
+        // Skip the files of retired segments, which startup would delete.
         for number in numbers where identity?.retired.range(of: number) == nil {
             while let range = retired.first, range.first < number {
                 try scan.pass(range)

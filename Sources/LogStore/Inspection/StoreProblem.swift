@@ -1,14 +1,14 @@
 package import Primitives
 
-/// Something wrong in a store, as ``StoreInspection/verify()`` found it.
+/// A problem found by ``StoreInspection/verify()`` or by a scrub.
 package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
     /// The segment's number; nil for the file `store`.
     package var segment: UInt32?
-    /// Bytes from the beginning of the file; nil when the place is not known.
+    /// The offset in the file, or nil if unknown.
     package var offset: Int?
-    /// The group whose record it is, if it is a record.
+    /// The group of the affected record, if any.
     package var group: GroupID?
-    /// The index of the entry or snapshot, if it is one.
+    /// The index of the affected entry or snapshot, if any.
     package var index: LogIndex?
     /// What is wrong.
     package var what: String
@@ -21,7 +21,7 @@ package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
         self.index = index
     }
 
-    /// One line: the place, then what is wrong.
+    /// One line with the location followed by the problem.
     package var description: String {
         let place = [
             segment.map { "segment \($0)" } ?? "store", offset.map { "offset \($0)" },
@@ -33,15 +33,14 @@ package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
 
 /// What ``StoreInspection/verify()`` read and found.
 package struct StoreVerification: Sendable {
-    /// What is wrong, in the order in which it was met.
     package var problems: [StoreProblem] = []
-    /// Torn tails: written, but never confirmed to anybody. The next start clears them; they are no problems.
+    /// Data that was written but never acknowledged. Torn tails are harmless, and the next start clears them.
     package var tornTails: [StoreProblem] = []
     /// Segment files with an intact header.
     package var segments = 0
-    /// Frames met.
+    /// Frames found.
     package var frames = 0
-    /// Records in them; each entry counts.
+    /// Records in those frames, counting each entry separately.
     package var records = 0
     /// Bytes of headers, frames, footers and the file `store` that were read and compared with their checksums.
     package var bytes = 0

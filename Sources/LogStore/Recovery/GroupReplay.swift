@@ -1,17 +1,17 @@
 import Primitives
 
-/// What is known of one group.
+/// The state of one group, rebuilt from its records.
 struct GroupReplay {
     private(set) var term = Term.zero
     private(set) var vote: NodeID?
     private var hardState: RecoveredItem?
     private(set) var created: RecoveredItem?
     private(set) var configuration: RecoveredItem?
-    /// Ascending by index. There are gaps where a snapshot made entries dead, and above the contiguous end what a
-    /// transfer that came to nothing left behind.
+    /// Sorted by index. There are gaps where a snapshot made entries obsolete. Entries from an abandoned snapshot
+    /// transfer may follow the end of the contiguous log.
     private var entries: [EntryLocation] = []
     private var damaged: Set<LogIndex> = []
-    /// The highest index that any record has named, still there or not.
+    /// The highest index of any entry or snapshot mark seen, including entries dropped since.
     private var highestIndex = LogIndex.zero
     private var snapshots = SnapshotReplay()
 
@@ -19,7 +19,7 @@ struct GroupReplay {
         switch item.item.kind {
         case .hardState: applyHardState(item)
         case .configuration: GroupReplay.take(item, over: &configuration)
-        // It says the same each time.
+        // A replica's creation records are all identical, so any intact one will do.
         case .groupCreated: if created == nil || item.damaged.isEmpty { created = item }
         case .truncate: truncate(from: max(LogIndex(item.item.index), snapshots.highestMark.next))
         case .entries: applyEntries(item)
@@ -31,7 +31,7 @@ struct GroupReplay {
         }
     }
 
-    /// A damaged copy does not replace the record itself.
+    /// Replaces `old` with `item`, unless `item` is a damaged copy of the same record.
     private static func take(_ item: RecoveredItem, over old: inout RecoveredItem?) {
         if let known = old, known.item.sequence == item.item.sequence, !item.damaged.isEmpty { return }
         old = item
@@ -74,8 +74,8 @@ struct GroupReplay {
             if damaged.contains(location.index) || entries[position].isBefore(location) { entries[position] = location }
             damaged.remove(location.index)
         } else {
-            // Another entry at the same index. The truncation before it says what else goes; older terms behind it
-            // never stay.
+            // A conflicting entry. Following entries of older terms are always dropped; the preceding truncation record
+            // determines what else is.
             entries[position] = location
             note(location, isDamaged: isDamaged)
             drop(from: position + 1) { $0.term < location.term }
@@ -97,14 +97,14 @@ struct GroupReplay {
         entries.replaceSubrange(position..., with: kept)
     }
 
-    /// The position of the first entry at or behind `index`.
+    /// The position of the first entry at or after `index`.
     private func place(of index: LogIndex) -> Int {
         entries.partitioningIndex { $0.index >= index }
     }
 
-    // MARK: The end
+    // MARK: Result
 
-    /// The records that still count, but for the snapshot's.
+    /// The live control records, excluding those of the snapshot.
     var controls: [ControlRecord] { [hardState, created, configuration].compactMap { $0.map(ControlRecord.init) } }
 
     struct Contents {
@@ -113,17 +113,18 @@ struct GroupReplay {
         var missing: [LogIndex] = []
         var entries: [EntryLocation] = []
         var damaged: [LogIndex] = []
-        /// Entries are missing that were there.
+        /// Whether entries that the log once held are missing.
         var hasGap = false
-        /// There are entries, and neither the first one nor a snapshot.
+        /// Whether entries were found without entry 1 or a snapshot, although no records are known to be lost.
         var lacksBeginning = false
-        /// The log never went beyond this.
+        /// An upper bound on the indices that the log has ever held.
         var highestIndex = LogIndex.zero
-        /// The mark that says so, when nothing else does: it is kept until there is another snapshot.
+        /// The mark of an unusable snapshot. It may be the only evidence of the gap, so it is kept until the next
+        /// snapshot.
         var evidence: ControlRecord?
     }
 
-    /// What the group has in the end.
+    /// Returns the group's snapshot and entries after all records have been applied.
     func contents(isIdentityLost: Bool, payload: (RecoveredItem) -> Bytes?) -> Contents {
         var contents = Contents()
         contents.highestIndex = highestIndex
@@ -135,8 +136,8 @@ struct GroupReplay {
         contents.retained = entries[..<split].filter { live.holds($0.index) }
         contents.missing = GroupReplay.missing(live, in: contents.retained)
         takeEntries(behind: base, at: split, isIdentityLost: isIdentityLost, into: &contents)
-        // A newer snapshot than the one that is whole: what it made dead may be gone. Where it took the place of the
-        // log, what is still there is not what it covered, and may look like one log with what follows.
+        // A snapshot at a higher index is unusable, and the entries that it covered may have been reclaimed. If it
+        // replaced a log, the remains of that log may appear to connect to later entries of a different branch.
         if let unusable,
             unusable.item.replacesLog || LogIndex(unusable.item.index) > contents.entries.last?.index ?? base
         {
@@ -152,14 +153,14 @@ struct GroupReplay {
     ) {
         guard split < entries.count else { return }
         let begins = entries[split].index == base.next
-        // A log begins at index 1 or behind its snapshot.
+        // A log begins at index 1 or directly after its snapshot.
         if !begins && isIdentityLost { contents.hasGap = true }
         contents.lacksBeginning = !begins && !isIdentityLost && contents.snapshot == nil
         guard begins || (isIdentityLost && contents.snapshot == nil) else { return }
         var end = split + 1
         while end < entries.count && entries[end].index == entries[end - 1].index.next { end += 1 }
         contents.entries = Array(entries[split..<end])
-        // Without a loss it is a transfer that came to nothing: its entries were never part of the log.
+        // If no records were lost, entries after a gap come from an abandoned transfer and were never part of the log.
         if end < entries.count && isIdentityLost { contents.hasGap = true }
     }
 
@@ -182,7 +183,7 @@ struct GroupReplay {
 }
 
 extension EntryLocation {
-    /// Whether the place was written before another one.
+    /// Whether this location was written before `other`.
     fileprivate func isBefore(_ other: EntryLocation) -> Bool { (segment, offset) < (other.segment, other.offset) }
 }
 

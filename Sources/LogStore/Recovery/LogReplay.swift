@@ -1,21 +1,21 @@
 import Primitives
 
-/// Applies recovered records, in the order of their sequence numbers, to what is known of the groups.
+/// Rebuilds the state of each group by applying the recovered records in sequence number order.
 struct LogReplay {
     private var groups: [GroupID: GroupReplay] = [:]
     private var removed: Set<GroupID> = []
-    /// Truncations and removals, ascending by sequence number, and for each the highest segment that it stands in or
-    /// that holds an older record of its group: a copy made while it was written may stand behind it.
+    /// Truncations and removals, by ascending sequence number. `bound` is the highest segment that holds the record or
+    /// an older one of its group: an older record that was relocated concurrently may be in a later segment.
     private(set) var suppressors: [(item: RecoveredItem, bound: UInt32)] = []
-    /// The highest segment that holds a record of the group, of those applied.
+    /// For each group, the highest segment that holds a record applied so far.
     private var highestSegments: [GroupID: UInt32] = [:]
-    /// The number after the highest met.
+    /// One more than the highest sequence number seen.
     private(set) var nextSequence: UInt64 = 1
 
-    /// - Parameter items: as scanned. Relocated copies make their order differ from that of their numbers.
+    /// - Parameter items: The items in scan order, which differs from sequence order if records were relocated.
     init(_ items: [RecoveredItem]) {
         let isOrdered = zip(items, items.dropFirst()).allSatisfy { $0.item.sequence <= $1.item.sequence }
-        // Of two copies the one scanned later counts, whatever the sort does to equals.
+        // Break ties by scan order, so that the later of two copies wins even if the sort is not stable.
         let ordered =
             isOrdered
             ? items
@@ -44,17 +44,17 @@ struct LogReplay {
             removed.remove(group)
             groups[group, default: GroupReplay()].apply(item)
         case .entries, .hardState, .configuration, .truncate, .snapshotChunk, .snapshotCurrent:
-            // Behind a removal, too: a creation that was written again stands behind the records of its copy.
+            // Apply these even after a removal: a rewritten creation record follows the new replica's other records.
             groups[group, default: GroupReplay()].apply(item)
         }
     }
 
     var removedGroups: [GroupID] { removed.sorted() }
 
-    /// The groups, ascending by id, and the records of each that still count.
+    /// Returns the groups by ascending ID, each with its live records.
     /// - Parameters:
-    ///   - isIdentityLost: records are missing of which nothing is known.
-    ///   - payload: reads and verifies the bytes of a record.
+    ///   - isIdentityLost: Whether unidentified records may have been lost.
+    ///   - payload: Reads and verifies a record's payload.
     func recovered(
         isIdentityLost: Bool, payload: (RecoveredItem) -> Bytes?
     ) -> [(group: RecoveredGroup, controls: [ControlRecord], evidence: ControlRecord?)] {
@@ -62,17 +62,17 @@ struct LogReplay {
             let created = replay.created.map(payload)
             let configuration = replay.configuration.map(payload)
             let contents = replay.contents(isIdentityLost: isIdentityLost, payload: payload)
-            // Of the group's creation the metadata know as much: without the record it waits for them.
+            // The creation record is not required: without it, the group waits for the same facts from the metadata.
             let isComplete = configuration != .some(nil) && !contents.hasGap
             let mayVote = !isIdentityLost && isComplete
             var recovered = RecoveredGroup(
                 group: group, term: replay.term, vote: replay.vote, created: created ?? nil,
-                // One that is damaged said something: no bytes say that nobody knows what.
+                // Empty bytes distinguish a damaged configuration from an absent one.
                 configuration: configuration.map { $0 ?? Bytes() }, snapshot: contents.snapshot?.recovered,
                 retained: contents.retained, missing: contents.missing, entries: contents.entries,
                 damaged: contents.damaged, mayVote: mayVote,
                 mayLead: mayVote && contents.damaged.isEmpty && contents.missing.isEmpty)
-            // Of a damaged configuration the reader of its bytes knows how far it leaves the log in doubt.
+            // If the configuration is damaged, the caller that decodes it decides how much of the log is in doubt.
             if !isIdentityLost && !isComplete { recovered.lostThrough = contents.highestIndex }
             if contents.lacksBeginning { recovered.strayThrough = contents.highestIndex }
             return (recovered, replay.controls + (contents.snapshot?.controls ?? []), contents.evidence)

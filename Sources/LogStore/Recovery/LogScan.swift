@@ -1,34 +1,34 @@
 import Primitives
 
-/// Reads all segments forward and decides what each frame is worth.
+/// Scans the segments in order and classifies each frame as intact, torn, damaged or lost.
 ///
-/// A frame is written only after the one before was synced. So whatever stands before an intact frame header was
-/// durable: if it is bad, it was damaged, and its identity is in its directory or in the copy in the next frame. Only
-/// the last frame can be torn: bad, and nothing behind it.
+/// A frame is written only after the previous one was synced, so everything before an intact frame header was durable.
+/// An invalid frame there is damaged, and its records are identified from its directory or from the copy in the next
+/// frame. Only the last frame can be torn.
 struct LogScan<D: ReadableDisk> {
     let disk: D
-    /// Reads the frames of sealed segments, too, and compares them with the footer: for inspection.
+    /// Whether to read the frames of sealed segments too and compare them with the footer, for inspection and scrubs.
     let readsEverything: Bool
-    /// Damage other than that of records, in the order in which it was met; complete when everything is read.
+    /// Structural damage in the order found, excluding damaged records. Complete only with `readsEverything`.
     private(set) var findings: [ScanFinding] = []
     /// Bytes of intact frames and footers read.
     private(set) var verifiedBytes = 0
     private(set) var segments: [FoundSegment<D.File>] = []
     private(set) var items: [RecoveredItem] = []
     private(set) var report = RecoveryReport()
-    /// The end of the chain as far as frames are settled.
+    /// The end of the chain of accepted frames, which excludes `pending`.
     private(set) var chain = FrameChain.empty
-    /// Records may be missing of which nothing is known.
+    /// Whether unidentified records may have been lost.
     private(set) var isIdentityLost = false
 
     /// The last frame found, and the segment (as a position in `segments`) that it is in.
     private var pending: (frame: FoundFrame, segment: Int)?
-    /// Where the current scan met something that is not a header, before it found the next one.
+    /// The first offset since the last frame at which the scan found no valid frame header.
     private var missingAt: Int?
-    /// The segment, as a position in `segments`, of which the device does not give the place where the next frame would
-    /// begin: there may be one.
+    /// The index in `segments` of a segment with a read error where the next frame would begin. The unreadable sector
+    /// may hold a frame.
     private var unreadableEnd: Int?
-    /// The segment scanned last was preceded by retired ones.
+    /// Whether retired segments directly precede the segment being scanned.
     private var hasPassed = false
 
     init(disk: D, readsEverything: Bool = false) {
@@ -38,7 +38,7 @@ struct LogScan<D: ReadableDisk> {
 
     private var lastNumber: UInt64 { pending?.frame.header.number ?? chain.number }
 
-    /// Scans the next segment in the order of their numbers.
+    /// Scans one segment. Segments must be passed in ascending order.
     mutating func scan(_ found: FoundSegment<D.File>) throws(LogStoreFailure) {
         segments.append(found)
         let index = segments.count - 1
@@ -49,15 +49,14 @@ struct LogScan<D: ReadableDisk> {
             hasPassed = false
         }
         if !readsEverything, try takeFooter(of: index) { return }
-        // Behind an unsealed segment there are frames only if its footer was damaged: then this one begins with a
-        // frame.
+        // Frames follow an unsealed segment only if its footer was damaged, and then this segment starts with a frame.
         if index > 0 && !segments[index - 1].isSealed && looksUnused(&window) { return }
         try scanFrames(of: index, in: &window)
         if readsEverything { try compareFooter(of: index) }
     }
 
     /// Scans one sealed segment and nothing else. Its last frame was synced, or it would not have been sealed.
-    /// - Parameter first: the number of its first frame.
+    /// - Parameter first: The number of the segment's first frame.
     mutating func scanAlone(_ found: FoundSegment<D.File>, from first: UInt64) throws(LogStoreFailure) {
         let header = try read(found, at: SegmentHeader.size, count: FrameHeader.size)?.withUnsafeBytes {
             buffer throws(LogStoreFailure) in
@@ -68,8 +67,8 @@ struct LogScan<D: ReadableDisk> {
         try settlePending(repeated: nil)
     }
 
-    /// Goes on behind segments that reclamation has emptied. They came after the frames met so far, which so are proven
-    /// to have been synced.
+    /// Skips a range of retired segments. They were written after the frames seen so far, which proves that those
+    /// frames were synced.
     mutating func pass(_ range: RetiredRange) throws(LogStoreFailure) {
         try settlePending(repeated: nil)
         hasPassed = true
@@ -82,11 +81,11 @@ struct LogScan<D: ReadableDisk> {
         chain = FrameChain(number: range.lastFrame, checksum: range.lastChecksum, directory: Bytes())
     }
 
-    /// Notes that a segment cannot be read, and nobody knows what it held.
+    /// Records that a segment is unreadable and its contents are unknown.
     mutating func loseSegment() { isIdentityLost = true }
 
-    /// Notes whether segments are missing, now or at an earlier start. Call it behind the last segment.
-    /// - Parameter numbers: of those that are there, ascending.
+    /// Checks for missing segments and for a loss recorded by an earlier start. Call it after the last segment.
+    /// - Parameter numbers: The numbers of the existing segments, ascending.
     mutating func noteMissing(among numbers: [UInt32], of identity: StoreIdentity) {
         let next = segments.filter(\.isSealed).map(\.next) + identity.retired.map(\.next)
         let isMissing =
@@ -98,7 +97,7 @@ struct LogScan<D: ReadableDisk> {
 
     // MARK: Sealed segments
 
-    /// What stands where a footer would: the trailer, and the frames when the footer is intact.
+    /// Reads a segment's trailer and footer. Returns nil without a valid trailer, and nil `frames` for a bad footer.
     private mutating func footer(
         of index: Int
     ) throws(LogStoreFailure) -> (place: SegmentFooter.Place, frames: [FrameSummary]?)? {
@@ -152,7 +151,7 @@ struct LogScan<D: ReadableDisk> {
         report.frames += 1
     }
 
-    /// A read that leaves the window where it is.
+    /// Reads a range without moving the scan's window.
     private mutating func read(_ segment: FoundSegment<D.File>, at offset: Int, count: Int) -> Bytes? {
         var window = ScanWindow(disk: disk, file: segment.file, fileLength: min(segment.length, offset + count))
         defer {
@@ -162,7 +161,7 @@ struct LogScan<D: ReadableDisk> {
         return window.bytes(at: offset, count: count)
     }
 
-    /// Compares the footer, if there is one, with the frames read. It proves that they were synced.
+    /// Compares the footer, if there is one, with the frames read. A footer proves that they were synced.
     private mutating func compareFooter(of index: Int) throws(LogStoreFailure) {
         guard let (place, found) = try footer(of: index) else { return }
         let segment = segments[index].header.segment
@@ -213,7 +212,7 @@ struct LogScan<D: ReadableDisk> {
             } else {
                 let missing = missingAt ?? position
                 missingAt = missing
-                // A frame begins behind the last one, or after a pause with the next page.
+                // A frame starts directly after the previous one or, after an idle period, on the next page.
                 let mayBegin = position == missing || position == align(missing, to: SegmentHeader.pageSize)
                 if mayBegin && window.readErrors > readErrors && takesNextFrame(index) { unreadableEnd = index }
                 noteGarbage(at: position, of: index, in: &window)
@@ -223,21 +222,21 @@ struct LogScan<D: ReadableDisk> {
         missingAt = nil
     }
 
-    /// Whether the log goes on in the segment, as far as it was scanned.
+    /// Whether the next frame belongs in this segment, judging by the scan so far.
     private func takesNextFrame(_ index: Int) -> Bool {
         index == 0 || hasPassed || segments[index - 1].isSealed || pending?.segment == index
             || !segments[index].frames.isEmpty
     }
 
     private mutating func noteGarbage(at position: Int, of index: Int, in window: inout ScanWindow<D>) {
-        // A recycled file is full of what it held before.
+        // A recycled file still holds its old contents, so nonzero bytes do not indicate a torn write.
         guard segments[index].header.generation == 0 else { return }
         let count = min(SegmentHeader.alignment, window.fileLength - position)
         let isZero = window.bytes(at: position, count: count)?.withUnsafeBytes { $0.isAllZero } ?? false
         if !isZero { segments[index].garbageEnd = position + count }
     }
 
-    /// The frame whose intact header stands at `position` and continues the chain; nil when there is none.
+    /// Reads the frame at `position`. Returns nil unless its header is intact and continues the chain.
     private mutating func frame(
         at position: Int, of segment: SegmentHeader, in window: inout ScanWindow<D>
     ) throws(LogStoreFailure) -> FoundFrame? {
@@ -257,7 +256,7 @@ struct LogScan<D: ReadableDisk> {
             header: header, checksum: checksum, directory: own?.ifIntact(header.directoryChecksum)?.compacted(),
             previousDirectory: previous?.ifIntact(header.previousDirectoryChecksum)?.compacted())
         if let directory = frame.directory {
-            // Now, while the window is here.
+            // Verify the records now, while the window covers them.
             var items = try RecoveredItem.items(of: directory, segment: segment.segment, base: frame.recordsOffset)
             for position in items.indices { items[position].verify(in: &window) }
             frame.items = items
@@ -266,14 +265,14 @@ struct LogScan<D: ReadableDisk> {
         return frame
     }
 
-    /// Takes the next frame: it proves that everything before it was synced.
+    /// Makes `frame` the pending frame and accepts the earlier ones, which it proves to have been synced.
     private mutating func follow(_ frame: FoundFrame, in index: Int) throws(LogStoreFailure) {
         let header = frame.header
         unreadableEnd = nil
         if header.number == lastNumber + 1 {
             try settlePending(repeated: frame.previousDirectory)
         } else {
-            // Should the place be another's, the records' checksums say so.
+            // This offset is an estimate. If it is wrong, the record checksums will not match.
             let place = missingAt
             try settlePending(repeated: nil)
             try recoverMissing(before: frame, at: place, in: index)
@@ -281,8 +280,8 @@ struct LogScan<D: ReadableDisk> {
         pending = (frame, index)
     }
 
-    /// Frames between the settled chain and `frame` have no readable header. The last of them is known by its
-    /// directory's copy.
+    /// Handles the frames between `chain` and `frame`, which have no readable header. The last of them can be recovered
+    /// from the copy of its directory in `frame`. The others are lost.
     private mutating func recoverMissing(
         before frame: FoundFrame, at place: Int?, in index: Int
     ) throws(LogStoreFailure) {
@@ -314,9 +313,9 @@ struct LogScan<D: ReadableDisk> {
         isIdentityLost = true
     }
 
-    // MARK: Settling
+    // MARK: Accepting frames
 
-    /// Accepts the pending frame: it was synced. `repeated` is its directory as the next frame has it.
+    /// Accepts the pending frame. `repeated` is the copy of its directory from the next frame or the footer.
     private mutating func settlePending(repeated: Bytes?) throws(LogStoreFailure) {
         guard let (frame, index) = pending else { return }
         pending = nil
@@ -326,7 +325,7 @@ struct LogScan<D: ReadableDisk> {
         if frame.directory == nil && repeated != nil { report.repeatedDirectories += 1 }
         guard let directory = frame.directory ?? repeated else {
             loseFrames(1)
-            // Not in the footer: the gap in the numbers shows the loss.
+            // The frame is left out of the footer, where the gap in the frame numbers records the loss.
             chain = FrameChain(number: frame.header.number, checksum: frame.checksum, directory: Bytes())
             segments[index].end = frame.header.end
             return
@@ -356,7 +355,7 @@ struct LogScan<D: ReadableDisk> {
         report.cleanStop = frame.header.flags.contains(.cleanStop)
     }
 
-    /// Verifies records whose directory came from elsewhere than their frame.
+    /// Verifies a frame's records against a copy of its directory from the next frame or the footer.
     private mutating func verified(
         _ directory: Bytes, of index: Int, base: Int
     ) throws(LogStoreFailure) -> [RecoveredItem] {
@@ -379,10 +378,9 @@ struct LogScan<D: ReadableDisk> {
         items.append(contentsOf: found)
     }
 
-    /// The log ends here: the last frame counts if it is whole, otherwise it was torn. What the device does not give is
-    /// not torn: a write that did not end leaves sectors that can be read.
-    /// - Returns: the last frame's segment (as a position in `segments`) and its range of bytes, when its sync is in
-    ///   doubt.
+    /// Ends the scan. The last frame is accepted if it is intact, and otherwise discarded as torn. A frame with a read
+    /// error is accepted as damaged, because an interrupted write leaves readable sectors.
+    /// - Returns: The last frame's segment (an index in `segments`) and byte range, if it may not have been synced.
     mutating func finish() throws(LogStoreFailure) -> (segment: Int, range: Range<Int>)? {
         if let index = unreadableEnd {
             loseFrames(1)
@@ -398,7 +396,7 @@ struct LogScan<D: ReadableDisk> {
         return (index, frame.header.offset..<frame.header.end)
     }
 
-    /// Nothing is written behind the end in its page: the kernel would have to read that first.
+    /// Rounds the segment's end up to a page: to write into an unreadable page, the kernel would have to read it first.
     private mutating func leavePage(of index: Int) {
         segments[index].end = align(segments[index].end, to: SegmentHeader.pageSize)
     }
@@ -420,7 +418,7 @@ struct LogScan<D: ReadableDisk> {
     /// Notes that a segment which is not the last has frames and no intact footer.
     mutating func noteDamagedFooter() { report.damagedFooters += 1 }
 
-    /// Notes the bytes behind the end that will be cleared.
+    /// Counts the bytes of a torn tail that will be zeroed.
     mutating func noteTorn(_ count: Int) { report.tornBytes += count }
 }
 

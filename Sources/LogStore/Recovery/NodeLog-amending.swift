@@ -1,12 +1,12 @@
 import Primitives
 
 extension NodeLog {
-    /// Adds records to the store of a node that does not run, and stops the log in order. On return they are durable.
+    /// Appends records to the store of a stopped node and shuts the log down cleanly. They are durable on return.
     /// - Parameters:
-    ///   - disk: must hold a store.
-    ///   - randomness: of the salts of a segment, should one be needed.
-    ///   - records: makes them of what the store holds; without any the store is opened and closed.
-    /// - Throws: also when the disk is full. Then all of the records are in the store, or none.
+    ///   - disk: Must hold a store.
+    ///   - randomness: The source of salts, in case a new segment is needed.
+    ///   - records: Builds the records from the recovered store. With none, the store is only opened and closed.
+    /// - Throws: On any failure, including a full disk. A full disk leaves either all of the records stored or none.
     package static func amend<R: RandomNumberGenerator>(
         disk: D, randomness: inout R, _ records: (RecoveredStore) -> [LogRecord]
     ) throws(LogStoreFailure) {

@@ -1,13 +1,13 @@
 package import Primitives
 
 extension NodeLog {
-    /// Opens the store on `disk`, or makes one when the disk is empty. On return the incarnation is higher, and
+    /// Opens the store on `disk`, or creates one if the disk is empty. On return, the incarnation has increased and
     /// everything recovered is durable.
     /// - Parameters:
-    ///   - firstIncarnation: the start gets this number at least; at least 1. A directory that was put back to an older
-    ///     copy does not know how often it was started since.
-    ///   - randomness: of the store's identity and of the segments' salts.
-    ///   - progress: called before each segment.
+    ///   - firstIncarnation: The minimum incarnation for this start, at least 1. A data directory that was restored
+    ///     from an older copy has no record of the incarnations used since.
+    ///   - randomness: The source of the store ID and the segment salts.
+    ///   - progress: Called before each segment.
     package static func open<R: RandomNumberGenerator>(
         disk: D, configuration: LogConfiguration = LogConfiguration(), firstIncarnation: Incarnation = Incarnation(1),
         randomness: inout R,
@@ -31,7 +31,7 @@ struct LogOpening<D: Disk> {
     var salts: SeededRandom
     private(set) var identity = StoreIdentity(
         storeID: StoreID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
-    /// The number of the start before this one; zero for a new store.
+    /// Zero for a new store.
     private(set) var previousIncarnation = Incarnation(0)
     private var numbers: [UInt32] = []
     private var scan: LogScan<D>
@@ -50,15 +50,15 @@ struct LogOpening<D: Disk> {
 
     // MARK: Identity
 
-    /// More segments than a store makes between two starts.
+    /// An upper bound on the number of segments that a store creates between two starts.
     private static var strayDistance: UInt32 { 1 << 24 }
 
-    /// Reads or makes the store's identity and makes the new incarnation durable.
+    /// Reads or creates the store's identity and makes the new incarnation durable.
     mutating func identify(newStore: StoreID, from first: Incarnation) throws(LogStoreFailure) {
         let names = try disking { () throws(DiskFailure) in
             let names = try disk.list()
             for name in names where SegmentName.isTemporary(name) { try disk.remove(name) }
-            // What is listed may be a rename that only memory knows.
+            // The listing may reflect a rename that is not durable yet.
             try disk.syncDirectory()
             return names
         }
@@ -72,7 +72,7 @@ struct LogOpening<D: Disk> {
             guard numbers.isEmpty, !names.contains(where: SegmentName.isStreamFile) else { throw .identityMissing }
             identity.storeID = newStore
         }
-        // Numbers follow each other: a file far above all that are known is none of the log's.
+        // Segment numbers are consecutive, so a file numbered far above the known ones does not belong to this log.
         let known = max(identity.lastSegment, identity.retired.last?.next ?? 0)
         if let last = numbers.last, last > known, last - known > LogOpening.strayDistance {
             throw .foreignSegment(SegmentName.name(of: last))
@@ -84,7 +84,7 @@ struct LogOpening<D: Disk> {
         try identity.write(to: disk)
     }
 
-    /// What is listed as retired was kept to be recycled, or a crash came before it was removed.
+    /// Deletes the files of retired segments, which were kept for recycling or left behind by a crash.
     private mutating func removeRetired() throws(LogStoreFailure) {
         let retired = numbers.filter { identity.retired.range(of: $0) != nil }
         guard !retired.isEmpty else { return }
@@ -97,7 +97,7 @@ struct LogOpening<D: Disk> {
 
     // MARK: Recovery
 
-    /// Scans the segments, clears the torn tail, and writes once more what may be in memory only.
+    /// Scans the segments, zeroes the torn tail, and rewrites the last frame, which may be only in the page cache.
     mutating func recover(_ progress: (OpeningProgress) -> Void) throws(LogStoreFailure) -> RecoveredLog {
         var retired = identity.retired[...]
         for (position, number) in numbers.enumerated() {
@@ -158,18 +158,18 @@ struct LogOpening<D: Disk> {
 
     private mutating func clean() throws(LogStoreFailure) {
         let activePosition = activePosition
-        // Also when the log goes on in a new segment: a torn frame has the number that its first frame gets.
+        // Clear a torn frame even if the log continues in a new segment, whose first frame will reuse its number.
         for position in scan.segments.indices.dropFirst(activePosition ?? lastUsed ?? 0) {
             var segment = scan.segments[position]
             let isTorn = segment.garbageEnd > segment.end
             var stale: [Range<Int>] = []
             if position == activePosition && segment.header.generation > 0 {
-                // Of a recycled file only a torn frame with a readable header can be told from what was there
-                // before. The next header's place is cleared in any case, with the rest of its page.
+                // In a recycled file, a torn frame can be told from old contents only if its header is readable. So
+                // always zero the sector of the next header and the rest of its page.
                 let next = min(align(segment.end + SegmentHeader.alignment, to: SegmentHeader.pageSize), segment.length)
                 segment.garbageEnd = max(segment.garbageEnd, next)
-                // A footer that cannot be read now may come back, and would say that nothing followed. A part of its
-                // page could not be written.
+                // A footer that is unreadable now may become readable again and hide the frames written since. Zero the
+                // trailer's whole page, because a partial write to an unreadable page would fail.
                 let page =
                     (segment.length - SegmentFooter.trailerSize) / SegmentHeader.pageSize * SegmentHeader.pageSize
                 let trailer = max(segment.garbageEnd, page)
@@ -188,8 +188,8 @@ struct LogOpening<D: Disk> {
         guard let doubtful else { return }
         let file = scan.segments[doubtful.segment].file
         try disking { () throws(DiskFailure) in
-            // The page cache may hold what a failed or missing sync never brought to the device. What cannot be read is
-            // not in it.
+            // The page cache may hold data that never reached the device because a sync failed or did not run.
+            // Unreadable sectors are not cached, so they can be skipped.
             for start in stride(from: doubtful.range.lowerBound, to: doubtful.range.upperBound, by: 1 << 20) {
                 try rewrite(file, start..<min(start + 1 << 20, doubtful.range.upperBound))
             }
@@ -225,7 +225,7 @@ struct LogOpening<D: Disk> {
 
     // MARK: Start
 
-    /// Chooses the segment to go on in, or makes it, and closes the others.
+    /// Selects or creates the active segment, keeps the prepared segments after it open, and closes the others.
     mutating func makeStart(
         configuration: LogConfiguration, nextSequence: UInt64
     ) throws(LogStoreFailure) -> LogStart<D> {
@@ -271,7 +271,7 @@ struct LogOpening<D: Disk> {
             nextSequence: nextSequence, chain: scan.chain, accounts: accounts, contents: contents)
     }
 
-    /// What stands for the footer of a segment whose own is damaged.
+    /// Builds the replacement for a segment's damaged footer from the scan.
     private func contents(of segment: FoundSegment<D.File>) -> SegmentContents {
         let number = segment.header.segment
         let behind = numbers.filter { $0 > number } + identity.retired.map(\.first).filter { $0 > number }
@@ -304,8 +304,8 @@ struct RecoveredLog {
     var nextSequence: UInt64 { replay.nextSequence }
     var suppressors: [(item: RecoveredItem, bound: UInt32)] { replay.suppressors }
 
-    /// The store as its user sees it, and the records other than entries that still count.
-    /// Evidence is what shows that other records are damaged.
+    /// Returns the recovered store, its live control records (records other than entries), and the marks of unusable
+    /// snapshots that are kept as evidence of damage.
     func store<D: Disk>(
         _ opening: LogOpening<D>
     ) -> (store: RecoveredStore, controls: [ControlRecord], evidence: [ControlRecord]) {

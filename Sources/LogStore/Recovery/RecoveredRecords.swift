@@ -1,30 +1,30 @@
 import Primitives
 
-/// A directory item met by recovery, and where its records stand.
+/// A directory item found by recovery, with the location of its records.
 struct RecoveredItem: Sendable {
     var item: DirectoryItem
     var segment: UInt32
-    /// Of the first record in the file; 0 when the place is not known.
+    /// The file offset of the first record, or 0 if unknown.
     var offset: Int
     /// Positions in `item.records` of records whose bytes do not match their checksums, ascending.
     var damaged: [Int]
 }
 
-/// A frame met by the scan. Its header is intact; whether the rest is, shows when the next frame is found or the log
-/// ends.
+/// A frame whose header the scan found intact. The frame is classified as intact, damaged or torn when the next frame
+/// is found or the log ends.
 struct FoundFrame: Sendable {
     var header: FrameHeader
     var checksum: UInt32
-    /// Nil when it is damaged; the next frame repeats it.
+    /// Nil if the directory is damaged. The next frame holds a copy.
     var directory: Bytes?
-    /// The previous frame's directory as repeated here; nil when it is damaged.
+    /// This frame's copy of the previous frame's directory, or nil if the copy is damaged.
     var previousDirectory: Bytes?
     /// The directory's items with their records verified; nil when the directory is damaged.
     var items: [RecoveredItem]?
-    /// The device does not give all of it.
+    /// Whether a read error occurred in any part of the frame.
     var isUnreadable = false
 
-    /// Whether nothing of it is damaged.
+    /// Whether the frame's own directory and all of its records are intact.
     var isWhole: Bool { items?.allSatisfy { $0.damaged.isEmpty } ?? false }
 
     var recordsOffset: Int { header.offset + header.headLength }
@@ -35,33 +35,33 @@ struct FoundSegment<File: Sendable>: Sendable {
     var header: SegmentHeader
     var file: File
     var length: Int
-    /// Sealed: only the footer was read.
+    /// Whether the segment has an intact footer.
     var isSealed = false
-    /// Frames that the footer names.
+    /// The number of frames that the footer lists.
     var sealedFrames = 0
-    /// The first and last of these.
+    /// The first and last frame numbers in the footer.
     var footerFrames: (first: UInt64, last: UInt64)?
     /// The segment that the footer names as the next.
     var next: UInt32 = 0
     /// Where the next frame would go.
     var end = SegmentHeader.size
-    /// Behind the last byte that is not zero, as far as the scan looked.
+    /// The end of the last frame or nonzero sector that the scan found. In a recycled file, only frames count.
     var garbageEnd = 0
     var frames: [FrameSummary] = []
-    /// The last of these frames' header's checksum.
+    /// The header checksum of the last frame in `frames`.
     var lastChecksum: UInt32 = 0
 }
 
 extension FoundSegment {
-    /// The first and last frame, zero without any.
+    /// The first and last frame numbers, or zeros if there are no frames.
     var frameNumbers: (first: UInt64, last: UInt64) {
         footerFrames ?? (frames.first?.number ?? 0, frames.last?.number ?? 0)
     }
 }
 
 extension RecoveredItem {
-    /// The items of a directory with their places; the records are left to the reads, each of which verifies.
-    /// - Parameter base: where the records begin; 0 when that is not known, and all that have bytes are damaged then.
+    /// Decodes a directory and locates its records. It does not verify them; every later read does.
+    /// - Parameter base: The file offset of the records. If 0 (unknown), all records with a payload count as damaged.
     static func items(of directory: Bytes, segment: UInt32, base: Int) throws(LogStoreFailure) -> [RecoveredItem] {
         var result: [RecoveredItem] = []
         var offset = base

@@ -1,19 +1,18 @@
 package import Primitives
 
-/// The current snapshot of a group's machine.
+/// The current snapshot of a group's state machine.
 package struct RecoveredSnapshot: Sendable {
     /// The last entry that it includes.
     package var index: LogIndex
     /// The term of that entry.
     package var term: Term
-    /// The machine's state, as it was staged in chunks.
+    /// The serialized state, reassembled from its chunks.
     package var bytes: Bytes
     /// The entries up to `index` that the state refers to: ascending, disjoint.
     package var live: [ClosedRange<LogIndex>]
     /// See `SnapshotMark.replacesLog`.
     package var replacesLog = false
 
-    /// A snapshot with this content.
     package init(index: LogIndex, term: Term, bytes: Bytes, live: [ClosedRange<LogIndex>]) {
         self.index = index
         self.term = term
@@ -24,11 +23,10 @@ package struct RecoveredSnapshot: Sendable {
 
 /// What the log of one group held when the store was opened.
 package struct RecoveredGroup: Sendable {
-    /// Whose log it is.
     package var group: GroupID
     /// Highest term recorded; zero when there was none.
     package var term: Term
-    /// The vote given in `term`.
+    /// The vote cast in `term`.
     package var vote: NodeID?
     /// The parameters of the newest `groupCreated` record.
     package var created: Bytes?
@@ -38,27 +36,28 @@ package struct RecoveredGroup: Sendable {
     package var snapshot: RecoveredSnapshot?
     /// The entries up to the snapshot's index that its state refers to, ascending by index, with gaps.
     package var retained: [EntryLocation] = []
-    /// Indices, ascending, that the snapshot's state refers to and whose entries were not found. A peer has them;
-    /// staged again, they are repaired.
+    /// The ascending indices of entries that the snapshot references but recovery did not find. They are repaired by
+    /// fetching them from a peer and staging them again.
     package var missing: [LogIndex] = []
-    /// The entries behind the snapshot, contiguous by index, from the one after the snapshot's index on; from index 1
-    /// when there is no snapshot, unless records were lost.
+    /// The contiguous entries that directly follow the snapshot. Without a snapshot they start at index 1, unless
+    /// records were lost.
     package var entries: [EntryLocation]
-    /// Indices, ascending, of entries whose bytes are damaged: term, length and checksum in `entries` are right, a peer
-    /// has the bytes. Staged again with the same index and term, an entry is repaired.
+    /// The ascending indices of damaged entries. Their term, length and checksum in `entries` or `retained` are
+    /// correct. They are repaired by fetching them from a peer and staging them with the same index and term.
     package var damaged: [LogIndex]
-    /// False when records may be missing whose very identity is lost: a vote could then be a second one in its term.
+    /// False if unidentified records may have been lost, because the replica could then vote twice in a term. Also
+    /// false if the log has a gap or the configuration record is damaged.
     package var mayVote: Bool
     /// False as long as entries are damaged or records may be missing.
     package var mayLead: Bool
-    /// When the group has lost its vote only because a part of its log is missing whose extent is known: nothing behind
-    /// this index ever was in it. Zero otherwise.
+    /// If `mayVote` is false only because of a gap or a damaged configuration record, an upper bound on the indices
+    /// that the log has ever held. Zero otherwise.
     package var lostThrough = LogIndex.zero
-    /// Entries up to this index were found without the first one or a snapshot, and are dropped. A transfer to an empty
-    /// log leaves such; where the reader knows of none, they are what is left of the log. Zero otherwise.
+    /// The highest index of entries that were dropped because neither entry 1 nor a snapshot was found, or zero. An
+    /// abandoned snapshot transfer to an empty log leaves such entries. If the caller knows of no transfer, they are
+    /// the remains of the log.
     package var strayThrough = LogIndex.zero
 
-    /// A group with this content.
     package init(
         group: GroupID, term: Term, vote: NodeID?, created: Bytes?, configuration: Bytes?, snapshot: RecoveredSnapshot?,
         retained: [EntryLocation] = [], missing: [LogIndex] = [], entries: [EntryLocation], damaged: [LogIndex] = [],
@@ -78,7 +77,7 @@ package struct RecoveredGroup: Sendable {
         self.mayLead = mayLead
     }
 
-    /// Index of the last entry, or of the snapshot when no entry is behind it; zero without both.
+    /// The index of the last entry, or of the snapshot if no entry follows it. Zero if there is neither.
     package var lastIndex: LogIndex { entries.last?.index ?? snapshot?.index ?? .zero }
 }
 
@@ -90,20 +89,18 @@ package struct RecoveredStore: Sendable {
     package var incarnation: Incarnation
     /// The number of the start before this one; zero for a new store.
     package var previousIncarnation = Incarnation(0)
-    /// The last frame of the log that was found; zero without any.
+    /// The number of the last frame found, or zero if there is none.
     package var lastFrame: UInt64 = 0
-    /// No record was ever made durable here, so nothing was ever promised: the node may take part in a bootstrap.
+    /// Whether no record was ever durable here. If so, the node has acknowledged nothing and may join a bootstrap.
     package var isFresh: Bool
-    /// False when records may be missing whose very identity is lost. It holds for groups that are not listed, too.
+    /// False if unidentified records may have been lost. This also applies to groups that are not in `groups`.
     package var mayVote: Bool
     /// The groups, ascending by id.
     package var groups: [RecoveredGroup]
     /// Groups that were removed, ascending by id.
     package var removedGroups: [GroupID]
-    /// What recovery read and met.
     package var report: RecoveryReport
 
-    /// A store with this content.
     package init(
         storeID: StoreID, incarnation: Incarnation, isFresh: Bool, mayVote: Bool, groups: [RecoveredGroup],
         removedGroups: [GroupID], report: RecoveryReport = RecoveryReport()
@@ -118,43 +115,41 @@ package struct RecoveredStore: Sendable {
     }
 }
 
-/// What recovery read and met, for the log and for metrics.
+/// Recovery statistics, for logging and metrics.
 package struct RecoveryReport: Hashable, Sendable {
     /// Segments that hold frames.
     package var segments = 0
     /// Segments of which only the footer was read.
     package var sealedSegments = 0
-    /// Frames met, whole or damaged.
+    /// Frames found, intact or damaged.
     package var frames = 0
-    /// Records in them; each entry counts.
+    /// Records in those frames, counting each entry separately.
     package var records = 0
     /// Bytes read from the disk.
     package var bytesRead = 0
-    /// Bytes of a torn tail: written, but never confirmed to anybody.
+    /// Bytes of a torn tail: written, but never acknowledged.
     package var tornBytes = 0
-    /// Records whose bytes are damaged and whose identity is known.
+    /// Records that are damaged but could be identified from a frame directory.
     package var damagedRecords = 0
-    /// Frames of which not even the identity of the records is known.
+    /// Frames whose records could not be identified.
     package var lostFrames = 0
     /// Frames whose directory was taken from the copy in the next one.
     package var repeatedDirectories = 0
-    /// Segments that the log has left and whose footer is damaged: their frames were read instead.
+    /// Segments before the active one whose frames were scanned because their footer is damaged.
     package var damagedFooters = 0
-    /// Reads that the device refused, tried again in vain.
+    /// Reads that failed on every attempt.
     package var readErrors = 0
-    /// Whether the log ended with the mark of an orderly stop.
+    /// Whether the last frame has the clean shutdown flag.
     package var cleanStop = false
 
-    /// Nothing read, nothing met.
     package init() {}
 }
 
-/// How far the opening of a store has come.
+/// The progress of `NodeLog.open`.
 package struct OpeningProgress: Hashable, Sendable {
     /// Segments read.
     package var segments: Int
-    /// Segments that there are.
+    /// The total number of segments.
     package var of: Int
-    /// Bytes read.
     package var bytesRead: Int
 }

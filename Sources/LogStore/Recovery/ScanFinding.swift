@@ -1,12 +1,12 @@
-/// Damage met by a scan, other than that of records.
+/// Structural damage found by a scan. Damaged records are reported separately.
 struct ScanFinding: Sendable {
     enum Kind: Sendable {
-        /// Nothing with these numbers was found before the next frame.
+        /// No headers with these frame numbers were found, although the log continues after them.
         case missing(ClosedRange<UInt64>)
-        /// The footer names the frame, and no intact header of it was found.
+        /// The footer lists the frame, but the scan found no intact header for it.
         case unreadableHeader(UInt64)
         case directoryDamaged(UInt64)
-        /// The frame's copy of the directory before it.
+        /// The frame's copy of the previous frame's directory is damaged.
         case repeatedDamaged(UInt64)
         case footerDamaged
         case footerDiffers(UInt64)
@@ -14,7 +14,7 @@ struct ScanFinding: Sendable {
 
     var kind: Kind
     var segment: UInt32
-    /// Nil when the place is not known.
+    /// The offset in the segment file, or nil if unknown.
     var offset: Int?
 
     var isMissing: Bool { if case .missing = kind { true } else { false } }
@@ -34,11 +34,11 @@ struct ScanFinding: Sendable {
     }
 }
 
-/// A footer against the frames that were read from the same segment; both ascend by number.
+/// Compares a footer with the frames read from its segment. Both lists must be sorted by frame number.
 struct FooterComparison {
     /// Numbers of frames that differ, or that the footer does not have.
     var differing: [UInt64] = []
-    /// What the footer has and was not read.
+    /// Frames that the footer lists but the scan did not find.
     var unread: [FrameSummary] = []
 
     init(frames: [FrameSummary], read: [FrameSummary]) {
@@ -53,7 +53,7 @@ struct FooterComparison {
                 continue
             }
             rest.removeFirst()
-            // Of a frame without a readable header the place is a guess.
+            // The record offset of a frame without a readable header is only an estimate.
             let isGuessed = frame.holdsDamage || first.holdsDamage
             let isSamePlace =
                 frame.recordsOffset == first.recordsOffset && frame.recordsLength == first.recordsLength

@@ -7,12 +7,12 @@ struct ScanWindow<D: ReadableDisk> {
     let fileLength: Int
     private var window = Bytes()
     private var windowStart = 0
-    /// Below this offset a large read failed: only what is asked for is read there.
+    /// The end of the last window that could not be read. Read-ahead is disabled below this offset.
     private var unreadableUntil = 0
     private(set) var bytesRead = 0
-    /// Reads that the device refused again and again: what stands there may be anything.
+    /// The number of reads that failed on every attempt. The contents of those ranges are unknown.
     private(set) var readErrors = 0
-    /// The reading was called off: what is not given is not missing.
+    /// Whether a read was cancelled. After that, a nil result does not indicate damage.
     private(set) var isCancelled = false
 
     static var size: Int { 1 << 20 }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// A snapshot that is whole, and its records.
+/// A complete, intact snapshot and its records.
 struct FoundSnapshot {
     var recovered: RecoveredSnapshot
     /// The chunks in their order, and the mark.
@@ -11,7 +11,7 @@ struct FoundSnapshot {
 struct SnapshotReplay {
     private var marks: [RecoveredItem] = []
     private var chunks: [RecoveredItem] = []
-    /// The highest index of a mark met so far.
+    /// The highest index of any snapshot mark seen so far.
     private(set) var highestMark = LogIndex.zero
 
     mutating func addMark(_ item: RecoveredItem) {
@@ -30,9 +30,9 @@ struct SnapshotReplay {
         }
     }
 
-    /// The newest snapshot of which everything is intact, and of the marks behind its index the highest, one that
-    /// replaced a log before others. That one may be older: a replica that lost a snapshot, and begins anew, takes
-    /// others at lower indices.
+    /// Returns the newest intact snapshot and, as `unusable`, the highest mark above its index, preferring marks that
+    /// replaced a log. That mark may be older than the snapshot: a replica that loses a snapshot and starts over takes
+    /// new snapshots at lower indices.
     func current(payload: (RecoveredItem) -> Bytes?) -> (snapshot: FoundSnapshot?, unusable: RecoveredItem?) {
         var snapshot: FoundSnapshot?
         for mark in marks.reversed() where snapshot == nil { snapshot = whole(mark, payload: payload) }
@@ -69,11 +69,11 @@ struct SnapshotReplay {
                 let bytes = payload(chunk)
             else { continue }
             let (offset, part) = try SnapshotChunk.decode(bytes)
-            // The first chunk begins the snapshot anew.
+            // A chunk at offset 0 restarts the snapshot.
             if offset == 0 { parts = [] }
             parts.append(Part(offset: offset, bytes: part, item: chunk))
         }
-        // Of chunks staged twice the later one counts.
+        // If a chunk was staged twice, the later one wins.
         parts.reverse()
         var writer = ByteWriter(capacity: parts.reduce(0) { $0 + $1.bytes.count })
         var controls: [ControlRecord] = []

@@ -1,21 +1,21 @@
-/// Which sealed segment is read next.
+/// Selects the next sealed segment to scrub.
 struct ScrubCursor: Sendable {
     /// The segment read last.
     private var position: UInt32 = 0
     /// The highest segment of the pass; nil between two passes.
     private var end: UInt32?
-    /// Segments whose last reading came to nothing.
+    /// Segments that could not be read at the last attempt.
     private var unread: Set<UInt32> = []
 
     var isBetweenPasses: Bool { end == nil }
 
-    /// The next segment of the pass; nil behind the last one, or when there is none. The call after that begins anew.
+    /// Returns the next segment of the pass, or nil if none is left. The call after that starts a new pass.
     mutating func next(in accounts: [SegmentAccount]) -> SegmentAccount? {
         if end == nil {
             position = 0
             end = accounts.last { $0.isSealed }?.segment
         }
-        // A pass ends although the log grows.
+        // The fixed upper bound lets a pass finish even while the log grows.
         guard let end, let next = accounts.first(where: { $0.segment > position && $0.isSealed && $0.hasFrames }),
             next.segment <= end
         else {
@@ -26,8 +26,8 @@ struct ScrubCursor: Sendable {
         return next
     }
 
-    /// Takes note of whether a segment could be read.
-    /// - Returns: whether it may have been the moment's fault that it could not: the next pass will tell.
+    /// Records whether a segment could be read.
+    /// - Returns: True for the first failure in a row, which may be transient. The next pass tries again.
     mutating func isExcused(_ outcome: ScrubOutcome) -> Bool {
         guard outcome.isUnread else {
             unread.remove(outcome.segment)
@@ -37,8 +37,8 @@ struct ScrubCursor: Sendable {
     }
 }
 
-// The scrub: cold segments are read from time to time, because damage that nobody meets adds up until no majority is
-// left.
+// Scrubbing reads cold segments periodically. Otherwise undetected damage could accumulate until no majority has an
+// intact copy.
 extension NodeLog {
     /// The next sealed segment to read; nil at the end of a pass over all of them. The call after that begins another.
     /// Run the job on any thread and hand its outcome to `scrubbed`; reclamation may retire the segment meanwhile.
@@ -49,11 +49,11 @@ extension NodeLog {
         }
     }
 
-    /// Takes what reading a segment found. What is live in a segment whose own structure is damaged will be moved by
-    /// reclamation; the rest of the report is for the shards.
+    /// Handles the outcome of a scrub job. If the segment's structure is damaged, reclamation will relocate its live
+    /// records. The shards repair the damaged entries and records in the returned report.
     package mutating func scrubbed(_ outcome: ScrubOutcome) -> ScrubReport {
         var report = ScrubReport(segment: outcome.segment, bytes: outcome.bytes)
-        // Of one that was retired meanwhile the file is gone, or has become another segment.
+        // If the segment was retired during the scrub, its file may have been deleted or recycled.
         guard accounts.account(of: outcome.segment) != nil, !scrub.isExcused(outcome) else { return report }
         if !outcome.records.isEmpty || !outcome.problems.isEmpty { accounts.suspect(outcome.segment) }
         for record in outcome.records {
@@ -73,7 +73,7 @@ extension NodeLog {
         return report
     }
 
-    /// The segment in which the log went on behind another.
+    /// The segment that follows `segment` in the log, even if it has been retired.
     private func successor(of segment: UInt32) -> UInt32? {
         let existing = accounts.accounts.first { $0.segment > segment }?.segment
         let retired = identity.retired.first { $0.first > segment }?.first

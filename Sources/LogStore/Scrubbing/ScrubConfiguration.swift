@@ -2,30 +2,28 @@ package import Primitives
 
 /// How often and how fast cold segments are read.
 package struct ScrubConfiguration: Hashable, Sendable {
-    /// From the begin of one pass over all sealed segments to that of the next; zero for never.
+    /// The time between the starts of two passes over all sealed segments. Zero disables scrubbing.
     package var interval = Interval.seconds(24 * 3_600)
-    /// Bytes read a second, at most.
+    /// The maximum read rate in bytes per second.
     package var rate = 8 << 20
 
-    /// A pass a day, 8 MiB a second.
     package init() {}
 
-    /// The first pass begins this long after the start, or after `interval` if that is shorter: a node that is started
-    /// often is scrubbed, too.
+    /// The delay from startup to the first pass, unless `interval` is shorter. It is short so that a node that restarts
+    /// often is still scrubbed.
     package static let firstDelay = Interval.seconds(60)
 }
 
-/// What the scrub has done since the start.
+/// Scrub counters since the node started.
 package struct ScrubTotals: Hashable, Sendable {
-    /// Passes over all sealed segments that are finished.
+    /// Completed passes over all sealed segments.
     package var passes = 0
     /// Segments read.
     package var segments = 0
     /// Bytes read.
     package var bytes = 0
-    /// Segments found whose own structure is damaged.
+    /// Segments found to have structural damage.
     package var damagedSegments = 0
 
-    /// Nothing yet.
     package init() {}
 }

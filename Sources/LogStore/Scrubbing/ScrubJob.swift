@@ -1,14 +1,13 @@
 package import Primitives
 
-/// A sealed segment to be read in the background and compared with its checksums.
+/// A background job that reads a sealed segment and verifies its checksums.
 package struct ScrubJob: Sendable {
-    /// The segment's number.
     package let segment: UInt32
-    /// The numbers of its frames.
+    /// The numbers of the segment's frames.
     let frames: ClosedRange<UInt64>
     let storeID: StoreID
 
-    /// Reads all of it, on any thread. Blocks for as long as the disk takes.
+    /// Reads and verifies the whole segment. Blocks on disk I/O, and may run on any thread.
     package func run<D: ReadableDisk>(on disk: D) -> ScrubOutcome {
         var outcome = ScrubOutcome(segment: segment)
         do throws(LogStoreFailure) {
@@ -51,8 +50,8 @@ package struct ScrubJob: Sendable {
         }
         guard let found = scan.segments.first, !found.isSealed else { return }
         outcome.add("the footer is not intact")
-        // What stands for the footer must name every frame: whatever it does not name would go with the segment.
-        // The places of a frame without a readable header are a guess.
+        // The scan can replace the footer only if it found every frame: an omitted frame would be lost when the segment
+        // is retired. Every header must be readable too, or the record offsets are only estimates.
         guard scan.report.lostFrames == 0, !scan.findings.contains(where: \.isMissing),
             scan.chain.number == frames.upperBound,
             found.frames.first?.number == frames.lowerBound
@@ -63,18 +62,18 @@ package struct ScrubJob: Sendable {
     }
 }
 
-/// What reading a segment found; for `NodeLog.scrubbed`.
+/// The result of a `ScrubJob`, to be passed to `NodeLog.scrubbed`.
 package struct ScrubOutcome: Sendable {
     let segment: UInt32
     /// Bytes read.
     var bytes = 0
-    /// Records whose bytes are not what the directory says.
+    /// Records that could not be verified against the checksums in the frame directory.
     var records: [PlacedRecord] = []
-    /// Damage to the segment itself.
+    /// Damage to the segment's structure.
     var problems: [StoreProblem] = []
-    /// The disk gave nothing of it, which says nothing of the segment unless that lasts.
+    /// The segment could not be read. This counts as damage only if it happens again in the next pass.
     var isUnread = false
-    /// What stands for the footer when that is damaged; its `next` is not known.
+    /// The replacement for a damaged footer. Its `next` is not set yet.
     var contents: SegmentContents?
 
     init(segment: UInt32) { self.segment = segment }
@@ -84,17 +83,16 @@ package struct ScrubOutcome: Sendable {
     }
 }
 
-/// What is wrong with a segment that was scrubbed, and must be mended by the shards and by reclamation.
+/// The damage found in a scrubbed segment, which the shards and reclamation must repair.
 package struct ScrubReport: Sendable {
-    /// The segment's number.
     package let segment: UInt32
     /// Bytes read.
     package let bytes: Int
-    /// Entries whose bytes are damaged, needed or not: other members have those that are needed.
+    /// All damaged entries, including obsolete ones. Those still needed can be fetched from other members.
     package internal(set) var entries: [EntryLocation] = []
-    /// Damaged records beside the entries that are needed: to be staged anew.
+    /// Damaged records, other than entries, that are still needed and must be staged again.
     package internal(set) var records: [DamagedRecord] = []
-    /// Damage to the segment itself: what is live in it is being moved.
+    /// Damage to the segment's structure, which makes reclamation relocate its live records.
     package internal(set) var problems: [StoreProblem] = []
 
     package init(segment: UInt32, bytes: Int, entries: [EntryLocation] = [], records: [DamagedRecord] = []) {
@@ -104,13 +102,11 @@ package struct ScrubReport: Sendable {
         self.records = records
     }
 
-    /// Whether nothing is wrong.
     package var isClean: Bool { entries.isEmpty && records.isEmpty && problems.isEmpty }
 }
 
-/// A damaged record that is no entry. The running node knows what it said.
+/// A damaged record other than an entry. The running node can rewrite it from memory.
 package struct DamagedRecord: Hashable, Sendable {
-    /// What it said.
     package enum Kind: Hashable, Sendable {
         case configuration
         case groupCreated
@@ -118,13 +114,10 @@ package struct DamagedRecord: Hashable, Sendable {
         case snapshot
     }
 
-    /// What it said.
     package var kind: Kind
-    /// Whose record it is.
     package var group: GroupID
-    /// The segment that it stands in.
     package var segment: UInt32
-    /// Bytes from the beginning of the segment's file; 0 when the place is not known.
+    /// The offset in the segment file, or 0 if unknown.
     package var offset: Int
 
     package init(_ kind: Kind, group: GroupID, segment: UInt32, offset: Int) {
@@ -134,7 +127,7 @@ package struct DamagedRecord: Hashable, Sendable {
         self.offset = offset
     }
 
-    /// Nil for an entry, and for records that have no bytes beside the directory.
+    /// Returns nil for entries and for records that have no payload.
     init?(_ record: PlacedRecord) {
         switch record.kind {
         case .configuration: kind = .configuration
@@ -149,7 +142,7 @@ package struct DamagedRecord: Hashable, Sendable {
 }
 
 extension Bytes {
-    /// The first place at which the two differ; nil when they are equal.
+    /// The offset of the first byte that differs from `other`, or nil if the two are equal.
     func difference(from other: Bytes) -> Int? {
         guard self != other else { return nil }
         return zip(toArray(), other.toArray()).enumerated().first { $0.element.0 != $0.element.1 }?.offset

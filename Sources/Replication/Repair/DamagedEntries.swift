@@ -4,7 +4,7 @@ import Raft
 
 /// The entries of a replica that are damaged on this disk and have to be fetched from other members.
 package struct DamagedEntries {
-    /// The term of each entry; nil for an entry that only a snapshot's mark names.
+    /// The term of each entry, or nil if the entry is known only from a snapshot's live ranges.
     private(set) var terms: [LogIndex: Term?] = [:]
     /// Fetched entries that are being written.
     private var arriving: [LogIndex: Term] = [:]
@@ -12,7 +12,7 @@ package struct DamagedEntries {
     var askAt = Instant.zero
     /// The number of requests so far, which selects the next member to ask.
     var asked = 0
-    /// These entries are all that keeps the replica from leading.
+    /// Whether these entries are the only reason that the replica may not lead.
     var barLeading = false
     /// Since when the group has had a majority but no leader while these entries were damaged.
     var leaderlessSince: Instant?
@@ -65,15 +65,15 @@ package struct DamagedEntries {
 }
 
 extension Replica {
-    /// Whether the machine cannot reach `index` by applying the log.
+    /// Whether the state machine cannot reach `index` by applying the log.
     func isStuck(before index: LogIndex) -> Bool {
         applied < index && index <= raft.commit && (machine == nil || damaged.contains(applied.next))
     }
 
-    /// Whether the machine or a follower may still ask for the entry.
+    /// Whether the state machine or a follower may still ask for the entry.
     func isOwed(_ index: LogIndex) -> Bool { index > locations.base || refersTo(index) }
 
-    /// Whether the machine needs the entry.
+    /// Whether the state machine needs the entry.
     func refersTo(_ index: LogIndex) -> Bool {
         machine?.state.liveIndices.contains { $0.contains(index) } ?? false
     }

@@ -11,13 +11,13 @@ protocol DoubtResolverHost: ShardContext {
     func writeNote(_ replica: Replica)
 }
 
-/// The doubt about a replica's log, and the wait for an entry that resolves it.
+/// A replica's unverified log range (`LogDoubt`) and the state of the wait for its resolution.
 struct DoubtWatch {
-    /// As recorded in the replica's note.
+    /// The range as persisted in the `ReplicaNote`.
     fileprivate(set) var doubt = LogDoubt.none
-    /// Only a doubt that a commit can resolve keeps the replica from voting or leading.
+    /// Whether the replica is barred from voting or leading by a doubt that a commit can resolve.
     fileprivate(set) var isWaiting = false
-    /// The latest term in which a doubtful entry can have arrived.
+    /// The latest term in which an unverified entry can have arrived.
     fileprivate var term = Term.zero
     fileprivate var since = Instant.zero
 
@@ -30,15 +30,15 @@ struct DoubtWatch {
         self.since = now
     }
 
-    /// No commit can resolve the doubt any more.
+    /// Called when no commit can resolve the doubt any more.
     mutating func stopWaiting() { isWaiting = false }
 }
 
-/// Restores the vote of a replica whose log a crash or a damaged disk has left in doubt; see `LogDoubt`.
+/// Lets a replica vote and lead again after a crash or disk damage has left its log unverified; see `LogDoubt`.
 final class DoubtResolver {
     /// A replica in doubt forces a new term when its group has been idle for this long.
     private static let idleDelay = Interval.seconds(1)
-    /// The same for a group that is never idle.
+    /// The delay before forcing a new term in a group that is never idle.
     private static let busyDelay = Interval.seconds(10)
 
     private unowned let shard: any DoubtResolverHost
@@ -55,8 +55,8 @@ final class DoubtResolver {
 
     /// Resolves the doubt in one of three cases.
     ///
-    /// 1. The log is committed as far as the doubt reaches.
-    /// 2. A committed entry has a later term than all doubtful ones. Its leader was elected without this replica's
+    /// 1. The log is committed through the end of the unverified range.
+    /// 2. A committed entry has a later term than all unverified ones. Its leader was elected without this replica's
     ///    vote, by members that had everything which this replica's acknowledgements could have committed.
     /// 3. Nothing was lost, and appends have verified the whole log. This needs no commit, because their leader may
     ///    fail first and leave this replica as the only one that can be elected.
@@ -79,8 +79,8 @@ final class DoubtResolver {
         shard.eligibilityChanged(replica)
     }
 
-    /// Forces a new term once a replica without a vote has caught up, preferably while the group is idle. Otherwise the
-    /// doubt could last as long as the term.
+    /// Forces a new term once a replica that may not vote has caught up, preferably while the group is idle. Otherwise
+    /// the doubt could last as long as the term.
     func renewTermIfDue(_ replica: Replica) {
         guard replica.doubtWatch.isWaiting, replica.doubt.lostThrough > .zero, knowsMembers(replica),
             replica.isNamed
@@ -94,7 +94,7 @@ final class DoubtResolver {
         shard.step(replica) { $0.renewTerm(into: &$1) }
     }
 
-    /// A replica that has lost its note does not know the members until a configuration entry is committed.
+    /// A replica that lost its `ReplicaNote` does not know the members until a configuration entry is committed.
     private func knowsMembers(_ replica: Replica) -> Bool {
         replica.doubt != .everything
             || replica.configurationIndex > .zero && replica.configurationIndex <= replica.raft.commit

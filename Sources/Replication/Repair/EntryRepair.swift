@@ -22,7 +22,7 @@ protocol EntryRepairHost: ShardContext {
     func release(_ locations: [EntryLocation])
 }
 
-/// The damage that a shard has met since its start.
+/// Counts of the damage that a shard has found and repaired since it started.
 package struct RepairTotals: Hashable, Sendable {
     /// Damaged entries that recovery, a read or the scrub has found.
     package var found = 0
@@ -39,9 +39,9 @@ package struct RepairTotals: Hashable, Sendable {
 /// A damaged entry is fetched from another member by index and term, which identify its content. Any other record is
 /// written again from memory.
 package final class EntryRepair {
-    /// The most entries in one request.
+    /// The maximum number of entries in one request.
     private static let requestLimit = 64
-    /// The size at which a reply is closed.
+    /// No more entries are added to a reply once it reaches this size.
     private static let replyBytes = 1 << 20
     /// The next member is asked after this time.
     private static let requestTimeout = Interval.milliseconds(100)
@@ -66,7 +66,7 @@ package final class EntryRepair {
 
     // MARK: Finding damage
 
-    /// Records the damage that recovery has found. The sweep requests the entries once a member is linked.
+    /// Records the damage that recovery has found. The sweep requests the entries once a member is connected.
     func noteDamage(of recovered: RecoveredGroup, _ replica: Replica) {
         for index in recovered.damaged where replica.locations[index] != nil {
             replica.damaged.insert(index, replica.locations[index]?.term)
@@ -83,7 +83,7 @@ package final class EntryRepair {
         shard.activate(replica)
     }
 
-    /// A read has found an entry damaged.
+    /// Handles a damaged entry that a read or the scrub has found.
     func noteDamage(_ replica: Replica, _ location: EntryLocation) {
         guard replica.needs(location) else { return }
         shard.output.events.append(.entryDamaged(replica.group, location.index, at: location))
@@ -98,7 +98,7 @@ package final class EntryRepair {
         requestEntries(replica)
     }
 
-    /// Takes the damage that the scrub has found in a cold segment. Must be called in the order of the node log's
+    /// Handles the damage that the scrub has found in a cold segment. Must be called in the order of the node log's
     /// completions.
     package func scrubbed(_ report: ScrubReport, now: Instant) {
         shard.now = now
@@ -135,7 +135,7 @@ package final class EntryRepair {
         if let first = batch.first { shard.entryLoader.request(batch, of: first.group, for: .verification) }
     }
 
-    /// Takes the result of a read that verifies entries.
+    /// Handles the result of a read that verifies entries.
     func verificationRead(_ result: Result<[Entry], EntryReadFailure>) {
         if let damaged = scrub.endRead(result.map(\.count)) { noteDamage(at: damaged) }
         verifyNext()
@@ -155,14 +155,14 @@ package final class EntryRepair {
 
     // MARK: Fetching entries
 
-    /// Requests the damaged entries from the next linked member.
+    /// Requests the damaged entries from the next connected member.
     func requestEntries(_ replica: Replica) {
         replica.damaged.forget { index in
             index > replica.raft.lastIndex || (index > .zero && !replica.isOwed(index))
         }
         guard !replica.damaged.isEmpty else { return finish(replica) }
         shard.activate(replica)
-        // All members may have released an applied entry that is no longer needed. After a snapshot nobody asks for it.
+        // Every member may have discarded an obsolete applied entry. Taking a snapshot makes its repair unnecessary.
         if replica.damaged.hasOne(above: replica.locations.base, upTo: replica.applied) {
             shard.snapshotTaker.takeNow(replica)
         }
@@ -191,7 +191,7 @@ package final class EntryRepair {
         }
     }
 
-    /// A fetched entry is durable.
+    /// Completes the repair of a fetched entry once it is durable.
     func entryDurable(_ location: EntryLocation, _ replica: Replica) {
         if let old = replica.locations[location.index] {
             if replica.move(old, to: location) { shard.release(old) } else { shard.release(location) }
@@ -220,7 +220,7 @@ package final class EntryRepair {
         }
     }
 
-    /// Lets a replica lead again that has no damaged entries left.
+    /// Lets a replica lead again once it has no damaged entries left.
     func finish(_ replica: Replica) {
         guard replica.damaged.barLeading else { return }
         replica.damaged.barLeading = false

@@ -1,15 +1,15 @@
 package import Primitives
 import Raft
 
-/// How far a replica's log is in doubt after a crash; what `ReplicaNote` keeps of it.
+/// The range of a replica's log that is unverified ("in doubt") after a crash or damage. Persisted in `ReplicaNote`.
 package struct LogDoubt: Hashable, Sendable {
-    /// The log may hold entries that came with a snapshot up to here; zero when it is whole.
+    /// Entries up to this index may have come from a snapshot transfer. Zero if there are none.
     package var transferredThrough: LogIndex
-    /// The log may lack entries that it had, up to here; zero when it is whole.
+    /// Entries up to this index may have been lost. Zero if none were.
     package var lostThrough: LogIndex
 
     package static let none = LogDoubt()
-    /// A note that cannot be read may have said anything.
+    /// The worst case, assumed when the `ReplicaNote` is unreadable.
     package static let everything = LogDoubt(
         transferredThrough: LogIndex(RaftLimits.highestNumber), lostThrough: LogIndex(RaftLimits.highestNumber))
 
@@ -18,6 +18,6 @@ package struct LogDoubt: Hashable, Sendable {
         self.lostThrough = lostThrough
     }
 
-    /// Once everything up to here is committed, nothing is in doubt; zero when nothing is.
+    /// The doubt is resolved once this index is committed. Zero if nothing is in doubt.
     package var through: LogIndex { max(transferredThrough, lostThrough) }
 }

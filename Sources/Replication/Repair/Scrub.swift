@@ -1,9 +1,9 @@
 package import LogStore
 import Primitives
 
-/// Entries in a damaged segment that are read to see whether they are there, one read at a time.
+/// A queue of entries in a damaged segment that are verified by reading them, one batch at a time.
 package struct Scrub {
-    /// In the order of their groups.
+    /// Ordered by group.
     private var unverified: [EntryLocation] = []
     private var isReading = false
 
@@ -13,7 +13,7 @@ package struct Scrub {
 
     package mutating func add(_ location: EntryLocation) { unverified.append(location) }
 
-    /// The next ones, of one group and of about so many bytes; none while a read is under way.
+    /// Returns the next batch: about `bytes` bytes of one group's entries. Empty while a read is in progress.
     package mutating func beginRead(bytes: Int) -> [EntryLocation] {
         guard !isReading, let first = unverified.first else { return [] }
         var batch: [EntryLocation] = []
@@ -27,8 +27,8 @@ package struct Scrub {
         return batch
     }
 
-    /// - Parameter result: how many were read, or why the first was not.
-    /// - Returns: the one that is damaged.
+    /// - Parameter result: The number of entries read, or the error for the first entry.
+    /// - Returns: The location of the damaged entry, if any.
     package mutating func endRead(_ result: Result<Int, EntryReadFailure>) -> EntryLocation? {
         isReading = false
         switch result {
