@@ -1,14 +1,14 @@
 import Primitives
 import QuorumQueue
 
-/// The leader's side of one gateway: its stream of batches in and of events out.
+/// The leader's state for one gateway: its incoming batches and outgoing events.
 struct Attachment: Sendable {
     enum Phase: Hashable, Sendable {
-        /// Resumed; the answer waits for the machine to have caught up.
+        /// A resume was received. It is answered once the state machine has caught up.
         case waiting
         /// Resumed and answered: effects are streamed.
         case streaming
-        /// Not heard of since its link was reset or a message of it was lost. It has to resume.
+        /// The peer link was reset or a message from the gateway was lost. The gateway must resume.
         case gone
     }
 
@@ -16,32 +16,32 @@ struct Attachment: Sendable {
     let incarnation: Incarnation
     let epoch: UInt64
     var phase = Phase.waiting
-    /// The number of the next command message of the epoch.
+    /// The number of the next command or flow message expected in this epoch.
     var expectedNumber: UInt64 = 1
     /// The newest batch of the gateway that is in this leader's log of this term; 0 for none.
     var acceptedThrough: UInt64 = 0
-    /// The number of the next stretch of events of the epoch.
+    /// The number of the next `LeaderEvents` message in this epoch.
     var nextNumber: UInt64 = 1
-    /// What the resume said; empty once answered.
+    /// The sessions listed in the resume request; empty once it is answered.
     var sessions: [ResumedSession]
 
     /// The answer to the resume, to be sent before any event.
     var reply: ResumeReply?
-    /// Outcomes, refusals and the like, of this tick.
+    /// The events for the next flush, such as outcomes and refusals.
     var events: [LeaderEvent] = []
     /// Deliveries of this tick.
     var deliveries: [Delivery] = []
-    /// Progress that waits for its session's deliveries.
+    /// Pending `applied` events. Each is sent after its session's deliveries.
     var applied: [(session: UInt64, through: UInt64)] = []
     /// Replaced consumers, which are reported a second time after their sessions' progress. A gateway ignores the first
     /// report if it has not heard yet that the consumer was attached.
     var replaced: [(session: UInt64, consumer: UInt32)] = []
-    /// Deliveries of earlier ticks whose bodies were not there, or whose link was full, in order. Bounded by the
-    /// prefetch of the gateway's consumers.
+    /// Deliveries from earlier ticks that wait for a disk read or for send capacity, in order. Bounded by the prefetch
+    /// limits of the gateway's consumers.
     var waiting = Ring<Delivery>()
-    /// The last flush left deliveries for the next one, which need not wait for anything.
+    /// Whether the last flush reached its byte limit with deliveries left, so that another can follow at once.
     var isPostponed = false
-    /// How many deliveries of a session stand in `waiting`. Looked up only, never iterated.
+    /// The number of deliveries in `waiting` for each session. Used only for lookups, never iterated.
     var waitingSessions: [UInt64: Int] = [:]
     /// The consumers that the gateway has paused, each with the deliveries that were held back, in order. These are
     /// older than the consumer's deliveries in `waiting`, and do not delay the progress of their session.
@@ -63,7 +63,7 @@ struct Attachment: Sendable {
         SessionID(gateway: id, incarnation: incarnation, number: number)
     }
 
-    /// Stops listening and sending, and keeps what is known of the log.
+    /// Ends the attachment and drops its pending output. `acceptedThrough` is kept for the next resume.
     mutating func leave() {
         phase = .gone
         sessions = []

@@ -11,8 +11,8 @@ extension ClientMessage {
         case demand = 6
     }
 
-    /// Writes a tag (u8), the gateway (u16 node, u16 shard) and the message's fields: counters as varints, byte strings
-    /// behind a varint length.
+    /// Writes a tag (u8), the gateway (u16 node, u16 shard) and the message's fields. Counters are varints, and byte
+    /// strings have a varint length prefix.
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .commands(let message):
@@ -52,10 +52,9 @@ extension ClientMessage {
     }
 
     /// Reads a message that fills `bytes`, and shares its memory with the batch.
-    /// - Parameter node: who sent it, by the authenticated link. It speaks only for its own gateways and their
-    ///   sessions.
-    /// - Throws: on anything malformed; a batch is checked as `CommandReader.validate` says, body checksums left out,
-    ///   as the link has its own.
+    /// - Parameter node: the authenticated sender. The message may name only that node's gateways and sessions.
+    /// - Throws: if the message is malformed. A batch is checked by `CommandReader.validate`, without body checksums,
+    ///   because the peer link has its own checksums.
     public init(decoding bytes: Bytes, from node: NodeID) throws(DecodingFailure) {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

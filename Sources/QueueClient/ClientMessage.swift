@@ -1,12 +1,11 @@
 public import Primitives
 public import QuorumQueue
 
-/// What a gateway's queue client sends to the queue's leader. `encode(into:)` and `init(decoding:)` carry it over a
-/// link.
+/// A message from a gateway's `QueueClient` to the queue's leader.
 public enum ClientMessage: Sendable {
     /// A batch for the log.
     case commands(CommandMessage)
-    /// Attaches the gateway to this leader under a new epoch; comes before everything else the leader may act on.
+    /// Attaches the gateway to this leader under a new epoch. It precedes the epoch's command and flow messages.
     case resume(ResumeRequest)
     /// Asks for the queue's counts; needs no attachment.
     case status(gateway: GatewayID, requestID: UInt64)
@@ -18,7 +17,7 @@ public enum ClientMessage: Sendable {
     /// Reads a stream, at its leader or another replica. It is sent only when all nodes know the feature `streams`.
     case stream(StreamQuestion)
 
-    /// Whom the answer goes to. The receiver of a link checks that the node is the link's.
+    /// The sender, which receives the answer. Decoding checks that it belongs to the peer link's node.
     public var gateway: GatewayID {
         switch self {
         case .commands(let message): message.gateway
@@ -30,21 +29,21 @@ public enum ClientMessage: Sendable {
     }
 }
 
-/// A batch of commands and its place in the gateway's stream to one leader.
+/// A batch of commands, numbered within the gateway's attachment to one leader.
 public struct CommandMessage: Sendable {
     /// The sender.
     public var gateway: GatewayID
     /// The epoch of the resume that attached the gateway; a leader drops commands of any other.
     public var epoch: UInt64
-    /// Counts the command and flow messages of the epoch from 1; after a hole the gateway has to resume.
+    /// The sequence number among the epoch's command and flow messages, from 1. A gap forces the gateway to resume.
     public var number: UInt64
-    /// The name of the batch, the same each time it is sent, ascending in the order in which batches were made. A
-    /// leader that took a batch into its log in this term ignores it when it comes again. 0: always taken.
+    /// Identifies the batch across retransmissions, and increases in creation order. A leader ignores a batch that it
+    /// has already appended in this term. A batch with id 0 is never deduplicated.
     public var batchID: UInt64
     /// The commands.
     public var batch: CommandBatch
 
-    /// All fields.
+    /// Creates a command message.
     public init(gateway: GatewayID, epoch: UInt64, number: UInt64, batchID: UInt64, batch: CommandBatch) {
         self.gateway = gateway
         self.epoch = epoch
@@ -54,19 +53,19 @@ public struct CommandMessage: Sendable {
     }
 }
 
-/// Everything a leader needs to go on where the last one, or the last link, stopped.
+/// The gateway's state, from which a leader continues after a leader change or a peer link reset.
 public struct ResumeRequest: Sendable, Equatable {
     /// The sender.
     public var gateway: GatewayID
-    /// The sender's start; a leader ignores requests of an older one than it has seen.
+    /// The sender's incarnation. A leader that has seen a newer one ignores the request.
     public var incarnation: Incarnation
-    /// Ascends with each request of a gateway's incarnation for this queue. The leader's messages carry it back, which
-    /// is how those of an older attachment, to whichever leader, are told apart and dropped.
+    /// Increases with each resume for this queue within the gateway's incarnation. The leader echoes it, so that the
+    /// gateway can drop the messages of any older attachment.
     public var epoch: UInt64
-    /// All sessions the gateway has open or not yet seen closed, by ascending number.
+    /// The gateway's open and closing sessions, by ascending number.
     public var sessions: [ResumedSession]
 
-    /// All fields.
+    /// Creates a resume request.
     public init(gateway: GatewayID, incarnation: Incarnation, epoch: UInt64, sessions: [ResumedSession]) {
         self.gateway = gateway
         self.incarnation = incarnation
@@ -83,10 +82,10 @@ public struct ResumedSession: Sendable, Equatable {
     public var answered: UInt64
     /// The highest sequence number given to a command so far, sent or not.
     public var lastSequence: UInt64
-    /// Consumers whose deliveries the gateway follows, by ascending number; 0 stands for `basic.get`.
+    /// The consumers whose deliveries the gateway tracks, by ascending number; 0 stands for `basic.get`.
     public var consumers: [ResumedConsumer]
 
-    /// All fields.
+    /// Creates a session's entry in a resume request.
     public init(number: UInt64, answered: UInt64, lastSequence: UInt64, consumers: [ResumedConsumer]) {
         self.number = number
         self.answered = answered
@@ -102,7 +101,7 @@ public struct ResumedConsumer: Sendable, Equatable {
     /// All deliveries up to this number were received.
     public var received: UInt64
 
-    /// All fields.
+    /// Creates a consumer's entry in a resume request.
     public init(number: UInt32, received: UInt64) {
         self.number = number
         self.received = received

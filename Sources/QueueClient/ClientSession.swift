@@ -4,19 +4,18 @@ import QuorumQueue
 /// The gateway's side of one session.
 struct ClientSession: Sendable {
     let number: UInt64
-    /// The sequence number of the newest command; at least 1, the open.
+    /// The sequence number of the newest command. The `open` command has number 1.
     var lastSequence: UInt64 = 0
     /// Every command up to here is answered, outcomes included. Invariant: at most `lastSequence`.
     var answered: UInt64 = 0
-    /// Every command up to here is known to be applied somewhere, so that it need not be sent again; its answer may be
-    /// outstanding. Invariant: at least `answered`.
+    /// Every command up to here is known to be applied, and is not retransmitted even if it is still unanswered.
+    /// Invariant: at least `answered`.
     var knownApplied: UInt64 = 0
-    /// The newest command whose outcome was reported. Outcomes come in ascending order, so one at or below is a
-    /// repetition.
+    /// The last command whose outcome was reported. Outcomes are ordered, so one at or below this is a duplicate.
     var lastOutcome: UInt64 = 0
     /// The sequence number of the newest publish; 0 without any.
     var lastPublish: UInt64 = 0
-    /// The most unanswered commands that its publisher has gone on with lately: with fewer, more publishes are to come.
+    /// The recent peak of unanswered commands at a publish. Below it, the publisher is expected to keep publishing.
     var reach: UInt64 = 0
     /// The sequence number of the close; 0 while open.
     var closeSequence: UInt64 = 0
@@ -24,19 +23,18 @@ struct ClientSession: Sendable {
     var consumers: [ClientConsumer] = [ClientConsumer(number: 0, attachSequence: 0)]
     /// Whether some consumer's detach is not answered.
     var hasDetaching = false
-    /// Settled delivery numbers that were not made into commands yet.
+    /// Settled delivery numbers that are not yet encoded as commands.
     var settling: [SettlementRange] = []
-    /// How many they are.
+    /// The number of deliveries in `settling`. Counting stops once the client's settlements are due.
     var settlingCount: UInt64 = 0
 
     init(number: UInt64) { self.number = number }
 
     var isClosing: Bool { closeSequence != 0 }
 
-    /// Commands without an answer.
     var unanswered: UInt64 { lastSequence - answered }
 
-    /// The place of a consumer; nil when it is unknown or its detach was answered.
+    /// The consumer's index in `consumers`; nil if it is unknown or its detach was answered.
     func consumer(_ number: UInt32) -> Int? {
         let found = consumers.indices.partitioningIndex { consumers[$0].number >= number }
         return found < consumers.count && consumers[found].number == number ? found : nil
@@ -68,16 +66,16 @@ struct ClientSession: Sendable {
     }
 }
 
-/// A consumer whose deliveries are followed.
+/// The gateway's record of a consumer and the deliveries that it has received.
 struct ClientConsumer: Sendable {
     let number: UInt32
-    /// The sequence number of the attach, to know whose refusal an outcome is.
+    /// The sequence number of the attach, which matches a `consumerRefused` outcome to this consumer.
     let attachSequence: UInt64
     /// The sequence number of the detach; 0 while attached.
     var detachSequence: UInt64 = 0
     /// All deliveries up to this number were received, or were returned without being sent.
     var received: UInt64 = 0
-    /// Most unsettled messages; 0 leaves it to the queue.
+    /// The maximum number of unsettled messages; 0 selects the queue's default.
     var prefetch: UInt32 = 0
     /// Whether the leader is to hold its deliveries back.
     var isPaused = false
@@ -86,11 +84,11 @@ struct ClientConsumer: Sendable {
     /// The highest delivery number that a leader has reported as held back.
     var heldThrough: UInt64 = 0
 
-    /// So many settled messages cannot wait: the consumer would run out of others.
+    /// The number of pending settlements that ends deferral, so that the consumer does not exhaust its prefetch.
     var settlementShare: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }
 }
 
-/// Settled delivery numbers of a consumer, waiting for the end of the tick.
+/// A range of a consumer's settled delivery numbers that is not yet encoded as a command.
 struct SettlementRange: Sendable {
     var consumer: UInt32
     var lower: UInt64
@@ -107,7 +105,7 @@ extension [SettlementRange] {
         }
     }
 
-    /// Sorts by consumer and number, and joins what touches.
+    /// Sorts by consumer and number, and merges adjacent or overlapping ranges.
     mutating func coalesce() {
         guard count > 1 else { return }
         sort { ($0.consumer, $0.lower) < ($1.consumer, $1.lower) }

@@ -7,7 +7,7 @@ public struct FlowMessage: Sendable, Equatable {
     public var gateway: GatewayID
     /// The epoch of the resume that attached the gateway.
     public var epoch: UInt64
-    /// Its place among the command messages and flow messages of the epoch, so that a loss is noticed.
+    /// The sequence number among the epoch's command and flow messages, which lets the leader detect a loss.
     public var number: UInt64
     /// The changes, in order.
     public var changes: [FlowChange]

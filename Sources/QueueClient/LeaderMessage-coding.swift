@@ -12,7 +12,7 @@ extension LeaderMessage {
         case stream = 7
     }
 
-    /// Writes a tag (u8) and the message's fields: counters as varints, byte strings behind a varint length.
+    /// Writes a tag (u8) and the message's fields. Counters are varints, and byte strings have a varint length prefix.
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .notLeader(let epoch, let term, let hint):
@@ -86,7 +86,7 @@ extension ResumeReply {
             writer.writeVarint(UInt64(list.count))
             for session in list {
                 writer.writeVarint(session.number)
-                // Applied numbers start at 1: the open is applied, or there is no session.
+                // 0 means an unknown session, because a known one has applied at least its `open`, number 1.
                 writer.writeVarint(session.lastApplied ?? 0)
             }
         }
@@ -118,7 +118,7 @@ extension ResumeReply {
 }
 
 extension LeaderEvents {
-    /// Most events in a message.
+    /// The maximum number of events in one message.
     static let limit = 1 << 16
 
     fileprivate func encode(into writer: inout ByteWriter) {

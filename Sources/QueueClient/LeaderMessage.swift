@@ -1,20 +1,20 @@
 public import Primitives
 public import QuorumQueue
 
-/// What a queue's leader sends to a gateway. `encode(into:)` and `init(decoding:)` carry it over a link.
+/// A message from a queue's leader to a gateway.
 public enum LeaderMessage: Sendable {
-    /// The node does not lead the queue (any more): the term it is in, and the leader it knows of. `epoch` is that of
-    /// the message it answers, 0 for a status request.
+    /// The node is not the leader. `term` is its current term, and `hint` is the leader if it knows one. `epoch` is
+    /// that of the rejected message or ended attachment, or 0 for a request that has no epoch.
     case notLeader(epoch: UInt64, term: Term, hint: NodeID?)
-    /// The gateway has to resume: it is not attached under this epoch, or a message of it was lost.
+    /// The gateway must resume, because it is not attached under this epoch or one of its messages was lost.
     case resumeNeeded(epoch: UInt64)
     /// The answer to a resume; the events that follow bring the gateway up to date.
     case resumed(ResumeReply)
-    /// What happened, in order.
+    /// The next events for the gateway, in order.
     case events(LeaderEvents)
     /// The queue's counts: messages ready, delivered and unacknowledged, and consumers.
     case status(requestID: UInt64, ready: UInt64, unacknowledged: UInt64, consumers: UInt64)
-    /// The queue was deleted by a committed command of the topology. Never said for a group that is merely unknown.
+    /// A committed metadata command deleted the queue. This is never sent for a group that is merely unknown.
     case groupGone
     /// The answer of any replica to a request about a stream.
     case stream(StreamAnswer)
@@ -26,16 +26,15 @@ public struct ResumeReply: Sendable, Equatable {
     public var epoch: UInt64
     /// The leader's term.
     public var term: Term
-    /// The newest batch of this gateway that the leader took into its log in this term; 0 for none. It need not come
-    /// again.
+    /// The gateway's last batch that the leader appended in this term, or 0. Batches up to it are not retransmitted.
     public var acceptedThrough: UInt64
-    /// Per session of the request, in its order, the last sequence number applied; nil when the leader knows no such
-    /// session. Nil is no proof that the session is gone: only a committed refusal is.
+    /// The progress of each session in the request, in the same order. A session that the leader does not know may
+    /// still exist: only a committed refusal proves that it is closed.
     public var sessions: [SessionProgress]
     /// Sessions of the gateway's incarnation that the leader's machine has and the request does not name.
     public var unlisted: [SessionProgress]
 
-    /// All fields.
+    /// Creates a resume reply.
     public init(
         epoch: UInt64, term: Term, acceptedThrough: UInt64, sessions: [SessionProgress], unlisted: [SessionProgress]
     ) {
@@ -54,27 +53,27 @@ public struct SessionProgress: Sendable, Equatable {
     /// The last sequence number applied; nil for an unknown session.
     public var lastApplied: UInt64?
 
-    /// All fields.
+    /// Creates a session's entry in a resume reply.
     public init(number: UInt64, lastApplied: UInt64?) {
         self.number = number
         self.lastApplied = lastApplied
     }
 }
 
-/// A stretch of the leader's stream to one gateway.
+/// One numbered message in the leader's event stream to a gateway.
 public struct LeaderEvents: Sendable {
     /// The epoch of the attachment.
     public var epoch: UInt64
-    /// Counts the stretches of the epoch from 1; a hole means a loss, and the gateway resumes.
+    /// The sequence number within the epoch, from 1. After a gap, the gateway resumes.
     public var number: UInt64
     /// The gateway that all sessions named in `events` belong to.
     public var gateway: GatewayID
     /// The gateway's incarnation that all sessions named in `events` belong to.
     public var incarnation: Incarnation
-    /// What happened. An outcome precedes the `applied` that covers it, and the deliveries of a `basic.get`.
+    /// The events, in order. An outcome precedes the `applied` that covers it, and a get's precedes its delivery.
     public var events: [LeaderEvent]
 
-    /// All fields.
+    /// Creates a message of events.
     public init(
         epoch: UInt64, number: UInt64, gateway: GatewayID, incarnation: Incarnation, events: [LeaderEvent]
     ) {
@@ -86,7 +85,7 @@ public struct LeaderEvents: Sendable {
     }
 }
 
-/// One thing that happened at the leader, all of it by committed commands.
+/// An event that the leader reports to a gateway. Events reflect only committed commands.
 public enum LeaderEvent: Sendable {
     /// All commands up to this sequence number were applied.
     case applied(session: UInt64, through: UInt64)
@@ -94,21 +93,21 @@ public enum LeaderEvent: Sendable {
     case outcome(session: UInt64, sequence: UInt64, Outcome)
     /// The session does not exist and never will again.
     case refused(session: UInt64, SessionRefusal)
-    /// A command came before its predecessor, which is the one expected.
+    /// A command arrived out of order. `expected` is the sequence number that the session must send next.
     case outOfSequence(session: UInt64, expected: UInt64)
-    /// The session was closed by a command of the leader: its gateway was gone for too long.
+    /// The leader closed the session because its gateway was unreachable for too long.
     case sessionClosed(session: UInt64)
     /// Messages for a consumer, numbered from `firstNumber`.
     case deliver(
         session: UInt64, consumer: UInt32, firstNumber: UInt64, MessageHistory, bodies: MessageBodies)
-    /// The consumer is not attached any more: its node was not heard, and another one has taken its place.
+    /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(session: UInt64, consumer: UInt32)
     /// The leader holds back the deliveries up to this number, because the consumer is paused.
     case held(session: UInt64, consumer: UInt32, through: UInt64)
     /// Precedes each `deliver` for a link's consumer: a message's position in the queue is its delivery number plus
     /// `offset`, modulo 2⁶⁴.
     case positions(session: UInt64, consumer: UInt32, offset: UInt64)
-    /// For a consumer with credit: whether it is the single active consumer, and a delivery number up to which nothing
-    /// more is sent (0 if that is not news). Messages that were taken back before they were sent have used up credit.
+    /// Tells a consumer with credit whether it is the single active consumer. No more deliveries numbered up to
+    /// `skippedThrough` will be sent (0 means no change). Messages requeued before they were sent still use up credit.
     case creditStatus(session: UInt64, consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
 }

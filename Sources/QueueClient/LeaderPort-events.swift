@@ -2,13 +2,13 @@ public import Primitives
 public import QuorumQueue
 
 extension LeaderPort {
-    /// Bytes of bodies after which a message to a gateway is closed.
+    /// The total size of bodies, in bytes, at which a message to a gateway is sent and a new one is started.
     static let messageSize = 1 << 20
-    /// Reports of progress that wait for deliveries before those of one session are joined.
+    /// The number of pending `applied` events above which those of each session are coalesced.
     static let reportLimit = 1_024
 
-    /// Notes the effects of an entry that was applied, for the gateways that are attached. What concerns others they
-    /// learn from the machine's state when they resume.
+    /// Buffers the effects of an applied entry for the attached gateways. Other gateways are brought up to date from
+    /// the state machine when they resume.
     public mutating func perform(_ effects: [QueueEffect]) {
         guard isCaughtUp, !gateways.isEmpty else { return }
         for effect in effects {
@@ -30,7 +30,7 @@ extension LeaderPort {
                 gateways[place].events.append(.sessionClosed(session: id.number))
             case .consumerGone(let id):
                 guard let place = streaming(id.session) else { continue }
-                // A commit must not count as complete before its gateway knows that its messages were taken back.
+                // The gateway must learn that the messages were requeued before it treats a transaction as committed.
                 gateways[place].events.append(.consumerGone(session: id.session.number, consumer: id.number))
                 gateways[place].replaced.append((id.session.number, id.number))
             case .deliver(let delivery):
@@ -54,10 +54,10 @@ extension LeaderPort {
         return place
     }
 
-    /// The end of a loop tick, or the arrival of bodies: appends what can be sent.
+    /// Appends the messages that can be sent now. Call it at the end of a loop tick and when bodies have been read.
     /// - Parameters:
-    ///   - isBackedUp: whether the link to a node has more than it can take; deliveries to it wait, answers do not.
-    ///   - byteLimit: bytes of bodies for one gateway at which the rest waits for another flush; see `isPostponed`.
+    ///   - isBackedUp: whether the peer link to a node is congested. Deliveries then wait, but answers are sent.
+    ///   - byteLimit: the budget for bodies per gateway. The rest waits for another flush; see `isPostponed`.
     public mutating func flush(
         from source: inout some MessageBodySource, isBackedUp: (NodeID) -> Bool, byteLimit: Int = .max,
         into out: inout [(GatewayID, LeaderMessage)]
@@ -72,8 +72,8 @@ extension LeaderPort {
 extension Attachment {
     var hasDeliveries: Bool { !deliveries.isEmpty || !waiting.isEmpty }
 
-    /// Sends the resume's answer, then outcomes, deliveries as far as their bodies are there, and progress: a session's
-    /// after the deliveries that came before it, so that a detach is answered after the last delivery.
+    /// Sends the resume reply, the outcomes, the deliveries whose bodies are in memory, and then the `applied` events.
+    /// A session's `applied` waits for its deliveries, so that a detach is answered after the last delivery.
     mutating func flush(
         from source: inout some MessageBodySource, isBackedUp: Bool, byteLimit: Int,
         into out: inout [(GatewayID, LeaderMessage)]
@@ -148,7 +148,7 @@ extension Attachment {
         }
     }
 
-    /// Moves progress to the events, as far as it need not wait.
+    /// Emits the `applied` events of sessions that have no waiting deliveries.
     private mutating func report() {
         if waiting.isEmpty {
             for (session, through) in applied { events.append(.applied(session: session, through: through)) }
@@ -169,7 +169,7 @@ extension Attachment {
         if kept > LeaderPort.reportLimit { coalesceApplied() }
     }
 
-    /// Names replaced consumers, of sessions whose progress was reported.
+    /// Repeats `consumerGone` for replaced consumers once their session's `applied` events have been emitted.
     private mutating func reportReplaced() {
         guard !replaced.isEmpty else { return }
         let due = replaced
@@ -179,7 +179,7 @@ extension Attachment {
         }
     }
 
-    /// Keeps the newest progress of each session, so that what waits is bounded by the sessions.
+    /// Keeps only each session's newest `applied` event, which bounds the list by the number of sessions.
     private mutating func coalesceApplied() {
         applied.sort { ($0.session, $0.through) < ($1.session, $1.through) }
         var kept = 0
@@ -213,7 +213,7 @@ extension Attachment {
 private struct ByteRoom {
     let limit: Int
     var total = 0
-    /// Of them those in the message under construction.
+    /// The part of `total` that is in the message under construction.
     var message = 0
 
     var isFull: Bool { total >= limit }

@@ -1,49 +1,49 @@
 public import Primitives
 public import QuorumQueue
 
-/// The leader's side of one queue towards all gateways: attaches them, lets their batches into the log once and in
-/// order, and turns the machine's effects into one stream per gateway. Pure; the host calls it in this order:
+/// The leader's side of one queue. It attaches gateways, admits their batches to the log once and in order, and turns
+/// the state machine's effects into one event stream per gateway. It performs no I/O.
 ///
-/// `lead` when elected; `caughtUp` when the term's first entry is applied; `receive` for each message of a client;
-/// `perform` for each entry's effects; `flush` at the end of a loop tick; `stepDown` when not leader any more.
+/// The host calls `lead` on election, `caughtUp` when the term's first entry is applied, `receive` for each client
+/// message, `perform` for each entry's effects, `flush` at the end of a loop tick, and `stepDown` on losing leadership.
 public struct LeaderPort: Sendable {
     /// The term in which the node leads; nil while it does not.
     public private(set) var term: Term?
-    /// Whether the machine has all that was committed before this term.
+    /// Whether the state machine has applied every entry committed before this term.
     var isCaughtUp = false
-    /// By ascending gateway: those that resumed in this term.
+    /// The gateways that resumed in this term, by ascending id.
     var gateways: [Attachment] = []
     /// Nodes whose link was reset in this term: the log may hold a `gatewayDown` for them that is not applied yet.
     var doubted: [NodeID] = []
-    /// Attached gateways whose nodes have to be raised by a `gatewayUp`.
+    /// The nodes that need a `gatewayUp` command because one of their gateways has resumed.
     var raises: [(node: NodeID, incarnation: Incarnation)] = []
 
-    /// Not leading.
+    /// Creates a port that is not leading.
     public init() {}
 
-    /// The node was elected; everything of earlier terms is forgotten.
+    /// Starts leading in `term`, and discards all earlier state.
     public mutating func lead(term: Term) {
         self = LeaderPort()
         self.term = term
     }
 
-    /// Whether something waits for `flush`.
+    /// Whether any gateway has pending output.
     public var needsFlush: Bool { gateways.contains { $0.hasNews } }
 
-    /// Whether the last flush sent as much as it may and left the rest for another, soon.
+    /// Whether the last flush reached its byte limit with deliveries left. The host should flush again soon.
     public var isPostponed: Bool { gateways.contains { $0.isPostponed } }
 
-    /// What became of a client's message.
+    /// What the host must do after `receive`.
     public enum Action: Sendable {
         /// Nothing is to be done.
         case none
-        /// The batch is to be proposed, in this order, and must reach the leader's log: if it cannot, `stepDown` or
-        /// `lead` must be called before anything else is received, so that no later batch overtakes it.
+        /// The host must append the batch to the log, in the order returned. If it cannot, it must call `stepDown` or
+        /// `lead` before the next `receive`, so that no later batch overtakes this one.
         case propose(CommandBatch)
     }
 
-    /// Takes a client's message and appends the answers that are due at once.
-    /// - Parameter machine: the queue's, up to what is applied here.
+    /// Handles a client's message and appends any immediate answers.
+    /// - Parameter machine: this replica's state machine.
     public mutating func receive(
         _ message: ClientMessage, machine: borrowing QueueMachine, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Action {
@@ -60,13 +60,13 @@ public struct LeaderPort: Sendable {
         case .resume(let request):
             attach(request)
             if isCaughtUp { answerResumes(term, machine) }
-        // The host answers, as only it can have a quorum confirm that the counts are a leader's.
+        // The host answers these, because only it can confirm leadership with a quorum before reporting counts.
         case .status, .demand, .stream: break
         }
         return .none
     }
 
-    /// The answer of a node that does not lead the queue, be it a follower or no member at all.
+    /// Answers with `notLeader`. Used by followers and by nodes that have no replica of the queue.
     public static func disown(
         _ message: ClientMessage, term: Term, hint: NodeID?, into out: inout [(GatewayID, LeaderMessage)]
     ) {
@@ -80,14 +80,14 @@ public struct LeaderPort: Sendable {
         out.append((message.gateway, .notLeader(epoch: epoch, term: term, hint: hint)))
     }
 
-    /// The machine has applied the first entry of the term, and so everything committed before: resumes are answered.
+    /// Answers the pending resumes. Call it when the state machine has applied the term's first entry.
     public mutating func caughtUp(machine: borrowing QueueMachine) {
         guard let term, !isCaughtUp else { return }
         isCaughtUp = true
         answerResumes(term, machine)
     }
 
-    /// The node leads no more, or lost a batch it had taken: every attached gateway is told, and has to resume.
+    /// Tells every attached gateway to resume. Call it on losing leadership or failing to append an accepted batch.
     /// - Parameters:
     ///   - term: the newest term the node knows.
     ///   - hint: the leader, if the node knows one.
@@ -98,8 +98,8 @@ public struct LeaderPort: Sendable {
         self = LeaderPort()
     }
 
-    /// The link to a node was lost, or the node is given up: nothing is sent to its gateways until they resume. What
-    /// they had put into the log is remembered. To be called before a `gatewayDown` is proposed.
+    /// Detaches the gateways of a node that is unreachable or whose peer link was lost, until they resume. The port
+    /// remembers which of their batches it accepted. Call it before proposing `gatewayDown`.
     public mutating func linkReset(_ node: NodeID) {
         guard term != nil else { return }
         raises.removeAll { $0.node == node }
@@ -107,10 +107,10 @@ public struct LeaderPort: Sendable {
         for place in gateways.indices where gateways[place].id.node == node { gateways[place].leave() }
     }
 
-    /// Whether a gateway of the node has resumed in this term: commands of its may be on their way into the log.
+    /// Whether a gateway of the node has resumed in this term, and may therefore have commands that are not applied.
     public func hasHeard(_ node: NodeID) -> Bool { gateways.contains { $0.id.node == node } }
 
-    /// Whether one of them is neither lost nor given up.
+    /// Whether a gateway of the node is currently attached.
     public func listens(to node: NodeID) -> Bool {
         gateways.contains { $0.id.node == node && $0.phase != .gone }
     }
@@ -119,16 +119,15 @@ public struct LeaderPort: Sendable {
         gateways.contains { $0.id.node == node && $0.acceptedThrough > 0 }
     }
 
-    /// A node can be reached again: its gateways are asked to resume, in case that they did not notice anything.
+    /// Asks the detached gateways of a node that is reachable again to resume. They may not have noticed the outage.
     public mutating func nodeUp(_ node: NodeID, into out: inout [(GatewayID, LeaderMessage)]) {
         for gateway in gateways where gateway.id.node == node && gateway.phase == .gone {
             out.append((gateway.id, .resumeNeeded(epoch: gateway.epoch)))
         }
     }
 
-    /// The leader's own commands that bring nodes back which were suspended, or may be about to be, and whose gateways
-    /// have resumed. To be asked for after `receive` and `caughtUp`, and proposed like any batch; costs nothing when
-    /// there are none.
+    /// Encodes `gatewayUp` for each node that has resumed and whose sessions are, or may be about to be, suspended.
+    /// Call it after `receive` and `caughtUp`, and propose the result like any batch. It is cheap when there is none.
     public mutating func ownCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
         guard !raises.isEmpty else { return }
         for (node, incarnation) in raises where !machine.sessions(of: node).isEmpty || hasTaken(from: node) {
@@ -139,7 +138,7 @@ public struct LeaderPort: Sendable {
 }
 
 extension LeaderPort {
-    /// The place of a gateway, or where it belongs.
+    /// The gateway's index in `gateways`, or its insertion point.
     func place(of id: GatewayID) -> Int {
         var place = 0
         while place < gateways.count && gateways[place].id < id { place += 1 }
@@ -147,7 +146,7 @@ extension LeaderPort {
     }
 
     /// Checks that a message is the next of its gateway's stream, and counts it.
-    /// - Returns: the gateway's place; nil when the message is to be ignored.
+    /// - Returns: the gateway's index; nil if the message must be ignored.
     @inline(__always)
     private mutating func admit(
         _ gateway: GatewayID, epoch: UInt64, number: UInt64, into out: inout [(GatewayID, LeaderMessage)]
@@ -201,8 +200,7 @@ extension LeaderPort {
         for place in gateways.indices where gateways[place].phase == .waiting {
             gateways[place].answer(term, machine)
             let node = gateways[place].id.node
-            // What earlier terms suspended shows in the machine, as it has caught up; what this term did, in the
-            // doubts.
+            // The state machine has caught up, so it shows earlier terms' suspensions. `doubted` covers this term's.
             guard doubted.contains(node) || machine.suspendedNodes.contains(node) else { continue }
             doubted.removeAll { $0 == node }
             raises.append((node, gateways[place].incarnation))

@@ -1,7 +1,7 @@
 public import Primitives
 
-/// The bodies of consecutive messages, side by side in one piece of memory: delivering a run costs one small array, and
-/// delivering one message none.
+/// The bodies of consecutive messages in one contiguous buffer. Several bodies need one small array of offsets, and a
+/// single body needs no allocation.
 public struct MessageBodies: RandomAccessCollection, Sendable {
     /// All bodies, one after the other.
     public let bytes: Bytes
@@ -14,7 +14,7 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
         ends = []
     }
 
-    /// Bodies side by side. `lengths` adds up to `bytes.count`, which is under 4 GiB, and names at least one body.
+    /// Wraps concatenated bodies. `lengths` must not be empty and must add up to `bytes.count`, which is under 4 GiB.
     public init(_ bytes: Bytes, lengths: some Collection<Int>) {
         precondition(!lengths.isEmpty && bytes.count <= Int(UInt32.max))
         self.bytes = bytes
@@ -43,7 +43,7 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
     /// The number of bodies, at least 1.
     public var endIndex: Int { Swift.max(1, ends.count) }
 
-    /// The body of the message `index` places behind the first one, sharing the memory.
+    /// The body at `index`, as a slice that shares the buffer.
     public subscript(index: Int) -> Bytes {
         guard !ends.isEmpty else {
             precondition(index == 0)
@@ -58,7 +58,7 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
         ends.isEmpty ? bytes.count : Int(ends[index]) - (index == 0 ? 0 : Int(ends[index - 1]))
     }
 
-    /// The bodies behind the first `n`, of which there is at least one.
+    /// The bodies after the first `n`. At least one must remain.
     func removingFirst(_ n: Int) -> MessageBodies {
         precondition(n >= 0 && n < count)
         guard n > 0 else { return self }

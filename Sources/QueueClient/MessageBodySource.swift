@@ -1,13 +1,13 @@
 public import Primitives
 public import QuorumQueue
 
-/// Where a leader finds the bodies of what it delivers.
+/// Supplies the leader with the bodies of the messages that it delivers.
 public protocol MessageBodySource {
-    /// The bodies of all messages of the delivery, if they are in memory. Otherwise nil: the source has begun to read
-    /// them, keeps them until they were asked for again, and the port is to be flushed when they are there.
+    /// Returns the delivery's bodies if they are all in memory. Otherwise the source starts a read, returns nil, and
+    /// keeps the result until it is requested again. The host must flush the port when the read completes.
     mutating func bodies(of delivery: Delivery) -> MessageBodies?
-    /// Whether the bodies are nowhere any more: the messages were settled meanwhile, since the session that they were
-    /// for was closed, and nobody waits for the delivery.
+    /// Whether the bodies no longer exist, so that the delivery can be dropped. This happens when the delivery's
+    /// session was closed and its messages have since been settled.
     func isGone(_ delivery: Delivery) -> Bool
 }
 

@@ -3,7 +3,7 @@ public import QuorumQueue
 
 extension QueueClient {
     /// Opens a session.
-    /// - Parameter number: higher than any before, of this gateway and incarnation; at most 2⁶² - 1.
+    /// - Parameter number: higher than any earlier one of this gateway and incarnation; at most 2⁶² - 1.
     public mutating func openSession(number: UInt64) -> SessionID {
         precondition(number > highestSession && number <= CommandLimits.number)
         highestSession = number
@@ -15,8 +15,8 @@ extension QueueClient {
         return id(number)
     }
 
-    /// Ends a session: its consumers go and what they hold returns to the queue. It takes no calls and has no events
-    /// from here on but `applied`; the last one covers the close.
+    /// Closes a session, which removes its consumers and requeues their unsettled messages. Later calls on the session
+    /// are ignored. Only `applied` events report its remaining commands, and the last one covers the close.
     @discardableResult
     public mutating func closeSession(_ session: SessionID) -> UInt64 {
         guard let place = open(session) else { return 0 }
@@ -27,10 +27,10 @@ extension QueueClient {
         return sequence
     }
 
-    /// Closes a session whose client has ended: nobody has failed at what is still on its way to its consumers.
+    /// Closes a session whose application has gone. Its consumers' messages are requeued without counting as failures.
     public mutating func leaveSession(_ session: SessionID) {
         guard let place = open(session) else { return }
-        // The next consumer must not begin between the end of the last and the return of what it had.
+        // Use one batch, so that the next consumer is not served between a detach and the requeue of its messages.
         beginGroup(session, commands: 2 * sessions[place].consumers.count + 1, bytes: 0)
         for consumer in sessions[place].consumers where consumer.number != 0 {
             if consumer.detachSequence == 0 { _ = detach(session, consumer: consumer.number) }
@@ -69,8 +69,8 @@ extension QueueClient {
         return sequence
     }
 
-    /// Ends a consumer. Deliveries may come until the answer (`applied` at this number), none later; what the consumer
-    /// holds can be settled or returned before and after.
+    /// Detaches a consumer. Deliveries may arrive until an `applied` event covers the returned sequence number.
+    /// The consumer's messages can still be settled or returned after that.
     /// - Parameter isInTurn: the consumer still receives what the session published earlier. This requires
     ///   the feature `orderedQueueCommands`.
     @discardableResult
@@ -90,7 +90,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Sets a consumer's most unsettled messages; 0 leaves it to the queue.
+    /// Sets a consumer's maximum number of unsettled messages; 0 selects the queue's default.
     @discardableResult
     public mutating func setPrefetch(_ session: SessionID, consumer: UInt32, _ prefetch: UInt32) -> UInt64 {
         guard let place = open(session) else { return 0 }
@@ -101,9 +101,9 @@ extension QueueClient {
         return sequence
     }
 
-    /// The messages with these delivery numbers are done. Coalesced: they become commands, and get sequence numbers, at
-    /// the end of the tick, or of a later one (`Deferral`), or before the session's next command that is not a
-    /// publish.
+    /// Acknowledges deliveries. Settlements are coalesced: they are encoded and numbered by the next flush that does
+    /// not defer them (`Deferral`), or before the session's next command. Publishes, `annotate`, `reread` and stream
+    /// commands may overtake them.
     public mutating func settle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         guard let place = open(session) else { return }
         if settlingSessions.isEmpty { areSettlementsDue = false }
@@ -117,7 +117,7 @@ extension QueueClient {
         if sessions[place].settling.count >= QueueClient.settlementLimit { settleNow(place) }
     }
 
-    /// The messages with these delivery numbers go back to the queue.
+    /// Requeues the messages with these delivery numbers.
     @discardableResult
     public mutating func `return`(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason
@@ -159,7 +159,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// The messages with these delivery numbers are rejected for good.
+    /// Rejects the messages with these delivery numbers without requeueing them.
     @discardableResult
     public mutating func discard(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>
@@ -171,7 +171,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Reports the letters that the dead-letter consumer cannot publish at present.
+    /// Reports the dead letters that the dead-letter consumer cannot publish at present.
     public mutating func report(_ letters: BlockedLetters, of session: SessionID, consumer: UInt32) {
         guard let place = open(session) else { return }
         settleNow(place)
@@ -203,7 +203,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Does something with all messages of a kind; the outcome says with how many.
+    /// Performs a bulk action. The outcome reports the number of messages affected.
     @discardableResult
     public mutating func perform(_ session: SessionID, _ action: BulkAction) -> UInt64 {
         guard let place = open(session) else { return 0 }
@@ -221,8 +221,8 @@ extension QueueClient {
         encoder.link(round)
     }
 
-    /// Shows messages that wait, which stay there: the outcome says how many, and they come as deliveries of consumer 0
-    /// that need no answer. None come again when the leader is lost meanwhile.
+    /// Peeks at ready messages without removing them. The outcome reports their number. They arrive as deliveries of
+    /// consumer 0 that need no settlement and are not retransmitted after a leader change.
     @discardableResult
     public mutating func look(_ session: SessionID, skipped: UInt32, count: UInt32) -> UInt64 {
         guard let place = open(session) else { return 0 }
@@ -232,8 +232,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Has the queue take nothing any more, so that it can be deleted, if the conditions hold; the outcome says whether
-    /// they did.
+    /// Seals the queue for deletion if the conditions hold. The outcome is `sealed` or `inUse`.
     @discardableResult
     public mutating func seal(_ session: SessionID, _ conditions: SealConditions) -> UInt64 {
         guard let place = open(session) else { return 0 }
@@ -243,7 +242,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Takes a command back that is not a message: where the queue has not heard of it, it comes without effect.
+    /// Replaces a retained command, other than a publish, with a no-op. A copy that was already sent may still apply.
     public mutating func withdraw(_ sequence: UInt64, of session: SessionID) {
         seal()
         guard let first = retained.first?.id else { return }
@@ -259,7 +258,7 @@ extension QueueClient {
         }
     }
 
-    /// Asks for the queue's counts; answered by an event, as soon as there is a leader.
+    /// Requests the queue's counts. A `status` event answers once there is a leader.
     /// - Parameters:
     ///   - requestID: not in use by another request of this client.
     ///   - isDemand: whether to send ``ClientMessage/demand(gateway:requestID:)``.
@@ -268,12 +267,12 @@ extension QueueClient {
         statuses.append(PendingStatus(requestID: requestID, isSent: false, isDemand: isDemand))
     }
 
-    /// Gives a status request up; there will be no event.
+    /// Cancels a status request, so that it produces no event.
     public mutating func cancelStatus(requestID: UInt64) { statuses.removeAll { $0.requestID == requestID } }
 }
 
 extension QueueClient {
-    /// The place of a session that takes commands.
+    /// The session's index in `sessions`; nil if it is unknown or closing.
     @inline(__always)
     mutating func open(_ id: SessionID) -> Int? {
         guard id.gateway == gateway && id.incarnation == incarnation, let place = find(id.number),
@@ -283,7 +282,7 @@ extension QueueClient {
     }
 
     /// Numbers the next command of a session and makes the encoder ready for it.
-    /// - Parameter size: bytes the command brings beyond a few dozen.
+    /// - Parameter size: the size of the command's payload in bytes, excluding its small fixed header.
     mutating func begin(_ place: Int, size: Int) -> UInt64 {
         if encoder.isFull || (encoder.commandCount > 0 && encoder.byteCount + size > EntryHeader.sizeLimit) { seal() }
         let number = sessions[place].number
@@ -299,7 +298,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Makes a session's settled numbers into commands.
+    /// Encodes a session's pending settlements as commands.
     mutating func settleNow(_ place: Int) {
         guard !sessions[place].settling.isEmpty else { return }
         var settling: [SettlementRange] = []

@@ -1,16 +1,16 @@
 public import Primitives
 import QuorumQueue
 
-/// Commands that may wait for others, to share their entry: the log and the followers take two for the price of one.
+/// The kinds of command that may be delayed to share a log entry with later ones, which saves writes and replication.
 public enum Deferral: Int, CaseIterable, Sendable {
-    /// Few publishes, whose publishers are known to go on without their confirms: more will come.
+    /// A few publishes from publishers that are not waiting for their confirms, so more are expected.
     case publishes
-    /// The same, when more did come during the last wait. A longer wait then makes a fraction of the batches.
+    /// Like `publishes`, after the previous delay collected more publishes. A longer delay gives far fewer batches.
     case steadyPublishes
-    /// Few settlements: no client waits for the answer.
+    /// A few settlements. No application waits for their answer.
     case settlements
 
-    /// How long to wait. Whoever joins others that wait already may wait less, or twice as long.
+    /// The nominal delay. Clients share a timer, so the actual delay may be shorter, or up to twice as long.
     public var delay: Interval {
         switch self {
         case .publishes: .microseconds(600)
@@ -31,7 +31,7 @@ public struct PublishWait: Sendable {
 }
 
 extension QueueClient {
-    /// Why a patient `flush` sends nothing although there is something; nil when nothing may wait.
+    /// The reason why `flush` with `isPatient` holds the pending commands back; nil if it does not.
     public var deferral: Deferral? {
         guard phase == .attached, !areSettlementsDue, statuses.isEmpty, nextToSend == nextBatchID, notices.isEmpty
         else { return nil }
@@ -41,8 +41,8 @@ extension QueueClient {
         return publishWait.isSteady && publishWait.isAdaptive ? .steadyPublishes : .publishes
     }
 
-    /// Whether the session's publisher has gone on lately with more unanswered than now. One that waits for each
-    /// confirm never has, nor has one whose window is full.
+    /// Whether the session recently published with more unanswered commands than it has now. This is false for a
+    /// publisher that waits for each confirm, or whose confirm window is full.
     private func isWithinReach(_ number: UInt64) -> Bool {
         guard let place = place(of: number) else { return false }
         return sessions[place].unanswered < sessions[place].reach
@@ -50,7 +50,7 @@ extension QueueClient {
 
     /// Called when a batch is closed. If no publish came while it waited, its publishers are waiting for the confirms.
     mutating func endDeferral() {
-        // The longer wait has to bring more to be worth its latency. A batch that was full at once says nothing.
+        // The longer delay must gain more publishes to justify its latency. A full batch leaves the state unchanged.
         let gain = publishWait.count > 0 ? encodedPublishes - publishWait.count : 0
         if encodedPublishes > 0 && encodedPublishes < QueueClient.enoughPublishes {
             publishWait.isSteady = gain >= (publishWait.isSteady ? 2 : 1)

@@ -1,13 +1,13 @@
 import Primitives
 public import QuorumQueue
 
-/// Commands of a session that are stored all or none, because one batch holds them.
+/// A group is a series of a session's commands that share one batch, and are therefore stored atomically.
 extension QueueClient {
-    /// Makes sure that the next commands come into one batch, if a batch takes so many.
-    /// - Parameter bytes: of their messages.
+    /// Starts a new batch unless the group fits into the current one. A group larger than a batch is still split.
+    /// - Parameter bytes: the total size of the group's messages.
     public mutating func beginGroup(_ session: SessionID, commands: Int, bytes: Int) {
         guard let place = open(session) else { return }
-        // What was settled before is no part of it.
+        // Earlier settlements do not belong to the group.
         settleNow(place)
         let size = bytes + commands * QueueClient.headerAllowance
         let fits =
@@ -16,7 +16,7 @@ extension QueueClient {
         if !fits { seal() }
     }
 
-    /// Puts what the group settled into its batch.
+    /// Encodes the group's pending settlements, so that they join its batch.
     public mutating func endGroup(_ session: SessionID) {
         guard let place = open(session) else { return }
         settleNow(place)
@@ -30,6 +30,6 @@ extension QueueClient {
         return sessions[place].unanswered > 0 ? sessions[place].lastSequence : nil
     }
 
-    /// More than the header of any command of a group takes, in bytes.
+    /// An upper bound on the header size of a command in a group, in bytes.
     private static var headerAllowance: Int { 64 }
 }

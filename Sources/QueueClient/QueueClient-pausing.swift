@@ -48,7 +48,7 @@ extension QueueClient {
         sessions[place].consumers[slot].heldThrough = max(sessions[place].consumers[slot].heldThrough, through)
     }
 
-    /// A new attachment knows of no pause, so those in force follow the resume.
+    /// Sends the current pauses again after a resume, because a pause lasts for only one epoch.
     mutating func repeatPauses() {
         notices.flows.removeAll()
         for session in sessions {
@@ -58,7 +58,7 @@ extension QueueClient {
         }
     }
 
-    /// Gives back what the leader may have held back from a consumer whose detach was answered.
+    /// Requeues the messages that the leader may have held back from a consumer whose detach was answered.
     mutating func returnUnsent(of consumer: ClientConsumer, in session: UInt64) {
         guard consumer.wasPaused, consumer.received < CommandLimits.number else { return }
         `return`(id(session), consumer: consumer.number, consumer.received + 1...CommandLimits.number, .unused)

@@ -2,13 +2,13 @@ public import Primitives
 import QuorumQueue
 
 extension QueueClient {
-    /// Takes a message of a leader. Messages of another node than the leader, of another epoch than the current one, or
-    /// out of the stream's order are dropped; a hole in the stream makes the client resume.
+    /// Handles a message from the leader. Duplicates and messages from another node or epoch are dropped, except
+    /// `groupGone`, which any node may send. A gap in the leader's events makes the client resume.
     public mutating func receive(_ message: LeaderMessage, from node: NodeID, into events: inout [QueueClientEvent]) {
         guard !isGone else { return }
         switch message {
         case .notLeader(let epoch, let term, let hint):
-            // A disowned status request carries no epoch; an attached client knows better.
+            // The rejection of a status request has epoch 0. It may be stale, so an attached client ignores it.
             guard node == leader, epoch == self.epoch || (epoch == 0 && phase != .attached && term >= self.term) else {
                 return
             }
@@ -37,7 +37,7 @@ extension QueueClient {
         case .groupGone:
             vanish()
             events.append(.queueGone)
-        // Whoever asked takes the answer.
+        // The sender of the `StreamQuestion` handles the answer.
         case .stream: break
         }
     }
@@ -76,7 +76,7 @@ extension QueueClient {
         for session in reply.unlisted { forget(session) }
     }
 
-    /// Sessions with commands that the leader has taken and nobody has heard of since: they are not sent again.
+    /// The sessions with commands in retained batches that the leader has appended, which are not retransmitted.
     private var takenSessions: Set<UInt64> {
         var taken: Set<UInt64> = []
         for place in 0..<retained.count where retained[place].id <= acceptedThrough {
@@ -85,8 +85,8 @@ extension QueueClient {
         return taken
     }
 
-    /// The leader does not know a session whose open was applied: it may lag, or the session may be gone. A repeated
-    /// open is refused in the latter case, by the log, and changes nothing in the former.
+    /// Repeats the `open` of a session that the leader does not know, although it was appended or applied. The state
+    /// machine refuses the command if the session is closed, and ignores it if the leader was only lagging.
     private mutating func reopen(_ place: Int) {
         var encoder = CommandEncoder()
         encoder.session(id(sessions[place].number), firstSequence: 1, lowWater: sessions[place].answered)
@@ -94,7 +94,7 @@ extension QueueClient {
         notices.repairs.append(encoder.take())
     }
 
-    /// The machine has a session that nobody here remembers: it is closed, as if by itself.
+    /// Closes a session that the state machine has but this client does not know, using its next sequence number.
     private mutating func forget(_ session: SessionProgress) {
         guard let applied = session.lastApplied, applied >= 1, applied < CommandLimits.number,
             place(of: session.number) == nil
@@ -137,7 +137,7 @@ extension QueueClient {
         case .sessionClosed(let number):
             lost(number, .expired, into: &events)
         case .outOfSequence(let number, let expected):
-            // Something before it went missing. Answers cannot be behind what is expected, or the leader is confused.
+            // An earlier command was lost. The event is ignored if the expected command is already answered.
             guard let place = find(number), expected > sessions[place].answered else { return }
             startOver()
         case .deliver(let number, let consumer, let first, let history, let bodies):
@@ -153,7 +153,7 @@ extension QueueClient {
 
     private mutating func gone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
         guard let place = find(number), let slot = sessions[place].consumer(consumer) else { return }
-        // The leader also reports a consumer that it lacks because its attach is still to come, or it was detached.
+        // The leader also reports consumers that are not attached yet or already detached. Ignore those.
         let (known, applied) = (sessions[place].consumers[slot], sessions[place].knownApplied)
         guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
             return
@@ -193,7 +193,7 @@ extension QueueClient {
         guard let place = find(number) else { return }
         let isClosing = sessions[place].isClosing
         remove(place)
-        // A close whose answer was lost is refused when it comes again: the session is as gone as was asked for.
+        // A retransmitted close is refused if the first one was applied. The session is gone, so that is a success.
         guard isClosing else { return events.append(.sessionLost(id(number), reason)) }
     }
 
@@ -213,9 +213,9 @@ extension QueueClient {
         let received = sessions[place].consumers[slot].received
         let last = first + UInt64(bodies.count) - 1
         guard last > received else { return }
-        // What a hole stands for was taken back while this node was not heard: within an attachment nothing gets lost.
+        // An attachment loses no deliveries. A gap covers messages that were requeued while this node was unreachable.
         let next = max(first, received + 1)
-        // A delivery proves that the attach was applied. Outcomes go ahead of deliveries, so all before it is answered.
+        // A delivery proves that the attach was applied. Outcomes precede deliveries, so no earlier one is missing.
         applied(number, sessions[place].consumers[slot].attachSequence, into: &events)
         guard let slot = sessions[place].consumer(consumer) else { return }
         sessions[place].consumers[slot].received = last

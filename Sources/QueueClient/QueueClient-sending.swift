@@ -2,47 +2,47 @@ public import Primitives
 import QuorumQueue
 
 extension QueueClient {
-    /// The group has another leader, or none that is known. News of older terms is ignored, repeated news harmless.
+    /// Records a leader change; `node` is nil if the leader is unknown. Older terms and duplicates are ignored.
     public mutating func leaderChanged(to node: NodeID?, term: Term) {
         guard term >= self.term, !isGone else { return }
         if term == self.term && node == leader { return }
-        // The node's own view may lag behind what a leader told us: knowing one beats knowing none.
+        // The local replica may not know this term's leader yet. Keep the leader that the client is attached to.
         if term == self.term && node == nil && phase == .attached { return }
         if term > self.term { hintFollowed = false }
         self.term = term
         follow(node)
     }
 
-    /// The link to a node was lost, with what was on its way; to be called before anything of the next link arrives.
+    /// Handles the loss of a peer link and its in-flight messages. Call it before any message of the next link.
     public mutating func linkReset(_ node: NodeID) {
         if node == leader { startOver() }
     }
 
-    /// The leader cannot be reached, and this node has no replica that would learn of the next one: another member is
-    /// asked, which takes what is sent or knows better.
+    /// Tries another member, which either is the leader or answers `notLeader`. Used when the leader is unreachable and
+    /// this node has no replica that would learn of its successor.
     public mutating func turn(to member: NodeID) {
         guard member != leader, !isGone else { return }
         hintFollowed = false
         follow(member)
     }
 
-    /// Whether somebody else has to be asked who leads: the leader that is known is not heard any more, or something
-    /// waits for an answer and nobody is known.
+    /// Whether the client must try another member: the known leader is unreachable, or requests are outstanding and
+    /// there is neither a known leader nor a node to retry.
     public func mustAskAnother(isUp: (NodeID) -> Bool) -> Bool {
         guard let leader else { return disowner == nil && needsTick }
         return !isUp(leader)
     }
 
-    /// A node can be reached again.
+    /// Handles a node becoming reachable again. If it is the leader, the client resumes.
     public mutating func nodeUp(_ node: NodeID) {
         if node == leader { startOver() }
     }
 
-    /// The end of a loop tick: appends what can be sent now. Batches that cannot be sent yet keep growing instead.
+    /// Appends the messages that can be sent now. Call it at the end of a loop tick. Unsent commands keep accumulating.
     /// - Parameters:
-    ///   - room: bytes of batches that the way to the leader takes, the last one in full. A resume and requests for
-    ///     counts go in any case; `needsFlush` says whether something was left.
-    ///   - isPatient: what may wait for other commands does (`deferral`); the caller flushes after its delay without.
+    ///   - room: the byte budget for batches, which the last batch may exceed. Resumes and status requests are always
+    ///     sent. `needsFlush` reports whether anything remains.
+    ///   - isPatient: whether to honour `deferral`. After the delay, the caller must flush again with `false`.
     public mutating func flush(
         room: Int = .max, isPatient: Bool = false, into out: inout [(NodeID, ClientMessage)]
     ) {
@@ -51,7 +51,7 @@ extension QueueClient {
             if publishWait.count == 0 { publishWait.count = encodedPublishes }
             return
         }
-        // Behind the commands: the counts are to show what they did.
+        // Status requests follow the commands, so that the counts include the commands' effects.
         defer {
             for place in statuses.indices where !statuses[place].isSent {
                 statuses[place].isSent = true
@@ -81,7 +81,7 @@ extension QueueClient {
         }
     }
 
-    /// Lets time pass: resumes, with the next flush, when something unanswered made no progress for `answerTimeout`.
+    /// Checks for a stall. After `answerTimeout` without progress on unanswered requests, the next flush resumes.
     /// Call it every 100 ms or so while `needsTick`, and `flush` afterwards.
     public mutating func tick(now: Instant) {
         guard needsTick else {
@@ -108,7 +108,7 @@ extension QueueClient {
         leader == nil && disowner != nil ? QueueClient.leaderRetry : QueueClient.answerTimeout
     }
 
-    /// Whether something is outstanding, so that time matters; an idle client needs no ticks.
+    /// Whether a request or a retry is outstanding, so that `tick` must be called.
     public var needsTick: Bool {
         !isGone
             && (!retained.isEmpty || !encoder.isEmpty || !statuses.isEmpty || phase == .resuming
@@ -117,7 +117,7 @@ extension QueueClient {
 }
 
 extension QueueClient {
-    /// Turns to a leader, or to none.
+    /// Switches to the given leader, or to none, and starts a new epoch.
     mutating func follow(_ node: NodeID?) {
         leader = node
         disowner = nil
@@ -125,7 +125,7 @@ extension QueueClient {
         startOver()
     }
 
-    /// Makes the next flush resume. From here on nothing of the old epoch is listened to.
+    /// Starts a new epoch, so that the next flush resumes. Messages of the old epoch are dropped from now on.
     mutating func startOver() {
         phase = .detached
         epoch += 1
@@ -191,7 +191,7 @@ extension QueueClient {
         return span.lastSequence <= sessions[place].answered + UInt64(QueueClient.sendWindow)
     }
 
-    /// Whether a large batch comes next before the resume was answered: the leader may have it in its log already.
+    /// Whether the next batch is large and must wait for the resume's answer, as the leader may already have it.
     var holdsLargeBatch: Bool {
         guard phase == .resuming, nextToSend < nextBatchID, let first = retained.first else { return false }
         return retained[Int(nextToSend - first.id)].batch.byteCount > EntryHeader.sizeLimit
@@ -206,7 +206,7 @@ extension QueueClient {
         out.append((leader, .commands(message)))
     }
 
-    /// Whether sending the stretch would change nothing.
+    /// Whether the span needs no retransmission, because it was applied or its session is gone.
     private func isKnownApplied(_ span: BatchSpan) -> Bool {
         guard let place = place(of: span.session) else { return true }
         return sessions[place].knownApplied >= span.lastSequence

@@ -1,12 +1,11 @@
 public import Primitives
 public import QuorumQueue
 
-/// The gateway's side of one queue: it numbers the commands of many sessions, keeps them until they are answered,
-/// follows the leader, sends again what a leader or link change may have lost, and lets every delivery through exactly
-/// once.
+/// The gateway's side of one queue. It numbers the commands of many sessions, retains them until they are answered,
+/// tracks the leader, retransmits after a leader change or a peer link reset, and reports each delivery exactly once.
 ///
-/// Calls return numbers, `flush` returns messages, `receive` returns events; nothing is called back. A session that is
-/// gone takes calls without effect (they return 0), as its owner may not have been told yet.
+/// There are no callbacks: commands return sequence numbers, `flush` returns messages and `receive` returns events. A
+/// call on a closed session does nothing and returns 0, because the session's owner may not have been notified yet.
 public struct QueueClient: ~Copyable, Sendable {
     /// Unanswered commands at which the client is blocked.
     public static let commandLimit = 16_384
@@ -16,28 +15,28 @@ public struct QueueClient: ~Copyable, Sendable {
     static let sendWindow = QueueSettings().outcomeLimit / 2
     /// Bytes of unanswered commands, headers and bodies, at which the client is blocked.
     public static let byteLimit = 8 << 20
-    /// Bytes sent behind a resume before it is answered: what lets a failover save a round trip, and what it may send
-    /// twice. A batch with a message too large for an entry of others waits for the answer.
+    /// The byte limit for batches sent before a resume is answered. They save a round trip during a failover, but may
+    /// be duplicates. A batch larger than `EntryHeader.sizeLimit` always waits for the answer.
     public static let eagerLimit = 256 << 10
-    /// How long something unanswered may make no progress before the client resumes.
+    /// How long unanswered requests may make no progress before the client resumes.
     public static let answerTimeout = Interval.seconds(1)
-    /// How long a client whose leader disowned it waits before it asks again.
+    /// How long the client waits before it retries a node that answered `notLeader` without a usable hint.
     public static let leaderRetry = Interval.milliseconds(100)
-    /// So many publishes do not wait for more.
+    /// A batch with this many publishes is not deferred.
     static let enoughPublishes = 8
-    /// Settled ranges of a session that wait for the end of the tick; more become commands at once.
+    /// The number of pending settlement ranges at which a session encodes them without waiting for a flush.
     static let settlementLimit = 1_024
 
-    /// The queue.
+    /// The queue's Raft group.
     public let group: GroupID
-    /// Whose side this is.
+    /// The gateway that owns this client.
     public let gateway: GatewayID
-    /// The node's start; part of every session's id.
+    /// The incarnation of the gateway's node; part of every session's id.
     public let incarnation: Incarnation
 
-    /// By ascending number, without those that are gone.
+    /// The open and closing sessions, by ascending number.
     var sessions: [ClientSession] = []
-    /// Where the last session was found.
+    /// The index in `sessions` of the last session that was looked up.
     var lastFound = 0
     /// The highest number given to a session.
     var highestSession: UInt64 = 0
@@ -48,18 +47,17 @@ public struct QueueClient: ~Copyable, Sendable {
     var encodingSession: UInt64 = 0
     /// The spans of the encoder's commands.
     var encodingSpans: [BatchSpan] = []
-    /// How many of them are publishes.
+    /// The number of publishes in the encoder.
     var encodedPublishes = 0
-    /// The wait of the encoder's publishes for more.
+    /// The deferral state of the encoder's publishes.
     public var publishWait = PublishWait()
-    /// Sessions with entries in `settling`, in the order in which they got the first.
+    /// The sessions with pending settlements, in the order of their first one.
     var settlingSessions: [UInt64] = []
-    /// Some of them cannot wait for other commands.
+    /// Whether too many settlements are pending to defer them.
     var areSettlementsDue = false
 
-    /// Batches with unanswered commands, by ascending id without holes.
+    /// The batches with unanswered commands. Their ids are consecutive.
     var retained = Ring<RetainedBatch>()
-    /// The id of the next batch.
     var nextBatchID: UInt64
     /// The batch to send next in this epoch. Invariant: at most `nextBatchID`.
     var nextToSend: UInt64
@@ -67,38 +65,38 @@ public struct QueueClient: ~Copyable, Sendable {
     var retainedCommands = 0
     var retainedBytes = 0
 
-    /// The leader, as far as known, and its term.
+    /// The presumed leader; nil if none is known.
     public internal(set) var leader: NodeID?
-    /// The newest term heard of.
+    /// The highest term that the client has seen.
     public internal(set) var term = Term.zero
     var phase = Phase.detached
-    /// The epoch of the newest resume: in each, everything without an answer is sent anew.
+    /// The epoch of the current or upcoming resume. Each new epoch retransmits the unanswered commands.
     public internal(set) var epoch: UInt64
-    /// The number of the next command message of the epoch.
+    /// The number of the next command or flow message in this epoch.
     var nextNumber: UInt64 = 1
-    /// The number of the leader's next stretch of events in the epoch.
+    /// The number of the next `LeaderEvents` message expected in this epoch.
     var expectedNumber: UInt64 = 1
     /// Bytes of batches sent since the resume.
     var eagerBytes = 0
-    /// The leader's word on batches that it has in its log.
+    /// The id of the last batch that the leader reported as appended to its log.
     var acceptedThrough: UInt64 = 0
     /// What is still to be sent in this epoch besides the retained batches.
     var notices = EpochNotices()
 
     var statuses: [PendingStatus] = []
-    /// Whom to ask again when a leader disowned us and named no other.
+    /// The node that answered `notLeader` without a usable hint. It is retried after `leaderRetry`.
     var disowner: NodeID?
-    /// Whether a leader's hint was already followed in this term: two nodes that point at each other must not spin us.
+    /// Whether a leader hint was followed in this term. Prevents a redirect loop between two nodes.
     var hintFollowed = false
     /// Whether the queue was deleted.
     public internal(set) var isGone = false
 
-    /// Counts the leader's messages that brought something.
+    /// Counts the accepted answers from the leader, so that `tick` can detect a stall.
     var progress: UInt64 = 0
-    /// What the last tick saw while something was outstanding.
+    /// The value of `progress` when the current timeout started; nil while nothing is outstanding.
     var watch: Watch?
 
-    /// Where the client stands with the leader.
+    /// The state of the client's attachment to the leader.
     enum Phase: Hashable {
         /// A resume has to be sent first.
         case detached
@@ -120,8 +118,8 @@ public struct QueueClient: ~Copyable, Sendable {
     }
 
     /// A client without sessions.
-    /// - Parameter generation: must be higher than that of any earlier client of this queue in this gateway's
-    ///   incarnation (epochs and batch ids ascend with it); a gateway that never drops a client early can leave it.
+    /// - Parameter generation: must exceed that of any earlier client of this queue in this gateway's incarnation, so
+    ///   that epochs and batch ids keep increasing. A gateway that never replaces a client can omit it.
     public init(group: GroupID, gateway: GatewayID, incarnation: Incarnation, generation: UInt32 = 0) {
         self.group = group
         self.gateway = gateway
@@ -142,12 +140,12 @@ extension QueueClient {
     /// Bytes of commands and bodies without an answer, counted by whole batches.
     public var unansweredBytes: Int { retainedBytes + encoder.byteCount }
 
-    /// Whether publishers have to wait: their sockets should not be read. Settling goes on.
+    /// Whether the gateway should stop reading from publishers' sockets. Settlements are not affected.
     public var isBlocked: Bool {
         unansweredCommands >= QueueClient.commandLimit || unansweredBytes >= QueueClient.byteLimit
     }
 
-    /// Whether blocked publishers may go on: half of what blocks is left.
+    /// Whether publishers can be unblocked: unanswered commands and bytes are at most half of their limits.
     public var isRelieved: Bool {
         unansweredCommands <= QueueClient.commandLimit / 2 && unansweredBytes <= QueueClient.byteLimit / 2
     }
@@ -158,12 +156,12 @@ extension QueueClient {
         return sessions[place].unanswered
     }
 
-    /// Whether a command of a session needs no answer any more.
+    /// Whether the command was answered; true for a session that is gone.
     public func isAnswered(_ sequence: UInt64, of session: SessionID) -> Bool {
         place(of: session).map { sessions[$0].answered >= sequence } ?? true
     }
 
-    /// Whether a message of the session has no answer yet; false for a session that is gone.
+    /// Whether a publish of the session is unanswered; false for a session that is gone.
     public func hasUnansweredPublishes(_ session: SessionID) -> Bool {
         place(of: session).map { sessions[$0].lastPublish > sessions[$0].answered } ?? false
     }
@@ -189,13 +187,13 @@ extension QueueClient {
     /// Whether there are unsent commands that the send window admits.
     private var hasSendable: Bool { nextToSend < nextBatchID ? !isWindowFull : hasPending }
 
-    /// Whether there is anything that a leader has to know of the client.
+    /// Whether the client has sessions or commands, and therefore must attach to the leader.
     var hasReasonToResume: Bool { !sessions.isEmpty || !retained.isEmpty || !encoder.isEmpty }
 
-    /// The number of the batch that has the last command, or will have the next one: it grows whenever commands leave.
+    /// The id of the batch under construction. It increases whenever a batch is closed.
     public var openBatch: UInt64 { nextBatchID }
 
-    /// Whether a batch is on its way to the leader in the present epoch.
+    /// Whether the batch was sent in this epoch, or did not need retransmission.
     public func isSent(batch: UInt64) -> Bool { phase != .detached && batch < nextToSend }
 
     /// Whether all commands of a batch are answered.
@@ -204,7 +202,7 @@ extension QueueClient {
     /// Whether there are commands that are not in a batch.
     var hasPending: Bool { !encoder.isEmpty || !settlingSessions.isEmpty }
 
-    /// The session's place, without the cache.
+    /// The session's index in `sessions`. Does not use `lastFound`.
     func place(of id: SessionID) -> Int? {
         guard id.gateway == gateway && id.incarnation == incarnation else { return nil }
         return place(of: id.number)
@@ -215,7 +213,7 @@ extension QueueClient {
         return found < sessions.count && sessions[found].number == number ? found : nil
     }
 
-    /// The session's place; free for the session that was asked for last.
+    /// The session's index in `sessions`. Repeated lookups of one session take constant time.
     mutating func find(_ number: UInt64) -> Int? {
         if lastFound < sessions.count && sessions[lastFound].number == number { return lastFound }
         guard let place = place(of: number) else { return nil }

@@ -2,7 +2,7 @@ import Primitives
 
 /// The dead letters that their consumer holds and cannot publish at present. They do not count against its prefetch.
 public struct BlockedLetters: Hashable, Sendable {
-    /// The number of letters.
+    /// The number of blocked dead letters.
     public var count: Int
     /// The size of their bodies.
     public var bytes: Int

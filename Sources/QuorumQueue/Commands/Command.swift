@@ -38,24 +38,23 @@ enum CommandTag: UInt8 {
     case leaderStream = 40
 }
 
-/// Why a message comes back to its queue.
+/// The reason why a message is requeued.
 public enum ReturnReason: UInt8, Hashable, Sendable {
-    /// Nobody tried to handle it, and so it is not a failure.
+    /// No consumer tried to process the message, so the return is not a failure.
     case unused = 0
-    /// Its delivery failed.
+    /// The delivery failed.
     case failed = 1
-    /// Its consumer could not handle it and wants it again (`basic.nack`).
+    /// The consumer could not process the message and asked to requeue it (`basic.nack`).
     case refused = 2
-    /// Its consumer has ended, and the queue decides which of the messages have failed. It needs the feature
-    /// `queue_rules_6`.
+    /// The consumer has ended, and the queue decides which messages failed. Requires the feature `queue_rules_6`.
     case lost = 3
 
     /// Whether it counts towards the delivery limit.
     public var isFailure: Bool { self != .unused }
 }
 
-/// A command header, read. The commands of a session stand behind its `session` header; those from `gatewayDown` on
-/// are the leader's own, and end the session's turn.
+/// A decoded command header. A session's commands follow its `session` header. The cases from `gatewayDown` on are
+/// leader-only commands, and end the scope of the preceding `session` header.
 public enum Command: Hashable, Sendable {
     /// The following session commands are this session's and numbered from `firstSequence`; the client has received all
     /// outcomes up to `lowWater`.
@@ -72,13 +71,13 @@ public enum Command: Hashable, Sendable {
     case get(autoAck: Bool)
     case purge
     case purgeDeadLetters
-    /// Dead letters wait for consumers again, as if they had never failed.
+    /// Makes the dead letters ready again and resets their delivery counts.
     case reviveDeadLetters
-    /// What came before is given to consumers, expires or is dropped first. A get, a purge and a seal do that anyway.
+    /// Delivers, expires or drops earlier messages before the next command. A get, purge or seal does so implicitly.
     case serve
-    /// Shows messages that are ready, and leaves them where they are: `count` of them, behind the first `skipped`.
+    /// Peeks at up to `count` ready messages after the first `skipped`, without removing them.
     case look(skipped: UInt32, count: UInt32)
-    /// The queue takes nothing any more and is to be deleted, if it is as the conditions say.
+    /// Seals the queue if the conditions hold. A sealed queue accepts nothing more and awaits deletion.
     case seal(SealConditions)
     /// A session's command for the stream. All nodes have to know the feature `streams`.
     case stream(EmbeddedStreamCommand)
@@ -88,32 +87,30 @@ public enum Command: Hashable, Sendable {
     /// its remaining credit (``Outcome/drained(through:ready:)``). This and the next two commands need the feature
     /// `amqp_1_0`.
     case credit(consumer: UInt32, limit: UInt64, drains: Bool)
-    /// Messages that the consumer holds have these annotations in their later deliveries.
+    /// Adds annotations to messages that the consumer holds. Later deliveries include them.
     case annotate(consumer: UInt32, ClosedRange<UInt64>, [Annotation])
     /// As `return`, but the messages are ready again at a given time, whatever the queue's delayed retry says.
     case postpone(consumer: UInt32, ClosedRange<UInt64>, ReturnReason, until: WallTime)
     /// The dead-letter consumer reports the letters that it cannot publish at present. This and the next command need
     /// the feature `queue_rules_6`.
     indirect case blocked(consumer: UInt32, BlockedLetters)
-    /// Sends copies of letters that the dead-letter consumer holds, as deliveries of consumer 0 that need no answer.
+    /// Sends copies of the dead-letter consumer's messages, as deliveries of consumer 0 that need no settlement.
     case reread(consumer: UInt32, ClosedRange<UInt64>, numberedFrom: UInt64)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)
     case detachUnknown(ConsumerID)
     case tick
-    /// What arguments and policies ask for, by the metadata of an index; nothing where newer ones were heard of.
+    /// Sets the rules from the queue's arguments and policies at a metadata log index, unless the queue has newer ones.
     case configure(QueueRules, asOf: LogIndex)
-    /// The machine behaves as this version does from here on; a lower one than it has changes nothing.
+    /// Raises the state machine's version. A lower version than the current one is ignored.
     case upgrade(UInt32)
-    /// The queue takes nothing any more and is to be deleted, unless it has consumers: nobody used it for as long as it
-    /// stays then.
+    /// Seals a queue that has been unused for its expiry time, unless it has consumers.
     case sealUnused
     /// The leader's command for the stream, or for the queue's history.
     case leaderStream(EmbeddedStreamCommand)
 
-    /// How many sequence numbers the command takes, which is also how many commands it counts as; 0 for a session
-    /// header.
+    /// The number of commands, and of a session's sequence numbers, that this header covers; 0 for a session header.
     public var count: Int {
         switch self {
         case .session: 0
@@ -122,7 +119,7 @@ public enum Command: Hashable, Sendable {
         }
     }
 
-    /// Whether only the leader of the queue may say this.
+    /// Whether only the queue's leader may issue this command.
     public var isLeaders: Bool {
         switch self {
         case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused,
@@ -142,28 +139,28 @@ public struct EmbeddedStreamCommand: Hashable, Sendable {
 
 /// What has to hold for a queue to be deleted.
 public struct SealConditions: OptionSet, Hashable, Sendable {
-    /// As it stands in the command.
+    /// The bits as encoded in the command.
     public let rawValue: UInt8
-    /// Conditions of a command.
+    /// Creates conditions from their encoded bits.
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// No message waits for anything, and no consumer works on one.
+    /// The queue has no ready, delayed or unsettled messages, and no dead letters.
     public static let ifEmpty = SealConditions(rawValue: 1)
-    /// It has no consumers.
+    /// The queue has no consumers.
     public static let ifUnused = SealConditions(rawValue: 2)
-    /// Its dead letters are where they belong. All nodes have to know version 4 of the machine.
+    /// No dead letter awaits forwarding to the dead-letter exchange. Requires state machine version 4 on all nodes.
     public static let ifDeadLettersForwarded = SealConditions(rawValue: 4)
-    /// With `ifEmpty`: messages that consumers hold do not count. All nodes have to know version 5 of the machine.
+    /// Makes `ifEmpty` ignore messages that consumers hold. Requires state machine version 5 on all nodes.
     public static let ignoringHeld = SealConditions(rawValue: 8)
 }
 
-/// What is done with all messages of a kind at once; the outcome says with how many (`Outcome.purged`).
+/// An action on all ready messages or all dead letters. `Outcome.purged` reports the number affected.
 public enum BulkAction: Sendable {
-    /// Ready messages are dropped.
+    /// Drops the ready messages.
     case purge
-    /// Dead letters that nobody is publishing elsewhere are dropped.
+    /// Drops the dead letters that are not currently being forwarded.
     case purgeDeadLetters
-    /// They wait for consumers again, as if they had never failed.
+    /// Makes the dead letters ready again and resets their delivery counts.
     case reviveDeadLetters
 
     var tag: CommandTag {
@@ -175,14 +172,13 @@ public enum BulkAction: Sendable {
     }
 }
 
-/// Messages of equal length and with the same options that were enqueued in a row; one with a publishing id stands
-/// alone.
+/// Consecutively enqueued messages of equal length and options. A message with a publishing id has its own run.
 public struct EnqueueRun: Hashable, Sendable {
-    /// 1 to 4,096.
+    /// The number of messages, from 1 to 4,096.
     public var count: Int
     /// Length of each body in bytes.
     public var length: Int
-    /// What the publisher asks for.
+    /// The options that all messages of the run share.
     public var options: PublishOptions
     /// Where in the headers the checksums start: a little-endian u32 (CRC32C) per body.
     public var checksumsOffset: Int

@@ -8,17 +8,17 @@ public enum CommandLimits {
     public static let tag = 1_024
 }
 
-/// Commands as they stand in an entry. Batches concatenate: the headers of several, then their bodies in the same
-/// order, are the headers and bodies of one entry.
+/// Commands as encoded in a log entry. Several batches can share an entry, which then holds all their headers, followed
+/// by all their bodies in the same order.
 public struct CommandBatch: Hashable, Sendable {
     /// The command headers.
     public var headers: Bytes
     /// The bodies of the messages, in the order of the headers.
     public var bodies: Bytes
-    /// Commands in the headers, each message counted, session headers not.
+    /// The number of commands. Each message counts as one, and session headers do not count.
     public var commandCount: Int
 
-    /// A batch of parts that belong together.
+    /// Creates a batch. The headers, bodies and count must be consistent.
     public init(headers: Bytes, bodies: Bytes, commandCount: Int) {
         self.headers = headers
         self.bodies = bodies
@@ -28,12 +28,11 @@ public struct CommandBatch: Hashable, Sendable {
     /// Bytes of headers and bodies.
     @inlinable public var byteCount: Int { headers.count + bodies.count }
 
-    /// The same batch with a command that changes nothing in the place of one; nil when the command is not in it, or a
-    /// message.
+    /// Returns a copy with one command replaced by a no-op; nil if that command is an enqueue or is not in the batch.
     public func withdrawing(_ sequence: UInt64, of session: SessionID) -> CommandBatch? {
         headers.withUnsafeBytes { buffer in
             var reader = CommandReader(buffer)
-            // The number of the next command, while they are the session's.
+            // The sequence number of the next command; nil within another session's commands.
             var next: UInt64?
             while true {
                 let start = reader.offset
@@ -45,7 +44,7 @@ public struct CommandBatch: Hashable, Sendable {
                         if case .enqueue = command { return nil }
                         var writer = ByteWriter()
                         writer.write(UnsafeRawBufferPointer(rebasing: buffer[..<start]))
-                        // No consumer has this number.
+                        // The no-op is a detach of a consumer number that is never used.
                         writer.write(CommandTag.detach.rawValue)
                         writer.writeVarint(UInt64(UInt32.max))
                         writer.write(UnsafeRawBufferPointer(rebasing: buffer[reader.offset...]))

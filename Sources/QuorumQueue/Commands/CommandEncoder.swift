@@ -1,19 +1,19 @@
 public import Primitives
 package import StreamLog
 
-/// Builds the command headers and the bodies of a batch. The format is that of the module's page.
+/// Builds the command headers and bodies of a batch, in the format that the module's documentation describes.
 ///
-/// The caller closes a batch when `isFull`; session commands need a `session` header of the same batch before them.
+/// The caller closes a batch when `isFull`. Session commands must follow a `session` header in the same batch.
 public struct CommandEncoder: ~Copyable, Sendable {
-    /// Commands so far, each message counted, session headers not.
+    /// The number of commands so far. Each message counts as one, and session headers do not count.
     public private(set) var commandCount = 0
     private var headers = ByteWriter()
     private var bodies = ByteWriter()
-    /// Whether the last header was a session's, or a command of one.
+    /// Whether the last header was a session header or a session command.
     private var inSession = false
-    /// The enqueue header that ends the headers, to which an equal message can be added.
+    /// The last header, if it is an enqueue. A message with the same length and options extends it.
     private var run: OpenRun?
-    /// What the last batch needed, reserved at once for the next one, so that growing does not copy bodies.
+    /// The sizes of the previous batch. The next one reserves them up front, to avoid copying as it grows.
     private var headersHint = 0
     private var bodiesHint = 0
 
@@ -29,9 +29,9 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     /// Bytes of headers and bodies so far.
     public var byteCount: Int { headers.count + bodies.count }
-    /// Whether nothing was added; a session header alone counts as something.
+    /// Whether nothing was added, not even a session header.
     public var isEmpty: Bool { headers.isEmpty }
-    /// Whether the batch has reached what one entry may hold.
+    /// Whether the batch has reached the command or size limit of a log entry.
     public var isFull: Bool {
         commandCount >= EntryHeader.commandLimit || byteCount >= EntryHeader.sizeLimit - 2 * CommandLimits.tag
     }
@@ -50,7 +50,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Opens the session; must be its command number 1.
     public mutating func open() { sessionCommand(.open) }
 
-    /// Ends the session: its consumers go, what they hold is returned.
+    /// Closes the session, which removes its consumers and requeues their unsettled messages.
     public mutating func close() { sessionCommand(.close) }
 
     /// Adds a message of `length` bytes that `fill` writes in place.
@@ -97,7 +97,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         commandCount += 1
     }
 
-    /// Attaches a consumer whose `consumer` number, not 0, is new in the session. A tag beyond 1,024 bytes is cut.
+    /// Attaches a consumer. Its number must be nonzero and new in the session. The tag is truncated to 1,024 bytes.
     public mutating func attach(consumer: UInt32, options: ConsumerOptions) {
         precondition(consumer != 0)
         var options = options
@@ -107,14 +107,14 @@ public struct CommandEncoder: ~Copyable, Sendable {
         options.encode(into: &headers)
     }
 
-    /// Ends a consumer; what it holds it keeps until settled or returned.
+    /// Detaches a consumer. Its messages stay assigned to it until they are settled or returned.
     public mutating func detach(consumer: UInt32) {
         precondition(consumer != 0)
         sessionCommand(.detach)
         headers.writeVarint(UInt64(consumer))
     }
 
-    /// Sets the most unsettled messages of a consumer; 0 leaves it to the queue's settings.
+    /// Sets a consumer's maximum number of unsettled messages; 0 selects the queue's default.
     public mutating func setPrefetch(consumer: UInt32, _ prefetch: UInt32) {
         precondition(consumer != 0)
         sessionCommand(.prefetch)
@@ -122,13 +122,13 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(UInt64(prefetch))
     }
 
-    /// The messages with these delivery numbers are done; those already gone are passed over.
+    /// Acknowledges the messages with these delivery numbers. Those that the consumer no longer holds are ignored.
     public mutating func settle(consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         sessionCommand(.settle)
         write(consumer, numbers)
     }
 
-    /// The messages with these delivery numbers go back to the queue.
+    /// Requeues the messages with these delivery numbers.
     public mutating func `return`(consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
         sessionCommand(.return)
         headers.write(reason.rawValue)
@@ -162,13 +162,13 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.write((drains ? 1 : 0) as UInt8)
     }
 
-    /// The messages with these delivery numbers are rejected for good.
+    /// Rejects the messages with these delivery numbers without requeueing them.
     public mutating func discard(consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         sessionCommand(.discard)
         write(consumer, numbers)
     }
 
-    /// Reports the blocked letters of the dead-letter consumer. Each name must have at most 1,024 bytes.
+    /// Reports the dead letters that the dead-letter consumer cannot publish. Each name must have at most 1,024 bytes.
     public mutating func blocked(consumer: UInt32, _ letters: BlockedLetters) {
         precondition(consumer != 0)
         sessionCommand(.blocked)
@@ -176,7 +176,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         letters.encode(into: &headers)
     }
 
-    /// Asks for copies of letters that the dead-letter consumer holds.
+    /// Requests copies of messages that the dead-letter consumer holds.
     public mutating func reread(consumer: UInt32, _ numbers: ClosedRange<UInt64>, numberedFrom first: UInt64) {
         precondition(consumer != 0 && first >= 1 && first <= CommandLimits.number)
         sessionCommand(.reread)
@@ -190,20 +190,20 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.write((autoAck ? 1 : 0) as UInt8)
     }
 
-    /// Does something with all messages of a kind.
+    /// Adds the command for a bulk action.
     public mutating func perform(_ action: BulkAction) { sessionCommand(action.tag) }
 
-    /// Shows messages that are ready and leaves them there.
+    /// Peeks at ready messages without removing them.
     public mutating func look(skipped: UInt32, count: UInt32) {
         sessionCommand(.look)
         headers.writeVarint(UInt64(skipped))
         headers.writeVarint(UInt64(count))
     }
 
-    /// Has the queue give consumers what came before, before it goes on.
+    /// Makes the queue deliver earlier messages before it applies the next command.
     public mutating func serve() { sessionCommand(.serve) }
 
-    /// Has the queue take nothing any more, if the conditions hold.
+    /// Seals the queue for deletion if the conditions hold.
     public mutating func seal(_ conditions: SealConditions) {
         sessionCommand(.seal)
         headers.write(conditions.rawValue)
@@ -215,48 +215,48 @@ public struct CommandEncoder: ~Copyable, Sendable {
         round.encode(into: &headers)
     }
 
-    /// Leader: nothing is heard of a node; its sessions get no deliveries for now.
+    /// Leader only: suspends deliveries to the sessions of an unreachable node.
     public mutating func gatewayDown(_ node: NodeID) {
         leaderCommand(.gatewayDown)
         headers.write(node.rawValue)
     }
 
-    /// Leader: a node is here; its sessions of older incarnations are closed, the others go on.
+    /// Leader only: closes a reachable node's sessions of older incarnations, and reactivates its other sessions.
     public mutating func gatewayUp(_ node: NodeID, _ incarnation: Incarnation) {
         leaderCommand(.gatewayUp)
         headers.write(node.rawValue)
         headers.write(incarnation.rawValue)
     }
 
-    /// Leader: a node stayed away too long; its suspended sessions are closed.
+    /// Leader only: closes the suspended sessions of a node that has been unreachable for too long.
     public mutating func gatewayExpired(_ node: NodeID) {
         leaderCommand(.gatewayExpired)
         headers.write(node.rawValue)
     }
 
-    /// Leader: the consumer's gateway does not know it.
+    /// Leader only: detaches a consumer that its gateway does not know.
     public mutating func detachUnknown(_ consumer: ConsumerID) {
         leaderCommand(.detachUnknown)
         consumer.encode(into: &headers)
     }
 
-    /// Leader: lets the entry's timestamp pass into the machine.
+    /// Leader only: advances the state machine's clock to the entry's timestamp.
     public mutating func tick() { leaderCommand(.tick) }
 
-    /// Leader: the queue's arguments and policies ask for this, by the metadata of an index.
+    /// Leader only: sets the rules from the queue's arguments and policies at a metadata log index.
     public mutating func configure(_ rules: QueueRules, asOf index: LogIndex) {
         leaderCommand(.configure)
         rules.encode(into: &headers)
         headers.writeVarint(index.rawValue)
     }
 
-    /// Leader: every node knows this version of the machine.
+    /// Leader only: raises the state machine's version. All nodes must support that version.
     public mutating func upgrade(to version: UInt32) {
         leaderCommand(.upgrade)
         headers.writeVarint(UInt64(version))
     }
 
-    /// Leader: the queue ends, unless it has consumers. All nodes have to know version 3 of the machine.
+    /// Leader only: seals the queue unless it has consumers. Requires state machine version 3 on all nodes.
     public mutating func sealUnused() { leaderCommand(.sealUnused) }
 
     /// Adds a command for the stream, as a command of the session or of the leader.
@@ -265,7 +265,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         command.encode(into: &headers)
     }
 
-    /// The batch; the encoder is empty afterwards, and the next batch starts with a session header of its own.
+    /// Returns the batch and empties the encoder. The next batch needs its own session header.
     public mutating func take() -> CommandBatch {
         headersHint = min(headers.count, EntryHeader.sizeLimit)
         bodiesHint = min(bodies.count, EntryHeader.sizeLimit)

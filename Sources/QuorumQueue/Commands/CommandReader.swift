@@ -100,7 +100,7 @@ public struct CommandReader {
 
     private mutating func readEnqueue() throws(DecodingFailure) -> EnqueueRun {
         let flags = try reader.read(UInt8.self)
-        // A link's message always has a publishing id, and is kept.
+        // A link's message always has a publishing id and the `isKept` flag.
         guard flags < 128 || flags & 48 == 48 else { throw .invalid("enqueue flags") }
         let count = Int(try reader.read(UInt16.self))
         guard (1...EntryHeader.commandLimit).contains(count) else { throw .invalid("enqueue count") }

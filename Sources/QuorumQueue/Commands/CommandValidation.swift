@@ -1,19 +1,19 @@
 public import Primitives
 
-/// Who says a batch, and so what it may say.
+/// The source of a batch, which determines the commands that it may contain.
 public enum CommandOrigin: Hashable, Sendable {
-    /// A node's gateway: session commands of sessions of this node.
+    /// A gateway, which may send only session commands, and only for sessions of its own node.
     case gateway(NodeID)
-    /// The leader of the queue: anything.
+    /// The queue's leader, which may issue any command.
     case leader
 }
 
 extension CommandReader {
-    /// Checks a batch before it is proposed, in one pass: every header well-formed and allowed for its origin; session
-    /// commands behind a session header, numbered within bounds, `open` exactly at number 1; at most 4,096 commands;
-    /// as many bytes of bodies as the headers say.
+    /// Validates a batch in one pass before it is proposed. Every header must be well-formed and allowed for `origin`.
+    /// Session commands must follow a session header and have sequence numbers within bounds. Only `open` has number 1,
+    /// and it has no other. There may be at most 4,096 commands, and `bodiesLength` must match the headers.
     /// - Returns: the number of commands.
-    /// - Throws: at the first fault; the batch must not be proposed.
+    /// - Throws: at the first violation. The batch must then not be proposed.
     public static func validate(
         headers: UnsafeRawBufferPointer, bodiesLength: Int, origin: CommandOrigin
     ) throws(DecodingFailure) -> Int {
@@ -48,7 +48,7 @@ extension CommandReader {
         return commands
     }
 
-    /// Checks a batch as above, its `commandCount` and, if asked, every body's checksum.
+    /// Validates a batch's headers, its `commandCount` and, optionally, every body's checksum.
     public static func validate(
         _ batch: CommandBatch, origin: CommandOrigin, checksums: Bool
     ) throws(DecodingFailure) {

@@ -1,20 +1,19 @@
 public import Primitives
 
-/// How a consumer wants its messages.
+/// The options with which a consumer attaches to a queue.
 public struct ConsumerOptions: Hashable, Sendable {
-    /// Most unsettled messages at a time; 0 leaves it to the queue's settings.
+    /// The maximum number of unsettled messages; 0 selects the queue's default.
     public var prefetch: UInt32
-    /// Whether the gateway settles by itself once the socket has taken a message. The queue assigns such messages like
-    /// all others.
+    /// Whether the gateway settles each message once it is written to the socket. The queue assigns messages as usual.
     public var autoAck: Bool
     /// Whether the consumer must be the only one.
     public var exclusive: Bool
     /// Consumers of a higher priority are served first, as long as they have credit.
     public var priority: Int32
-    /// The client's name for the consumer, for people to read; at most 1,024 bytes of UTF-8.
+    /// The consumer tag, used for display; at most 1,024 bytes of UTF-8.
     public var tag: String
-    /// Whether it gets the queue's dead letters instead of its messages, to publish them elsewhere. One at a time does,
-    /// and it does not count as a consumer of the queue.
+    /// Whether this is the dead-letter consumer, which receives the queue's dead letters in order to forward them. A
+    /// queue has one at a time, and does not include it in its consumer count.
     public var takesDeadLetters: Bool
     /// The shovel or federation link that consumes; 0 for other consumers. The consumer replaces earlier ones of the
     /// same link, and is told the positions of its messages. All nodes have to know the feature `links`.
@@ -22,7 +21,7 @@ public struct ConsumerOptions: Hashable, Sendable {
     /// The consumer gets messages only as far as `credit` commands allow. It needs the feature `amqp_1_0`.
     public var usesCredit = false
 
-    /// Options; one that is left out has its default.
+    /// Creates consumer options.
     public init(
         prefetch: UInt32 = 0, autoAck: Bool = false, exclusive: Bool = false, priority: Int32 = 0, tag: String = "",
         takesDeadLetters: Bool = false
@@ -35,7 +34,7 @@ public struct ConsumerOptions: Hashable, Sendable {
         self.takesDeadLetters = takesDeadLetters
     }
 
-    /// As they stand in a command header: 1 autoAck, 2 exclusive, 4 takesDeadLetters, 32 link, 64 usesCredit.
+    /// The flags byte of the command header: 1 autoAck, 2 exclusive, 4 takesDeadLetters, 32 link, 64 usesCredit.
     var flags: UInt8 {
         let basic: UInt8 = (autoAck ? 1 : 0) | (exclusive ? 2 : 0) | (takesDeadLetters ? 4 : 0)
         return basic | (link != 0 ? 32 : 0) | (usesCredit ? 64 : 0)

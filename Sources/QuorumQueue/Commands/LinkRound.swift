@@ -20,7 +20,7 @@ public struct LinkRound: Hashable, Sendable {
     /// Asks the queue to forget the messages of this round so far, because none of them will come again.
     public var forgets = false
 
-    /// A round that forgets nothing.
+    /// Creates a round with `forgets` and `sharesSource` unset.
     public init(link: UInt64, epoch: UInt64, number: UInt64, window: UInt16, matchesContent: Bool) {
         (self.link, self.epoch, self.number) = (link, epoch, number)
         (self.window, self.matchesContent) = (window, matchesContent)
@@ -34,7 +34,7 @@ public struct LinkRound: Hashable, Sendable {
         writer.write(((matchesContent ? 1 : 0) | (forgets ? 2 : 0) | (sharesSource ? 4 : 0)) as UInt8)
     }
 
-    /// - Throws: when the bytes end early or hold what `encode(into:)` does not write.
+    /// - Throws: if the input is truncated, `link` or `window` is 0, or a flag is unknown.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         (link, epoch, number, window) = (try reader.read(), try reader.read(), try reader.read(), try reader.read())
         let flags = try reader.read(UInt8.self)

@@ -1,11 +1,11 @@
 public import Primitives
 
-/// The result of a numbered command that is more than "done". Kept by the session until the client's low-water mark
-/// passes it, so that a command sent again gets the same answer.
+/// The result of a session command, other than plain success. The session keeps it until the client's low-water mark
+/// passes it, so that a retransmitted command gets the same answer.
 public enum Outcome: Hashable, Sendable {
-    /// The message was not taken.
+    /// The queue rejected the message.
     case rejected(RejectReason)
-    /// A `BulkAction` took that many messages.
+    /// The number of messages that a `BulkAction` affected.
     case purged(UInt64)
     /// The get found no message.
     case getEmpty
@@ -13,21 +13,21 @@ public enum Outcome: Hashable, Sendable {
     case got(number: UInt64, remaining: UInt64)
     /// The consumer was not attached.
     case consumerRefused(ConsumerRefusal)
-    /// The queue takes nothing any more; so many messages were ready.
+    /// The queue was sealed for deletion while it had `ready` ready messages.
     case sealed(ready: UInt64)
-    /// So many messages are shown, as deliveries that nobody holds, with `remaining` behind them.
+    /// A peek sends `count` messages as deliveries that need no settlement. `remaining` ready messages follow them.
     case shown(count: UInt64, remaining: UInt64)
-    /// It goes on, as it still has these: messages that are ready, others that wait or are worked on, and consumers.
+    /// The queue was not sealed. The counts are the ready messages, other messages and consumers that prevented it.
     case inUse(ready: UInt64, others: UInt64, consumers: UInt64)
     /// The consumer's last delivery has the number `through`, and it has no credit left. `ready` messages remain.
     case drained(through: UInt64, ready: UInt64)
 }
 
-/// Why a queue did not take a message.
+/// The reason why a queue rejected a message.
 public enum RejectReason: UInt8, Hashable, Sendable {
     /// The queue is at its length limit.
     case full = 1
-    /// The same, and the message became a dead letter of the queue: whoever publishes it again has it twice.
+    /// The queue is at its length limit and dead-lettered the message. Publishing it again creates a duplicate.
     case deadLettered = 2
 }
 
@@ -35,7 +35,7 @@ public enum RejectReason: UInt8, Hashable, Sendable {
 public enum ConsumerRefusal: UInt8, Hashable, Sendable {
     /// Another consumer has exclusive use, or exclusive use was asked for while others are attached.
     case exclusive = 1
-    /// The session has used this number before.
+    /// The session already has a consumer with this number.
     case duplicate = 2
     /// The queue has as many consumers as its settings allow.
     case limit = 3
@@ -52,10 +52,9 @@ public enum SessionRefusal: UInt8, Hashable, Sendable {
 }
 
 extension Outcome {
-    /// Writes a tag (u8) and the fields as varints: 1 rejected(reason), 2 purged(count), 3 getEmpty, 4 got(number,
-    /// remaining),
-    /// 5 consumerRefused(reason), 6 sealed(ready), 7 inUse(ready, others, consumers),
-    /// 8 shown(count, remaining), 9 drained(through, ready).
+    /// Writes a tag (u8) and the fields, with reasons as u8 and numbers as varints: 1 rejected(reason), 2
+    /// purged(count), 3 getEmpty, 4 got(number, remaining), 5 consumerRefused(reason), 6 sealed(ready), 7 inUse(ready,
+    /// others, consumers), 8 shown(count, remaining), 9 drained(through, ready).
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .rejected(let reason):
@@ -92,7 +91,7 @@ extension Outcome {
         }
     }
 
-    /// - Throws: when the bytes end early or name no outcome.
+    /// - Throws: if the input is truncated, or the tag or reason is unknown.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         switch try reader.read(UInt8.self) {
         case 1:

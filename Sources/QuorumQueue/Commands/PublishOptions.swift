@@ -1,38 +1,38 @@
-/// The number that a publisher gave its message, so that the queue drops what it has already.
+/// A message id that the publisher assigns, so that the queue can drop duplicates.
 public struct PublishingID: Hashable, Sendable {
     /// A hash of the publisher's name.
     public let publisher: UInt64
-    /// Higher for each message of the publisher.
+    /// Increases with each message of the publisher.
     public let number: UInt64
 
-    /// Names a message.
+    /// Creates a publishing id.
     public init(publisher: UInt64, number: UInt64) {
         self.publisher = publisher
         self.number = number
     }
 }
 
-/// What the publisher of a message asks of the queue.
+/// The per-message options of an enqueue command.
 public struct PublishOptions: Hashable, Sendable {
-    /// Higher ones are delivered first; nil when the publisher set none.
+    /// Messages of higher priority are delivered first; nil if the publisher set no priority.
     public var priority: UInt8?
-    /// Milliseconds to live.
+    /// The message's time to live, in milliseconds.
     public var expiration: UInt64?
-    /// Milliseconds until it can be delivered.
+    /// The delay before the message can be delivered, in milliseconds.
     public var delay: UInt64?
-    /// Bytes at the beginning of the body that do not count towards a limit of bytes; below 2²⁸.
+    /// The number of leading body bytes that do not count towards the queue's byte limit; below 2²⁸.
     @inlinable public var headLength: UInt32 {
         get { headAndMarks & ~PublishOptions.marks }
         set { headAndMarks = headAndMarks & PublishOptions.marks | newValue & ~PublishOptions.marks }
     }
-    /// The sender keeps the message if the queue is full: it becomes no dead letter of that queue. All nodes have to
-    /// know version 4 of the machine.
+    /// Whether the sender keeps the message if a full queue rejects it, so that the queue must not dead-letter it.
+    /// Requires state machine version 4 on all nodes.
     @inlinable public var isKept: Bool {
         get { headAndMarks & PublishOptions.kept != 0 }
         set { headAndMarks = newValue ? headAndMarks | PublishOptions.kept : headAndMarks & ~PublishOptions.kept }
     }
-    /// The message is a dead letter of some queue, so only ready messages count against the limits of this one. All
-    /// nodes have to know version 5 of the machine.
+    /// Whether the message is a forwarded dead letter. If so, only ready messages count against the target queue's
+    /// limits. Requires state machine version 5 on all nodes.
     @inlinable public var isDeadLetter: Bool {
         get { headAndMarks & PublishOptions.dead != 0 }
         set { headAndMarks = newValue ? headAndMarks | PublishOptions.dead : headAndMarks & ~PublishOptions.dead }
@@ -44,7 +44,7 @@ public struct PublishOptions: Hashable, Sendable {
     @inlinable public var mayRepeat: Bool { isLinked && headAndMarks & PublishOptions.repeated != 0 }
     /// Whether the queue must store the message even if it is full. See `admit`.
     @inlinable public var isAdmitted: Bool { !isLinked && headAndMarks & PublishOptions.repeated != 0 }
-    /// The head's length and the flags share one word, because options are compared for each message.
+    /// `headLength` and the flags share one word, because options are compared for each message.
     @usableFromInline var headAndMarks: UInt32
     @inlinable static var kept: UInt32 { 1 << 31 }
     @inlinable static var dead: UInt32 { 1 << 30 }
@@ -52,10 +52,10 @@ public struct PublishOptions: Hashable, Sendable {
     /// It means `mayRepeat` for the message of a link, and `isAdmitted` for any other.
     @inlinable static var repeated: UInt32 { 1 << 28 }
     @inlinable static var marks: UInt32 { kept | dead | linked | repeated }
-    /// A message that the queue had before is confirmed and dropped.
+    /// The id for deduplication. The queue confirms and drops a duplicate.
     public var publishingID: PublishingID?
 
-    /// Wishes; none unless said.
+    /// Creates publish options. None is set by default.
     @inlinable public init(
         priority: UInt8? = nil, expiration: UInt64? = nil, delay: UInt64? = nil, headLength: UInt32 = 0,
         publishingID: PublishingID? = nil, isKept: Bool = false
@@ -67,7 +67,7 @@ public struct PublishOptions: Hashable, Sendable {
         self.publishingID = publishingID
     }
 
-    /// Marks the message as one of a link, which keeps it if the queue is full.
+    /// Marks the message as sent by a shovel or federation link. This also sets `isKept`.
     public mutating func setLink(_ link: UInt64, fingerprint: UInt64, mayRepeat: Bool) {
         publishingID = PublishingID(publisher: link, number: fingerprint)
         headAndMarks |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
@@ -77,7 +77,7 @@ public struct PublishOptions: Hashable, Sendable {
     /// answer. It has no effect on the message of a link. All nodes have to know version 6 of the machine.
     public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
 
-    /// The head's length as it stands in a command header, where its bit 28 is `isAdmitted`.
+    /// `headLength` as encoded in a command header, with `isAdmitted` in bit 28.
     var encodedHead: UInt32 {
         get { isAdmitted ? headLength | PublishOptions.repeated : headLength }
         set {
@@ -86,7 +86,7 @@ public struct PublishOptions: Hashable, Sendable {
         }
     }
 
-    /// As they stand in a command header.
+    /// The flags byte of the command header.
     var flags: UInt8 {
         var flags: UInt8 = priority == nil ? 0 : 1
         if expiration != nil { flags |= 2 }
