@@ -1,28 +1,28 @@
 import Primitives
 
-/// The groups that a shard has to come back to.
+/// The groups for which a shard has pending work.
 struct Agenda {
-    /// With something to propose or to apply in this tick.
+    /// Groups with commands to propose or entries to apply in this tick.
     var queued = Ring<GroupID>()
-    /// Took a suspected node for their leader during a step.
+    /// Groups that accepted a suspected node as their leader during a Raft step.
     var suspectedAgain: [GroupID] = []
-    /// Their answers count from now on: the leader is told, as it may have nothing more to ask.
+    /// Groups whose replica may now vote or lead. The leader must be told, because an idle one sends no appends.
     var permitted: [GroupID] = []
-    /// Appends that wait until their peer can take more.
+    /// Appends that wait for a congested peer link or for the next tick.
     var postponedAppends: [(group: GroupID, to: NodeID)] = []
-    /// Their commands, or their leader's snapshot, wait for the disk to catch up.
+    /// Groups whose commands or incoming snapshot wait for the disk backlog to shrink.
     var awaitingDisk: Set<GroupID> = []
-    /// Not quiet yet.
+    /// Active groups, which the next sweep visits.
     var sweep = GroupRound()
-    /// Led here, with entries that a follower has to wait for.
+    /// Groups that this node leads and that have deferred appends; see `Thrift`.
     var spares = GroupRound()
-    /// Led here, by the next timeout of their machines.
+    /// Groups that this node leads, ordered by the next timeout of their state machines.
     var timeouts = DeadlineQueue<GroupID>()
 
     var next: Instant { min(sweep.next, spares.next, timeouts.next) }
 }
 
-/// Groups that are looked at together, when the first of them is due: one timer serves thousands.
+/// Groups that are all processed when the first of them is due, so that one timer serves thousands.
 struct GroupRound {
     private(set) var next = Instant.distantFuture
     private var groups: [GroupID] = []

@@ -25,7 +25,7 @@ package struct DeadlineQueue<Item> {
         heap.insert(Timed(deadline: deadline, sequence: sequence, item: item))
     }
 
-    /// Takes the earliest item if its deadline has come.
+    /// Removes and returns the earliest item if it is due.
     package mutating func pop(due now: Instant) -> Item? {
         guard let first = heap.min, first.deadline <= now else { return nil }
         return heap.removeMin().item

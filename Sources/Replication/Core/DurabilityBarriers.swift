@@ -2,22 +2,22 @@ package import LogStore
 package import Primitives
 package import Raft
 
-/// Holds back what may be said only once the node log has made it true.
+/// Holds back Raft messages and durability notifications until the records that they depend on are durable.
 ///
-/// Records of a shard reach the log in order, so one ticket a tick is enough: what waits behind a ticket waits for
-/// every record of that tick and of all earlier ones.
+/// A shard's records reach the node log in order, so one ticket per tick is enough. A ticket completes when the records
+/// of its tick and of all earlier ticks are durable.
 package struct DurabilityBarriers {
-    /// A durable fact to report to a group's core.
+    /// A notification that the shard handles once the tick's records are durable.
     package enum Fact {
         case entries(GroupID, term: Term, through: LogIndex)
         case hardState(GroupID, HardState)
-        /// The record is on disk that drops these entries.
+        /// The record that drops these entries is durable, so their space can be released.
         case unneeded([EntryLocation])
-        /// The mark of a snapshot that was taken here.
+        /// The record that completes a locally taken snapshot is durable.
         case snapshot(GroupID)
-        /// The mark of a leader's snapshot.
+        /// The record that completes a snapshot from the leader is durable.
         case installation(GroupID)
-        /// Live entries of a snapshot at `index` that is being sent here, up to `through`.
+        /// The live entries of the incoming snapshot at `index` are durable up to `through`.
         case snapshotPart(GroupID, index: LogIndex, through: LogIndex)
 
         fileprivate var group: GroupID? {
@@ -38,17 +38,17 @@ package struct DurabilityBarriers {
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
     }
 
-    /// Ticket of the tick that is being collected.
+    /// The barrier of the current tick.
     private var current: Barrier
     private var waiting = Ring<Barrier>()
     /// Bytes of entries that are not durable yet.
     package private(set) var entryBytes = 0
-    /// Those of them that belong to the records of this tick.
+    /// The part of `entryBytes` that has not been submitted to the node log yet.
     package var collectedBytes: Int { current.entryBytes }
     private var messageCount = 0
 
-    /// Messages that are held back at most. On a disk that stands still for long, further ones are dropped, as if they
-    /// were lost on their way: whoever needs an answer asks again.
+    /// The maximum number of held messages. Further ones are dropped during a long disk stall. This is safe because
+    /// Raft tolerates message loss: a peer that needs a reply repeats its request.
     package static let messageLimit = 1 << 17
 
     package init(firstTicket: UInt64 = 1) { current = Barrier(ticket: firstTicket) }
@@ -67,7 +67,7 @@ package struct DurabilityBarriers {
         current.messages.append((group, node, message))
     }
 
-    /// A copy is given up: what it was to learn and to say is not true of the next copy of its group here.
+    /// Drops the facts and messages of a removed replica, which do not hold for a later replica of the same group.
     package mutating func forget(_ group: GroupID) {
         func forget(in barrier: inout Barrier) -> Int {
             let count = barrier.messages.count
@@ -79,14 +79,14 @@ package struct DurabilityBarriers {
         for place in 0..<waiting.count { messageCount -= forget(in: &waiting[place]) }
     }
 
-    /// Nothing is being written and nothing waits to be: a message may go at once.
+    /// Whether all submitted records are durable.
     package var isClear: Bool { waiting.isEmpty }
 
     /// How long the oldest records that are not durable have been waiting for the disk.
     func oldestAge(at now: Instant) -> Interval { waiting.first.map { now - $0.submittedAt } ?? .zero }
 
-    /// Ends the tick. Returns the ticket of its records; messages without records of their own wait for the last
-    /// ticket that is still open.
+    /// Ends the tick and returns the ticket of its records, or 0 if it has none. The messages of a tick without records
+    /// wait for the newest outstanding ticket.
     package mutating func close(hasRecords: Bool, now: Instant) -> UInt64 {
         if hasRecords {
             current.submittedAt = now
@@ -104,7 +104,7 @@ package struct DurabilityBarriers {
         return 0
     }
 
-    /// Messages that nothing holds back, at the end of a tick without records.
+    /// Removes and returns this tick's messages if the tick has no records and no ticket is outstanding.
     package mutating func takeUnblocked(hasRecords: Bool) -> [(group: GroupID, to: NodeID, message: RaftMessage)] {
         guard !hasRecords, isClear else { return [] }
         messageCount -= current.messages.count
@@ -112,7 +112,7 @@ package struct DurabilityBarriers {
         return current.messages
     }
 
-    /// The records of `ticket`, and of all earlier ones, are durable.
+    /// Removes and returns everything that waited for `ticket` or an earlier one to become durable.
     package mutating func complete(
         through ticket: UInt64
     ) -> (facts: [Fact], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {

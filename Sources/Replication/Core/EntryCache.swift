@@ -23,7 +23,7 @@ package struct EntryTail {
         entries.append(entry)
     }
 
-    /// Drops the entries from `index` on; returns the bytes set free.
+    /// Drops the entries from `index` on, and returns the number of bytes freed.
     package mutating func truncate(from index: LogIndex) -> Int {
         var freed = 0
         while !entries.isEmpty && end > index {
@@ -33,7 +33,7 @@ package struct EntryTail {
         return freed
     }
 
-    /// Drops the oldest entry; returns the bytes set free.
+    /// Drops the oldest entry, and returns the number of bytes freed.
     package mutating func dropFirst() -> Int {
         guard let entry = entries.popFirst() else { return 0 }
         first = first.next
@@ -43,17 +43,17 @@ package struct EntryTail {
 
 /// Keeps the sum of all groups' tails under the node's budget by dropping the oldest entries first.
 package struct EntryCacheBudget {
-    /// An entry that came in. The term tells it from one that has replaced it after a truncation.
+    /// Identifies a cached entry. The term distinguishes it from an entry that replaced it after a truncation.
     package typealias Arrival = (group: GroupID, index: LogIndex, term: Term)
 
-    /// Items from which on a sweep may be worth it.
+    /// The minimum number of items for a sweep.
     private static let fewItems = 4_096
 
     /// Bytes that the tails of all groups may hold; entries that are not durable yet may exceed it.
     package let limit: Int
     package private(set) var used = 0
-    /// Entries in the order in which they came in. What goes otherwise, by a truncation or with a snapshot, leaves
-    /// stale items: dropped when they are the oldest, and swept out when they may be the most.
+    /// The entries in insertion order. Truncations and snapshots leave stale items behind. These are dropped when they
+    /// reach the front, or by `sweep`.
     private var arrivals = Ring<Arrival>()
     private var sweepsAt = fewItems
 
@@ -73,7 +73,7 @@ package struct EntryCacheBudget {
 
     package mutating func dropOldest() { arrivals.popFirst() }
 
-    /// Drops the stale items behind the oldest entry when there may be many.
+    /// Drops stale items if the number of items has doubled since the last sweep.
     /// - Parameter isHeld: whether a group's tail holds the entry.
     package mutating func sweep(_ isHeld: (GroupID, LogIndex) -> Bool) {
         guard arrivals.count >= sweepsAt else { return }

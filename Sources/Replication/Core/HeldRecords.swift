@@ -1,20 +1,20 @@
 package import Primitives
 
-/// Records that need not leave with their tick. A sync costs as much as a thousand records, and nobody waits for those
-/// of volatile groups: they leave with others, or after a moment.
+/// Defers the records of volatile groups until other records are written or a delay has passed. Nothing waits for these
+/// records, and a sync costs as much as writing a thousand of them.
 package struct HeldRecords {
-    /// Bytes of entries at which they are written.
+    /// Deferred records are written once their entries reach this size.
     private static let bytesLimit = 1 << 20
 
     private var unhurried = 0
-    /// Until when they may wait for others.
+    /// The deadline for writing the deferred records.
     package private(set) var until = Instant.distantFuture
 
     package init() {}
 
     package mutating func addUnhurried() { unhurried += 1 }
 
-    /// Whether all `count` records that were not written yet stay for another tick; if not, they count as gone.
+    /// Returns whether all `count` unwritten records can wait for a later tick. If not, the caller must write them.
     package mutating func holds(_ count: Int, bytes: Int, now: Instant, delay: Interval) -> Bool {
         if count == unhurried && bytes < HeldRecords.bytesLimit {
             if until == .distantFuture { until = now + delay }

@@ -1,8 +1,8 @@
 import Primitives
 
-/// A value per node, for the few nodes of a cluster: looked up by comparing numbers, which costs less than a hash.
+/// A map keyed by node. It uses linear search, which is faster than hashing for the few nodes of a cluster.
 struct NodeMap<Value> {
-    /// In the order of their first values; what was removed leaves its place.
+    /// In insertion order. Removing a value leaves an empty slot.
     private var slots: [(node: NodeID, value: Value?)] = []
 
     private func place(of node: NodeID) -> Int? {
@@ -10,7 +10,6 @@ struct NodeMap<Value> {
         return nil
     }
 
-    /// Nil for a node without a value.
     subscript(node: NodeID) -> Value? {
         get { place(of: node).flatMap { slots[$0].value } }
         _modify {

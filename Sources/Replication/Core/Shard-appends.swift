@@ -5,7 +5,7 @@ import Raft
 extension Shard {
     /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
     func send(_ order: AppendOrder, of replica: Replica) {
-        // Another store than the member's would be sent the log for nothing.
+        // A node on the wrong data directory is not a member, so sending it the log would be wasted.
         guard follows(order.to, replica) else { return }
         guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
             replica.leadership?.waitingAppends[order.to]?.append(order)
@@ -18,11 +18,11 @@ extension Shard {
         goOn(with: rest, of: replica)
     }
 
-    /// Bytes of entries at which a message is closed.
+    /// No further entries are added to a message once it holds this many bytes.
     private static let appendLimit = 1 << 20
 
-    /// Sends what is in memory, in messages of bounded size; returns what is not, or what is too much for the link or
-    /// this tick.
+    /// Sends the entries that are in memory, in messages of bounded size. Returns the remainder, which must be read
+    /// from disk or does not fit the peer link or this tick.
     private func sendAvailable(_ order: AppendOrder, of replica: Replica) -> AppendOrder? {
         var rest = order.append
         while true {
@@ -54,7 +54,7 @@ extension Shard {
         }
     }
 
-    /// Goes on with the appends that waited for the disk.
+    /// Resumes the appends to a follower that waited for a disk read, the peer link or a new tick.
     func sendWaitingAppends(_ replica: Replica, to node: NodeID) {
         while let order = replica.leadership?.waitingAppends[node]?.first {
             replica.leadership?.waitingAppends[node]?.popFirst()
@@ -65,7 +65,7 @@ extension Shard {
         }
     }
 
-    /// Whether entries to the peer have to wait: for its link, or for the next tick.
+    /// Whether the peer link is congested, or this tick's byte limit for the peer is reached.
     private func isFull(_ node: NodeID) -> Bool {
         peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= configuration.tickBytesLimit
     }
@@ -76,7 +76,7 @@ extension Shard {
         agenda.postponedAppends.append((replica.group, rest.to))
     }
 
-    /// Goes on with the appends that waited for the link or for another tick.
+    /// Resumes the appends that waited for the peer link or a new tick.
     func sendPostponedAppends() {
         guard !agenda.postponedAppends.isEmpty else { return }
         let due = agenda.postponedAppends
@@ -90,18 +90,18 @@ extension Shard {
         }
     }
 
-    /// Clients' commands come first in a tick: where they and appends are more than it takes, every other one is left
-    /// to the appends.
+    /// Reserves every second tick for appends while some are postponed. Client commands are sent first in a tick, and
+    /// could otherwise starve them.
     func takeTurns() {
         for peer in peerNodes {
             guard let state = peers[peer], !state.isBackedUp else { continue }
             let isNext = !state.isAppendsTurn && agenda.postponedAppends.contains { $0.to == peer }
-            // Mostly nothing waits, and writing costs more than looking.
+            // The flag rarely changes, and a write costs more than a read.
             if isNext != state.isAppendsTurn { peers[peer]?.isAppendsTurn = isNext }
         }
     }
 
-    /// Starts again after what the follower has acknowledged; what still waits for the disk is superseded.
+    /// Resends from the follower's last acknowledged entry, and discards the appends that were queued for it.
     func retransmit(_ replica: Replica, to node: NodeID) {
         replica.leadership?.waitingAppends[node] = nil
         replica.followers.backoff[node] = nil

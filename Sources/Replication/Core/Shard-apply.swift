@@ -1,14 +1,13 @@
 import Primitives
 import Raft
 
-// Commands become entries, committed entries reach the state machines.
+// Proposes commands as entries, and applies committed entries to the state machines.
 extension Shard {
     // MARK: Proposing
 
-    /// Turns waiting commands into entries, as long as few enough are on their way: the more a group has to do, the
-    /// larger its entries become.
+    /// Turns pending commands into entries while the in-flight limits allow it. Busier groups thus get larger entries.
     func propose(_ replica: Replica) {
-        // Which data directories the nodes have comes before any queue that is declared in this term.
+        // The nodes' data directories must be registered before any queue is declared in this term.
         guard replica.group != .topology || replica.isServing else { return }
         guard replica.hasPending, !clock.awaitsTime(replica, now: now) else { return }
         while let leadership = replica.leadership, !leadership.pending.isEmpty, hasWindow(replica) {
@@ -82,7 +81,7 @@ extension Shard {
         return true
     }
 
-    /// Lets commands wait for an entry; they are dropped where this node does not lead.
+    /// Queues commands for the next entry. They are dropped if this replica is not the leader.
     func submit(_ batch: Proposal, to replica: Replica) {
         guard let leadership = replica.leadership else { return }
         leadership.pending.append(batch)
@@ -91,7 +90,7 @@ extension Shard {
 
     // MARK: Applying
 
-    /// Applies what is committed, as far as it is in memory and the tick's budget goes.
+    /// Applies the committed entries that are in memory, up to the tick's budget.
     func apply(_ replica: Replica, budget: inout Int) {
         guard replica.machine != nil else { return }
         let before = replica.applied
@@ -114,7 +113,7 @@ extension Shard {
         if replica.applied == replica.raft.commit { replica.windows[.apply] = nil }
     }
 
-    /// Applies what is committed of the topology before the end of the tick.
+    /// Applies committed metadata entries now instead of at the end of the tick.
     func applyTopologySoon() {
         guard let replica = replicas[.topology], replica.applied < replica.raft.commit else { return }
         var budget = configuration.applyLimit
@@ -129,11 +128,11 @@ extension Shard {
         replica.machine?.apply(entry, now: now)
         awaitTimeout(replica)
         if entry.index == replica.leadership?.noop {
-            // All may have answered while the log was still being read: no further step of the core would tell.
+            // All followers may have replied while the log was being read, so no further Raft step may follow.
             readiness.noteProgress(replica)
             membership.review(replica)
             replica.machine?.startServing()
-            // Unless somebody who is drained, too, has just handed it over.
+            // Do not pass on a leadership that was just transferred here: the sender may be draining too.
             if balancer.isDraining && !replica.raft.isTransferCandidacy { balancer.handOver(replica) }
         }
         if entry.header.kind == .configuration || entry.group == .topology { readiness.checkRejoined() }

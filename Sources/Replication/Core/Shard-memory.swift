@@ -1,10 +1,10 @@
 import LogStore
 import Primitives
 
-// Entries in memory: those that somebody is likely to want, as far as the node's limit goes.
+// Evicts entries from the cache when they are no longer needed or the cache exceeds its limit.
 extension Shard {
-    /// Entries that nobody will read from memory leave it, once the followers have them: those that a snapshot covers,
-    /// up to the first that the state refers to; and where it refers to none, those that are applied.
+    /// Evicts entries that the snapshot covers, up to the first live one. If the state machine refers to no entry,
+    /// evicts all that are applied and durable. A leader keeps the entries that a follower lacks.
     func dropUnneeded(_ replica: Replica) {
         guard !replica.tail.isEmpty else { return }
         let base = replica.locations.base
@@ -28,8 +28,8 @@ extension Shard {
                 cache.dropOldest()
                 continue
             }
-            // What is not durable yet must stay, and later arrivals with it, as they are not either. What is merely not
-            // applied goes: a group without a leader must not keep the node's memory.
+            // An entry that is not durable must stay, and later arrivals are not durable either. Unapplied entries are
+            // evicted, so that a leaderless group cannot pin the node's memory.
             guard cache.isExceeded, oldest.index < replica.locations.end else { break }
             cache.dropOldest()
             cache.freed(replica.tail.dropFirst())

@@ -4,12 +4,12 @@ package import Raft
 
 // Turns the results of Raft steps into records, messages and work.
 extension Shard {
-    /// Performs a step of the core and everything it asks for.
+    /// Runs a step of the Raft core and performs the resulting actions.
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void) {
         step(replica, incoming: [], body)
     }
 
-    /// The same for a step that appends entries from a leader.
+    /// Runs a step that may append the `incoming` entries from a leader.
     private func step(_ replica: Replica, incoming: [Entry], _ body: (inout RaftCore, inout RaftReady) -> Void) {
         ready.removeAll()
         body(&replica.raft, &ready)
@@ -119,7 +119,7 @@ extension Shard {
     private func truncate(_ replica: Replica, from index: LogIndex) {
         precondition(index > replica.applied, "an applied entry is never truncated")
         output.records.append(.truncate(group: replica.group, from: index))
-        // On disk, the truncation also drops the entries that a snapshot transfer has brought.
+        // On disk, the truncation also drops the entries received in a snapshot transfer.
         snapshotReceiver.abandon(replica)
         cache.freed(replica.tail.truncate(from: index))
         barriers.add(.unneeded(replica.locations.truncate(from: index)))
@@ -189,15 +189,15 @@ extension Shard {
         }
         output.leaderChanges.append((replica.group, leader, replica.raft.term))
         if replica.group == .topology { metadataProposer.leaderChanged(leader) }
-        // An append that was on its way when its sender died must not bring its leadership back.
+        // An append that was in flight when its sender died must not restore that node as the leader.
         if let leader, leader != node, peers[leader]?.isSuspected ?? false {
             agenda.suspectedAgain.append(replica.group)
         }
     }
 
-    // MARK: The node log's answers
+    // MARK: Node log completions
 
-    /// Records became durable.
+    /// Handles the node log's report that records are durable.
     package func logCompleted(_ completions: [LogCompletion], now: Instant) {
         self.now = now
         for completion in completions {
@@ -229,13 +229,13 @@ extension Shard {
     }
 
     private func note(_ location: EntryLocation) {
-        // An entry that was truncated while it was being written must not take the place of its successor.
+        // An entry that was truncated while being written must not displace the entry that replaced it.
         guard let replica = replicas[location.group] else { return release(location) }
         if replica.reception.claim(location) { return }
         if replica.damaged.arrived(location) { return repair.entryDurable(location, replica) }
         guard replica.term(at: location.index) == location.term else { return release(location) }
         if replica.locations.append(location) { return }
-        // A second copy: the first may stand before a truncation that drops it at the next start.
+        // The entry was written twice. Keep the new copy: the old one may precede a truncation that recovery replays.
         if let old = replica.locations[location.index], replica.move(old, to: location) {
             release(old)
         } else {
@@ -258,14 +258,14 @@ extension Shard {
         }
     }
 
-    // MARK: Messages of other cores
+    // MARK: Incoming Raft messages
 
     func received(raft content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
         let (message, entries) = try Shard.decodeRaft(content, group: group)
         // A message for an unknown group never creates it; but its creation may be committed and not applied yet.
         if replicas[group] == nil { applyTopologySoon() }
         guard let replica = replicas[group] else { return }
-        // Whoever asks may know newer members. What is answered counts only from those that this replica knows.
+        // A request may come from a member of a newer configuration. Replies count only from known members.
         if message.isAnswer && !isMember(node, of: replica) {
             guard case .appendReply(var reply) = message, follows(node, replica) else { return }
             reply.mayVote = false
@@ -277,15 +277,15 @@ extension Shard {
 
     func receive(_ message: RaftMessage, _ entries: [Entry], _ replica: Replica, from node: NodeID) {
         if case .append(let append) = message {
-            // Nothing comes between a snapshot's last record and its effect.
+            // No entry may be written between a snapshot's last record and the end of its installation.
             guard !replica.reception.isInstalling else {
                 replica.reception.hold(message, entries, from: node)
                 return
             }
             if !entries.isEmpty {
-                // The metadata have extra room, so that busy queues cannot keep this node from following them.
+                // The metadata group has extra room, so that busy queues cannot block its replication.
                 let limit = configuration.backlogLimit + (replica.group == .topology ? configuration.catchUpLimit : 0)
-                // Repeated entries take no room, and the leader does not tell their append's commit index again.
+                // Accept duplicates: they need no space, and the leader does not resend this append's commit index.
                 guard barriers.entryBytes <= limit || replica.term(at: append.lastIndex) == append.entriesTerm else {
                     return
                 }
@@ -306,7 +306,7 @@ extension Shard {
         if replica.knownLeader == nil { campaigns.received(message, from: node, replica) }
     }
 
-    /// A Raft message and the entries behind it, which must be those that it announces.
+    /// Decodes a Raft message and the entries that follow it, which must match the append's header.
     package static func decodeRaft(
         _ content: Bytes, group: GroupID
     ) throws(DecodingFailure) -> (RaftMessage, [Entry]) {
@@ -330,7 +330,7 @@ extension Shard {
                 entry.term == append.entriesTerm, entry.isIntact
             else { throw .invalid("appended entry") }
             if entry.header.kind == .configuration { _ = try GroupDescriptor(decoding: entry.headers) }
-            // A small entry must not keep a large payload alive while it is cached: deliveries may be in it, too.
+            // Copy a small entry, so that the cache does not pin a large payload, which may also hold deliveries.
             entries.append(entry.bytes.count * 4 < entry.bytes.heldByteCount ? entry.compacted() : entry)
             start += header.encodedLength
         }
@@ -340,7 +340,7 @@ extension Shard {
 }
 
 extension RaftMessage {
-    /// Whether it is worth something to the receiver only if the sender is who it is taken for.
+    /// Whether the message is a reply, which counts only if it comes from the member's data directory.
     fileprivate var isAnswer: Bool {
         switch self {
         case .preVoteReply, .voteReply, .appendReply: true

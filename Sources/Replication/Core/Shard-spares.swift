@@ -1,18 +1,18 @@
 import Primitives
 import Raft
 
-// Of three members, two are a quorum: the third gets new entries a little later and several at once, which spares it
-// most syncs and wake-ups. Where the quorum is slow it gets them sooner, and takes the slow one's place. Where that
-// happens time after time, as everybody is busy, all get all entries at once, which makes fewer messages.
+// Thrifty replication. Followers that the quorum does not need (spares) receive entries later and in batches, which
+// saves most of their syncs and wake-ups. If the quorum is slow, a spare is sent the entries early and replaces the
+// slow follower. While it stays slow because all nodes are busy, nothing is deferred, which takes fewer messages.
 extension Shard {
-    /// Who gets the next entry at once. All get large ones, of which there are few to save.
+    /// Returns the followers that are sent the next entry immediately. Deferring large entries would save little.
     func recipients(_ replica: Replica) -> RaftCore.Recipients {
         let isLarge = replica.leadership?.pending.byteCount ?? 0 >= configuration.spareBytesLimit / 2
         guard replica.machine?.isUrgent == false, replica.isServing, !isLarge else { return .all }
         return replica.thrift.recipients(at: now)
     }
 
-    /// Notes a new entry, which followers that the quorum does without do not have yet.
+    /// Accounts for an entry that the spares were not sent, and sends their backlog at `spareBytesLimit`.
     func noteSpares(_ replica: Replica, _ entry: Entry) {
         guard inPlace(&replica.raft, { $0.hasSpareBacklog }) else { return }
         if replica.thrift.heldSince == nil { awaitSpares(of: replica) }
@@ -47,11 +47,11 @@ extension Shard {
         agenda.spares.add(replica.group, by: now + configuration.quorumPatience)
     }
 
-    /// Sends what was held back from followers.
+    /// Sends the deferred appends to the spares.
     func serveSpares(_ replica: Replica) {
         replica.thrift.release()
         step(replica) { $0.replicateToSpares(into: &$1) }
-        // The sweep sends it again should it be lost.
+        // The sweep retransmits the appends if they are lost.
         activate(replica)
     }
 }

@@ -6,9 +6,9 @@ package import Topology
 
 /// Hosts the replicas of a node, or its share of them, on one event loop. This is the pure core of replication.
 ///
-/// Inputs are methods; they change state and collect what is to be done. `flush` ends a tick: it turns the commands of
-/// the tick into entries, applies what is committed and returns the work as a value. The shard has no clock, no
-/// randomness but its seed, and does no I/O. It is confined to its loop.
+/// Inputs are methods that change state and collect work. `flush` ends a tick: it applies committed entries, turns the
+/// tick's commands into entries and returns the work as a value. The shard has no clock, does no I/O and derives all
+/// randomness from its seed. It is confined to its event loop.
 ///
 /// The shard itself implements the path of an entry: proposing, replicating and applying. Everything else belongs to
 /// one of its `ShardComponents`.
@@ -34,11 +34,11 @@ package final class Shard {
     var ready = RaftReady()
     var output = ShardOutput()
 
-    // On a worker: what the main shard has decided, and what it is to be asked at the end of the tick.
+    // Workers only: the state received from the main shard, and the requests to send it at the end of the tick.
     var standing = NodeStanding()
     var requests: [WorkerRequest] = []
 
-    // Entries and snapshots, in memory and on the disk.
+    // The entry cache, and the records that are not durable yet.
     var cache: EntryCacheBudget
     var barriers: DurabilityBarriers
     var heldRecords = HeldRecords()
@@ -56,9 +56,7 @@ package final class Shard {
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     var planted = BugSwitch<ShardBug>()
 
-    /// This node.
     package var node: NodeID { identity.node }
-    /// The incarnation of this process.
     package var incarnation: Incarnation { identity.incarnation }
     /// The identity of this node's data directory.
     package var store: StoreID { identity.store }
@@ -171,9 +169,8 @@ package final class Shard {
         return (members.first { isUp($0) }, .zero)
     }
 
-    /// Creates the topology group. Called once, when `Formation` says so: to found the cluster, or on an empty store in
-    /// the place of a founder's.
-    /// - Parameter members: the founders.
+    /// Creates the metadata group with the founders as `members`. Called once, when `Formation` decides to bootstrap
+    /// the cluster, or when an empty data directory replaces a founder's.
     package func found(members: [GroupDescriptor.Member], now: Instant) {
         self.now = now
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
@@ -183,7 +180,7 @@ package final class Shard {
     }
 
     /// Removes a replica because a committed command deleted its group.
-    /// - Parameter index: of the metadata that says so.
+    /// - Parameter index: the index in the metadata log at which the replica is removed.
     func removeReplica(_ group: GroupID, at index: LogIndex) {
         replicas[group]?.machine?.willBeRemoved()
         guard let replica = replicas.removeValue(forKey: group) else { return }
@@ -283,20 +280,20 @@ package final class Shard {
         return output.records
     }
 
-    /// Work is left for another tick although no input may come: call `flush` again soon.
+    /// Whether work is left for another tick. If so, call `flush` again soon, even without new input.
     package var hasPostponedWork: Bool {
         !agenda.queued.isEmpty || workers.hasUnposted
             || agenda.postponedAppends.contains { !(peers[$0.to]?.isBackedUp ?? false) }
     }
 
-    /// The next moment at which `tick` has something to do.
+    /// The earliest time at which a timer is due.
     package var nextDeadline: Instant {
         var next = min(min(agenda.next, heldRecords.until), components.nextDeadline)
         for (_, service) in services { next = min(next, service.nextDeadline) }
         return next
     }
 
-    /// Lets time pass: campaigns, retransmissions, expiries.
+    /// Runs the due timers, such as those for campaigns, retransmissions and expiry.
     package func tick(now: Instant) {
         self.now = now
         campaigns.runTimers()

@@ -1,46 +1,45 @@
 package import Primitives
 
-/// The timing and the bounds of a shard.
+/// The timeouts and limits of a shard.
 package struct ShardConfiguration: Sendable {
     /// The number of shards that host the node's queues; see `ShardLayout`. The other limits apply to each of them.
     package var shards = 1
     /// Bytes of recent entries kept in memory for all groups together.
     package var cacheLimit = 32 << 20
-    /// Bytes of entries that may wait for this node's disk. A follower whose disk is further behind takes no more; the
-    /// leaders send them again.
+    /// Bytes of entries that may wait for this node's disk. Above this, followers drop new entries, and their leaders
+    /// retransmit them.
     package var backlogLimit = 64 << 20
     /// Bytes of entries that were read back from disk or are being read, for all groups together.
     package var readBackLimit = 64 << 20
-    /// Entries of one group on their way at once; more commands wait and form larger entries.
+    /// The most uncommitted entries per group. Further commands wait and form larger entries.
     package var entriesInFlightLimit = 4
-    /// Bytes of one group's entries on their way at which more commands wait; the last entry may exceed it by all of
-    /// its own.
+    /// Commands wait once a group's uncommitted entries reach this size. The last entry may exceed the limit.
     package var bytesInFlightLimit = 4 << 20
     /// Bytes that one tick sends to one peer, or to one gateway; the last message may exceed it.
     package var tickBytesLimit = 8 << 20
     /// The most entries that one tick applies, so that a long replay does not hold the loop.
     package var applyLimit = 2_048
-    /// The step between the successors' campaigns (consensus design: rank k waits k steps).
+    /// Staggers the campaigns after a leader is lost: the successor of rank k waits k steps.
     package var rankStep = Interval.milliseconds(15)
-    /// A campaign without result is repeated after this and up to as much again.
+    /// The base delay before a failed campaign is retried, without jitter. The first three normally use `rankStep`.
     package var campaignRetry = Interval.milliseconds(50)
-    /// Groups of a node that ask for votes at the same time.
+    /// The most concurrent campaigns on a node.
     package var campaignLimit = 512
-    /// Groups whose members a node changes at the same time: each may send a whole log.
+    /// The most concurrent membership changes. Each may transfer a whole log.
     package var reconciliationLimit = 64
-    /// How long a leaderless group waits for a leader to speak up when this node starts.
+    /// How long a restored or new replica waits to hear from a leader before it campaigns.
     package var startDelay = Interval.milliseconds(100)
-    /// An unanswered append is repeated after this.
+    /// The retransmission timeout for an unanswered append.
     package var retransmitAfter = Interval.milliseconds(200)
-    /// A leader whose entries find no majority for this long steps down.
+    /// A leader that is waiting for a quorum steps down after this long without progress.
     package var stallLimit = Interval.seconds(1)
-    /// Followers that the quorum does without get new entries after this, or once they lack so many bytes.
+    /// How long appends are deferred for followers that the quorum does not need.
     package var spareDelay = Interval.milliseconds(10)
-    /// See `spareDelay`.
+    /// Deferred appends are sent early once they reach this size.
     package var spareBytesLimit = 256 << 10
-    /// They get them sooner when an entry finds no quorum for this long.
+    /// Deferred appends are sent early if the quorum makes no progress for this long.
     package var quorumPatience = Interval.milliseconds(2)
-    /// Where entries do so time after time, all followers get all of them at once for up to this long.
+    /// The longest time for which a repeatedly slow quorum suspends thrifty replication.
     static let thriftPauseLimit = Interval.seconds(1)
     /// Interval of the sweep over active groups; followers learn the last commit index from it.
     package var sweepInterval = Interval.milliseconds(20)
@@ -52,28 +51,27 @@ package struct ShardConfiguration: Sendable {
     package var lossDelay = Interval.seconds(3)
     /// How long a node must be silent before other clients can take over what its clients use exclusively.
     package static let takeoverDelay = Interval.seconds(5)
-    /// A leader that hands over goes on leading when its successor has not taken over in this time.
+    /// The timeout of a leadership transfer, after which the old leader continues.
     package var transferLimit = Interval.milliseconds(500)
-    /// A node that is back gets the queues that it should lead after this (`x-queue-leader-locator`, or an operator's
-    /// word), some at a time.
+    /// The delay before leaderships return, in batches, to a preferred leader that is back. The preferred leader is set
+    /// by `x-queue-leader-locator` or by an operator.
     package var leaderReturnDelay = Interval.seconds(10)
-    /// From some of them to the next.
+    /// The interval between batches of transfers to preferred leaders.
     package var leaderReturnInterval = Interval.milliseconds(100)
-    /// Records that nobody waits for are written after this, or with others.
+    /// The longest time for which the records of volatile groups are deferred; see `HeldRecords`.
     package var volatileDelay = Interval.milliseconds(100)
-    /// Bytes that a snapshot should set free; each group waits for up to twice as much.
+    /// Bytes that a snapshot should free. Each replica picks a random threshold between this and twice this.
     package var snapshotThreshold = 4 << 20
     /// Bytes of obsolete entries that the groups of all shards may keep together; see `LogBudget`.
     package var obsoleteLogLimit = 64 << 20
-    /// States up to so many bytes are encoded and decoded on the loop, larger ones elsewhere: this takes less than a
-    /// millisecond, and thousands of small groups need no other thread.
+    /// States up to this size are encoded and decoded on the event loop, which takes less than a millisecond and saves
+    /// thousands of small groups a thread switch. Larger states use another thread.
     package var inlineStateLimit = 64 << 10
     /// Bytes read back from disk at once.
     package var readAhead = 1 << 20
-    /// A node's own topology command fails when it was not applied for this long.
+    /// A metadata command from this node fails if it is not applied within this time.
     package var topologyTimeout = Interval.seconds(10)
 
-    /// The defaults.
     package init() {}
 
     /// Bytes of stored data in flight to one peer that is catching up. The peer may catch up from several leaders at
@@ -83,8 +81,8 @@ package struct ShardConfiguration: Sendable {
     /// One shard's share of `campaignLimit`.
     var shardCampaignLimit: Int { max(campaignLimit / shards, min(campaignLimit, 64)) }
 
-    /// Keeps leaders in place through a fault that is too short for a suspicion. TCP doubles its pauses, so a
-    /// connection can stay silent for twice as long as the network has failed.
+    /// Raises `stallLimit` so that leaders survive a fault too short for the failure detector. TCP backs off
+    /// exponentially, so a connection can stay silent for twice as long as the network was down.
     package mutating func fit(failureTimeout: Interval) { stallLimit = max(stallLimit, failureTimeout * 2) }
 
     /// Divides a bound on the traffic to one peer among the shards, as long as each can still fill a fast network.

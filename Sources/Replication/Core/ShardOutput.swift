@@ -5,9 +5,9 @@ package import Topology
 
 /// Entries to read back from the node log.
 package struct ReadRequest: Sendable {
-    /// Names the request in `EntryLoader.readCompleted`.
+    /// Identifies the request in `EntryLoader.readCompleted`.
     package let id: UInt64
-    /// Where the entries lie; contiguous by index.
+    /// The locations of the entries in the node log.
     package let locations: [EntryLocation]
 
     /// Returns the entries before the first failure, or that failure if there are none.
@@ -25,45 +25,43 @@ package struct ReadRequest: Sendable {
     }
 }
 
-/// What a shard asks for at the end of a tick. Nothing in it has happened yet.
+/// The work that a shard returns at the end of a tick, for its owner to perform.
 package struct ShardOutput: Sendable {
-    /// Records for the node log, in order, and the ticket under which their completion is reported.
+    /// Records to append to the node log, in order.
     package var records: [LogRecord] = []
-    /// Names `records` in their completion; 0 when there are none.
+    /// Identifies `records` in their completion; 0 if there are none.
     package var ticket: UInt64 = 0
     /// Payloads for peers; those of one peer are in order.
     package var payloads: [(to: NodeID, payload: Bytes)] = []
     /// Groups whose leader changed, as far as this node knows.
     package var leaderChanges: [(group: GroupID, leader: NodeID?, term: Term)] = []
-    /// What the local copy of the topology applied.
+    /// The results of the metadata commands that the local replica applied.
     package var topologyApplied: [TopologyApplied] = []
-    /// The same for those who keep a copy of their own.
+    /// The applied metadata entries and snapshots, for those that keep their own copy of the topology.
     package var topologySteps: [TopologyStep] = []
-    /// Counters of this node's topology requests whose time is over.
+    /// The counters of this node's metadata requests that timed out.
     package var topologyExpired: [UInt64] = []
-    /// What `MetadataQueries` was asked: whether it is so, or was not known in time.
+    /// The results of requests to `MetadataQueries`. `isSo` is true if confirmed, and false after a timeout.
     package var metadataAnswers: [(question: UInt64, isSo: Bool)] = []
-    /// Inquiries of other nodes for metadata that have been applied here; each is answered by `MetadataQueries.answer`.
+    /// Peers' requests whose metadata has been applied here. Each is answered with `MetadataQueries.answer`.
     package var metadataInquiries: [MetadataInquiry] = []
-    /// Messages of other nodes' brokers for an event loop of this one.
+    /// Messages from other nodes to a gateway of this node.
     package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
     /// Entries to read back; each is answered by `EntryLoader.readCompleted`.
     package var reads: [ReadRequest] = []
     /// States to encode or decode; each is answered by `SnapshotJobs.finished`.
     package var snapshotWork: [SnapshotWork] = []
-    /// Places in the node log whose entries are not needed any more.
+    /// Space in the node log's segments whose entries are no longer needed.
     package var releases: [SegmentRelease] = []
-    /// Events worth a line in the log.
+    /// Events to log.
     package var events: [ShardEvent] = []
     /// In a worker's report, the worker's number.
     package var shard = 0
     /// In a worker's report, the results of `MachineService.takeWorkerOutput`.
     package var serviceOutputs: [any Sendable] = []
 
-    /// No work.
     package init() {}
 
-    /// Nothing to do.
     package var isEmpty: Bool {
         records.isEmpty && payloads.isEmpty && leaderChanges.isEmpty
             && topologyApplied.isEmpty && topologyExpired.isEmpty && gatewayMessages.isEmpty && reads.isEmpty
@@ -72,21 +70,20 @@ package struct ShardOutput: Sendable {
     }
 }
 
-/// One step from a state of the topology to a newer one.
+/// An update that advances a copy of the topology.
 package enum TopologyStep: Sendable {
     /// A committed entry of the topology group.
     case entry(Entry)
-    /// A snapshot took the place of the state.
+    /// A snapshot replaced the state.
     case replaced(by: Topology)
 }
 
-/// A leadership that ended.
+/// The previous leader of a group.
 package struct LostLeader: Hashable, Sendable {
-    /// Who led.
     package let node: NodeID
-    /// Whether that node is heard: then it stepped down.
+    /// Whether the node is still up, which means that it stepped down.
     package let isUp: Bool
-    /// How long nobody led.
+    /// How long the group had no leader.
     package let gap: Interval
 
     package init(node: NodeID, isUp: Bool, gap: Interval) {
@@ -96,17 +93,17 @@ package struct LostLeader: Hashable, Sendable {
     }
 }
 
-/// Something an operator wants to see.
+/// An event of interest to operators.
 package enum ShardEvent: Equatable, Sendable {
-    /// With the one before it, if this node knew one.
+    /// `after` is the previous leader, if this node knew one.
     case becameLeader(GroupID, Term, after: LostLeader?)
     case steppedDown(GroupID, Term)
     case malformedMessage(from: NodeID, String)
-    /// A peer is on a store in whose place another has come.
+    /// A peer uses a data directory that has been replaced.
     case foreignStore(node: NodeID, store: StoreID)
-    /// A node lost its data directory; the cluster knows it with another from now on.
+    /// A node lost its data directory, and the cluster has registered a replacement.
     case storeReplaced(node: NodeID, by: StoreID)
-    /// A node was started again and lacks what it had acknowledged.
+    /// A node restarted on a rolled-back data directory, and lacks data that it had acknowledged.
     case wentBack(node: NodeID, store: StoreID)
     /// All nodes have confirmed that this node's copied data directory is up to date.
     case copyVerified
@@ -114,32 +111,32 @@ package enum ShardEvent: Equatable, Sendable {
     case historiesDiverged(from: NodeID)
     /// The peer's branch has a majority, so this node has to set its data aside.
     case historyAbandoned(for: NodeID)
-    /// The metadata take no requests of this process: they know a later one of the node.
+    /// The metadata group rejects this process's requests, because it knows a later incarnation of the node.
     case outrun(by: Incarnation)
-    /// Groups that lost their majority wait until these nodes are heard, or named as lost.
+    /// Groups that lost their majority wait until these nodes report or are declared lost.
     case awaitsSurvivors([NodeID])
-    /// Another configuration of the group's members is in force, from the entry at this index on.
+    /// The group's membership changed with the entry at this index.
     case membersChanged(GroupID, LogIndex)
-    /// All nodes know the features up to this level, and they are there.
+    /// The features up to this level are now enabled, because all nodes support them.
     case featureLevelRaised(FeatureLevel)
-    /// This node lost its data directory and has everything again.
+    /// This node has recovered all its replicas after losing its data directory.
     case rejoined(queues: Int, after: Interval)
     case replicaCreated(GroupID)
     case replicaRemoved(GroupID)
     case readFailed(GroupID, String)
     case violation(GroupID, RaftViolation)
-    /// An entry's bytes on this disk are not the entry's; other members are asked.
+    /// An entry is corrupt on this node's disk, and is requested from other members.
     case entryDamaged(GroupID, LogIndex, at: EntryLocation?)
-    /// A record that is no entry is damaged on this disk; it is written again.
+    /// A record other than an entry is corrupt on this node's disk, and is rewritten.
     case recordDamaged(DamagedRecord)
     case entryRepaired(GroupID, LogIndex)
     /// See `MachineHost.report`.
     case machineReport(GroupID, String, isFault: Bool)
     case snapshotTaken(GroupID, LogIndex)
     case snapshotInstalled(GroupID, LogIndex, from: NodeID)
-    /// A snapshot that a leader sent is not one.
+    /// A snapshot from a leader could not be decoded.
     case snapshotRefused(GroupID, from: NodeID, String)
-    /// The state is larger than a snapshot may be: the group's log cannot be compacted, and no follower be sent it.
+    /// The state exceeds the snapshot size limit, so the group can neither compact its log nor send a snapshot.
     case snapshotTooLarge(GroupID)
     /// The snapshot on this node's disk cannot be read.
     case snapshotUnreadable(GroupID, String)

@@ -1,17 +1,17 @@
 package import Primitives
 package import Raft
 
-/// Which followers of a group get entries at once, and what is held back from the others. It outlives a leadership, as
-/// a follower that was slow still is.
+/// A group's state for thrifty replication: which followers are sent entries immediately, and how much is deferred for
+/// the others. It outlives a leadership, because a slow follower is likely to stay slow.
 package struct Thrift {
-    /// Since when a follower that the quorum does without lacks entries, and how many bytes.
+    /// When the oldest deferred entry was appended; nil if none is deferred.
     package private(set) var heldSince: Instant?
     package private(set) var heldBytes = 0
-    /// Which followers the quorum does with; another one's turn comes where it was slow.
+    /// Selects the followers that form the quorum. It advances whenever the quorum is slow.
     private var turn: UInt64 = 0
-    /// Until then all followers get entries at once.
+    /// No entries are deferred before this time.
     private var pausedUntil = Instant.zero
-    /// How long that was the last time; grows with each time that the quorum was slow.
+    /// The length of the last pause. It doubles with each consecutive slow quorum.
     private var pause = Interval.zero
 
     package init() {}
@@ -23,7 +23,7 @@ package struct Thrift {
         if heldSince == nil { heldSince = now }
     }
 
-    /// All followers were sent everything.
+    /// Records that all deferred entries have been sent.
     package mutating func release() { (heldSince, heldBytes) = (nil, 0) }
 
     package mutating func quorumWasQuick() { pause = .zero }

@@ -1,4 +1,4 @@
-/// Looks at a large value where it is. Before a call into another module the compiler copies a property of a class,
-/// and retains all that it refers to: a thousand instructions for a queue's machine.
+/// Accesses a large value without copying it. Before a call into another module, the compiler otherwise copies a class
+/// property and retains all its references, which costs a thousand instructions for a queue's state machine.
 @inlinable @inline(never)
 package func inPlace<Value, Result>(_ value: inout Value, _ look: (inout Value) -> Result) -> Result { look(&value) }

@@ -3,7 +3,7 @@ import Primitives
 /// The groups whose elections are under way. Their number is limited: if thousands of groups asked for votes at once,
 /// the answers would arrive after the next attempts had begun, and nobody would be elected.
 struct CampaignWindow {
-    /// When each election is given up.
+    /// The deadline of each election.
     private var open: [GroupID: Instant] = [:]
     private var ends = DeadlineQueue<GroupID>()
 

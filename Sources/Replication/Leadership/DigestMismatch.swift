@@ -1,24 +1,23 @@
 package import Primitives
 
-/// For how long a peer's digest of what it leads has differed from what this node believes it to lead.
+/// Tracks how long a peer's leadership digest has differed from the one that this node expects.
 ///
-/// A leadership that ended unheard leaves the same difference for as long as it is not found. Where queues come and go
-/// the digests differ all the time, and each time in another way: nothing is wrong then, and to compare thousands of
-/// groups again and again would take more time than the queues do.
+/// A leadership that ended unnoticed causes a constant difference. Queue churn causes a harmless difference that keeps
+/// changing, and repeatedly comparing thousands of groups would then cost more than the churn itself.
 package struct DigestMismatch: Sendable {
-    /// Changing differences count as one that stands after so many times the patience.
+    /// The timeout is multiplied by this factor for a difference that keeps changing.
     private static let changingFactor: UInt64 = 20
 
     private var difference: UInt64 = 0
-    /// Since when the present difference has stood.
+    /// When the difference took its current value.
     private var since = Instant.zero
-    /// Since when there has been any.
+    /// When the digests began to differ.
     private var began = Instant.zero
 
     package init() {}
 
-    /// Takes the newest difference, 0 for none. Says whether the groups should be compared one by one; the time begins
-    /// anew then.
+    /// Records the latest difference, 0 for none. Returns whether the groups should be compared one by one, and
+    /// restarts the timeout (`patience`) if so.
     package mutating func lasts(_ newest: UInt64, patience: Interval, now: Instant) -> Bool {
         if difference == 0 { began = now }
         if difference != newest { since = now }

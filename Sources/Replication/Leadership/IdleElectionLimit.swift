@@ -13,7 +13,7 @@ struct IdleElectionLimit {
 
     init(maximum: Int) {
         self.maximum = maximum
-        // The metadata group may occupy one place.
+        // The metadata group may occupy one slot of the campaign window.
         minimum = min(max(maximum / 4, 2), maximum)
         value = minimum
     }

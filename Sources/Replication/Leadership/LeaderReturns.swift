@@ -1,10 +1,10 @@
 package import Primitives
 
-/// Leaderships on their way back to the nodes that should have them, some at a time.
+/// Schedules leadership transfers to preferred leaders, in batches.
 package struct LeaderReturns {
     private static let atOnce = 16
 
-    /// Nodes that are back, by when they have settled.
+    /// Nodes that have returned, ordered by when their transfers may start.
     private var nodes = DeadlineQueue<NodeID>()
     private var retries: [NodeID: Instant] = [:]
     private var groups = Ring<GroupID>()
@@ -16,7 +16,7 @@ package struct LeaderReturns {
 
     package mutating func expect(_ node: NodeID, at time: Instant) { nodes.insert(node, at: time) }
 
-    /// Looks at a node again that could not take over yet. One retry serves all groups.
+    /// Schedules another check of a node that could not take over yet. One retry serves all groups.
     mutating func retry(_ node: NodeID, at time: Instant) {
         guard retries[node] == nil else { return }
         retries[node] = time

@@ -6,28 +6,28 @@ import Raft
 /// A reference, so that followers do not pay for its size, and so that a part of it can be changed in place while
 /// another is read.
 final class Leadership {
-    /// When it was elected.
+    /// When the replica was elected.
     let since: Instant
     /// Index of the term's no-op; the machine is up to date once it is applied.
     var noop = LogIndex.zero
-    /// Nothing of its term is committed yet.
+    /// Whether no entry of this term is committed yet.
     var awaitsCommit = true
-    /// When a follower last acknowledged something or nothing was outstanding.
+    /// When a voter last replied, the commit index advanced, or an idle leader began to wait for a quorum.
     var lastProgress: Instant
     /// While the leadership is being transferred: when the transfer is aborted.
     var transferEndsAt: Instant?
 
     /// The node is being drained, and no follower could take over yet.
     var awaitsSuccessor = false
-    /// Commands of this tick, and of earlier ones while too many entries were on their way.
+    /// Commands to propose: those of this tick, and earlier ones that the in-flight limits held back.
     var pending = PendingCommands()
-    /// The entry whose way to its commit is timed, and when it was proposed.
+    /// The entry whose commit latency is being measured, and when it was proposed.
     var timed: (index: LogIndex, since: Instant)?
-    /// How long the last one took.
+    /// The last measured commit latency.
     var commitTime = Interval.zero
     /// Entries with traced messages that some member has not stored yet.
     var traced: [TracedEntry] = []
-    /// Appends whose entries are being read from disk, per follower, in order.
+    /// Appends that wait for a disk read, the peer link or the next tick, in order for each follower.
     var waitingAppends = NodeMap<Ring<AppendOrder>>()
     /// The snapshot that followers are being sent.
     var transmission = SnapshotTransmission()

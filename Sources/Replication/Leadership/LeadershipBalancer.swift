@@ -22,7 +22,7 @@ package final class LeadershipBalancer {
     /// The most entries that a preferred leader may lack. It receives them during the transfer.
     private static let lagLimit: UInt64 = 64
     private static let reviewInterval = Interval.milliseconds(500)
-    /// A node is not ready when a partial partition has kept a queue's leader from it for this long.
+    /// A node is not ready once a partial partition has cut it off from a queue's leader for this long.
     private static let partitionTimeout = Interval.seconds(5)
 
     private unowned let shard: any LeadershipBalancerHost
@@ -306,7 +306,7 @@ package final class LeadershipBalancer {
         returns.add(shard.allReplicas.filter { betterConnectedVoter(of: $0) != nil }.map(\.group), now: shard.now)
     }
 
-    /// Returns a voter that has lastingly reached more nodes than this leader, and could take over.
+    /// Returns a voter that could take over and has reached more nodes than this leader for the settling time.
     private func betterConnectedVoter(of replica: Replica) -> NodeID? {
         guard replica.isServing, connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else {
             return nil

@@ -1,16 +1,16 @@
 package import LogStore
 package import Primitives
 
-/// Where the entries of one group's log lie in the node log: all behind the base, and those at or below it that the
-/// queue still needs.
+/// The locations of one group's entries in the node log: all durable entries after `base`, and the live entries at or
+/// below it, which the state machine still needs.
 package struct EntryLocations {
-    /// What the newest snapshot covers.
+    /// The last index that the newest snapshot covers.
     package private(set) var base: LogIndex
     /// At or below `base`, ascending, with gaps.
     private var retained: [EntryLocation]
     /// From `base` + 1 on, contiguous up to the last durable entry.
     private var places: [EntryLocation]
-    /// Bytes of all entries here.
+    /// The total size of the entries, including the retained ones.
     package private(set) var byteCount: Int
 
     package init(base: LogIndex = .zero, retained: [EntryLocation] = [], entries: [EntryLocation] = []) {
@@ -20,11 +20,10 @@ package struct EntryLocations {
         byteCount = retained.byteCount + entries.byteCount
     }
 
-    /// One past the last index that has a place.
+    /// One past the last durable index.
     package var end: LogIndex { base + UInt64(places.count + 1) }
-    /// The number of entries here.
     var count: Int { retained.count + places.count }
-    /// Entries at or below the base.
+    /// The number of entries at or below `base`.
     package var retainedCount: Int { retained.count }
 
     package subscript(index: LogIndex) -> EntryLocation? {
@@ -33,7 +32,7 @@ package struct EntryLocations {
         return place < retained.count && retained[place].index == index ? retained[place] : nil
     }
 
-    /// The first entry from `index` on.
+    /// Returns the location of the first entry at or after `index`.
     package func first(from index: LogIndex) -> EntryLocation? {
         if index <= base {
             let place = retained.position(from: index)
@@ -42,7 +41,7 @@ package struct EntryLocations {
         return self[max(index, base.next)]
     }
 
-    /// Whether the entry is here and nowhere else.
+    /// Whether `location` is the current location of its entry.
     package func holds(_ location: EntryLocation) -> Bool { self[location.index] == location }
 
     package func forEach(_ visit: (EntryLocation) -> Void) {
@@ -50,7 +49,7 @@ package struct EntryLocations {
         for location in places { visit(location) }
     }
 
-    /// Bytes of the entries in these ranges, ascending and disjoint, with `overhead` more for each entry.
+    /// Returns the size of the entries in `ranges` (ascending and disjoint), plus `overhead` per entry.
     package func byteCount(in ranges: [ClosedRange<LogIndex>], overhead: Int = 0) -> Int {
         var sum = 0
         for range in ranges {
@@ -59,7 +58,7 @@ package struct EntryLocations {
                 sum += Int(retained[place].length) + overhead
                 place += 1
             }
-            // What is behind the base may not be here yet, although the range goes on.
+            // The range may extend past the last durable entry.
             let first = max(range.lowerBound, base.next)
             let last = min(range.upperBound, end - 1)
             guard first <= last else { continue }
@@ -73,8 +72,8 @@ package struct EntryLocations {
 // MARK: - Changes
 
 extension EntryLocations {
-    /// Notes a durable entry. Entries become durable in order.
-    /// - Returns: false for one that does not fit: it was truncated meanwhile.
+    /// Records the location of a durable entry. Entries become durable in order.
+    /// - Returns: false if the entry's index is not `end`, which can happen after a truncation.
     package mutating func append(_ location: EntryLocation) -> Bool {
         guard location.index == end else { return false }
         places.append(location)
@@ -82,7 +81,7 @@ extension EntryLocations {
         return true
     }
 
-    /// Forgets the entries from `index` on; returns them.
+    /// Removes and returns the locations from `index` on.
     package mutating func truncate(from index: LogIndex) -> [EntryLocation] {
         guard index < end, index > base else { return [] }
         let kept = Int(index - base) - 1
@@ -92,8 +91,8 @@ extension EntryLocations {
         return dropped
     }
 
-    /// A snapshot at `index`, which has a place, is durable: forgets the entries up to it that are not in `live`;
-    /// returns them.
+    /// Advances `base` to a durable snapshot at `index`, whose entry must be durable too. Removes and returns the
+    /// locations up to `index` that are not in `live`.
     package mutating func compact(through index: LogIndex, live: [ClosedRange<LogIndex>]) -> [EntryLocation] {
         precondition(index > base && index < end, "a snapshot of what is not durable")
         let count = Int(index - base)
@@ -120,8 +119,8 @@ extension EntryLocations {
         return dropped
     }
 
-    /// A snapshot of another node took the log's place: `live` is what it keeps, the entries behind `index` stay if
-    /// they are its continuation. Returns what is forgotten.
+    /// Replaces the log with a snapshot from another node and its `live` entries. The entries after `index` are kept if
+    /// `keepsSuffix` is set. Returns the dropped locations.
     package mutating func install(
         through index: LogIndex, live: [EntryLocation], keepsSuffix: Bool
     ) -> [EntryLocation] {
@@ -136,8 +135,8 @@ extension EntryLocations {
         return dropped
     }
 
-    /// A copy of the entry became durable.
-    /// - Returns: false when the entry is not where the copy was made from.
+    /// Points an entry at its durable copy.
+    /// - Returns: false if the entry is no longer at `location`, or `copy` is a different entry.
     package mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         guard holds(location), copy.index == location.index, copy.term == location.term else { return false }
         if location.index > base {
@@ -148,7 +147,7 @@ extension EntryLocations {
         return true
     }
 
-    /// An entry at or below the base that the machine needs and that was missing.
+    /// Adds a live entry at or below `base` that was missing.
     package mutating func retain(_ location: EntryLocation) {
         precondition(location.index <= base)
         retained.insert(location, at: retained.position(from: location.index))
@@ -167,7 +166,7 @@ extension EntryLocations {
 }
 
 extension [EntryLocation] {
-    /// Of locations ascending by index: the place of this very one.
+    /// Returns the position of exactly this location. The locations are sorted by index.
     func place(of location: EntryLocation) -> Int? {
         let place = position(from: location.index)
         return place < count && self[place] == location ? place : nil

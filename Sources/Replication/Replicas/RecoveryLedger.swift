@@ -1,31 +1,30 @@
 package import LogStore
 package import Primitives
 
-/// What recovery read of one group, and how the replica got on with it: 64 bytes.
+/// Statistics on what recovery read for one group and on its replay, in 64 bytes.
 package struct GroupRecovery: Hashable, Sendable {
-    /// Whose log it is.
     package let group: GroupID
-    /// The last entry that the snapshot found covers; zero without one.
+    /// The last index that the recovered snapshot covers; zero without a snapshot.
     package let snapshotIndex: LogIndex
-    /// The last entry found, or the snapshot's: what must be applied.
+    /// The index that the replay must reach: that of the last recovered entry, or else of the snapshot.
     package let lastIndex: LogIndex
     /// Bytes of the entries found.
     package let entryBytes: UInt64
-    /// Entries found, those below the snapshot that it refers to included.
+    /// The number of entries found, including the snapshot's live entries.
     package let entries: UInt32
-    /// Bytes of the snapshot, as they stand on the disk.
+    /// The size of the snapshot on disk.
     package let snapshotBytes: UInt32
     /// Entries that the snapshot refers to and that were not found.
     package let missing: UInt32
     /// Entries whose bytes are damaged.
     package let damaged: UInt32
-    /// Entries that came from other members since.
+    /// Entries repaired from other members since startup.
     package fileprivate(set) var repaired: UInt32 = 0
-    /// Entries applied until all that was found was applied.
+    /// Entries applied during the replay.
     package fileprivate(set) var replayed: UInt32 = 0
-    /// Milliseconds; the highest number while it is not applied.
+    /// `UInt32.max` until the replay has finished.
     private var caughtUpMilliseconds = UInt32.max
-    /// Zero for none.
+    /// The raw value of `leader`; zero for nil.
     private var leaderNumber: UInt16 = 0
 
     package init(_ found: RecoveredGroup) {
@@ -39,11 +38,11 @@ package struct GroupRecovery: Hashable, Sendable {
         damaged = UInt32(clamping: found.damaged.count)
     }
 
-    /// Whether everything that was found is applied.
+    /// Whether the replay has finished.
     package var isCaughtUp: Bool { caughtUpMilliseconds < .max }
-    /// How long after the store was open that was; nil before.
+    /// The time from when the data directory was open to the end of the replay; nil until then.
     package var caughtUpAfter: Interval? { isCaughtUp ? .milliseconds(UInt64(caughtUpMilliseconds)) : nil }
-    /// Who led then and so said what is committed; nil when nothing had to be applied.
+    /// The leader at the end of the replay, which supplied the commit index; nil if there was nothing to replay.
     package var leader: NodeID? { leaderNumber == 0 ? nil : NodeID(leaderNumber) }
 
     fileprivate mutating func catchUp(after time: Interval, leader: NodeID?) {
@@ -52,7 +51,7 @@ package struct GroupRecovery: Hashable, Sendable {
     }
 }
 
-/// What this start read for each group, and when the group had caught up.
+/// The recovery statistics of the groups found at startup.
 package struct RecoveryLedger: Sendable {
     /// Ascending by group.
     package private(set) var groups: [GroupRecovery]
@@ -66,7 +65,7 @@ package struct RecoveryLedger: Sendable {
         self.start = start
     }
 
-    /// What is known of a group; nil for one that this start did not find.
+    /// Nil for a group that was not found at startup.
     package subscript(group: GroupID) -> GroupRecovery? { place(of: group).map { groups[$0] } }
 
     package mutating func repaired(_ group: GroupID) {

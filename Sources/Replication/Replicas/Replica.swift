@@ -2,29 +2,29 @@ import LogStore
 import Primitives
 import Raft
 
-/// What this node holds of one group: the consensus core, the recent entries, where the others lie, and the state
-/// machine. It is touched by its shard only.
+/// This node's replica of one group: the Raft core, the cached entries, the entries' locations on disk, and the state
+/// machine. Only its shard accesses it.
 final class Replica {
     let group: GroupID
     /// The members at the group's creation.
     let founding: GroupDescriptor
-    /// What configuration entries say, by index, as far as the core keeps them.
+    /// The contents of the configuration entries by index. `adoptConfiguration` prunes old ones.
     var descriptors: [LogIndex: GroupDescriptor]
     /// See `ReplicaNote.losses`.
     let losses: [GroupDescriptor.Member]
     /// See `GroupDescriptor.isVolatile`.
     var isVolatile: Bool { founding.isVolatile }
-    /// The members now.
+    /// The current members.
     private(set) var descriptor: GroupDescriptor
-    /// The entry that `descriptor` came with.
+    /// The index of the configuration entry that `descriptor` comes from.
     private(set) var configurationIndex = LogIndex.zero
     /// The other members, in order.
     private(set) var peers: [NodeID]
-    /// As which member of the group this replica speaks, if it is one.
+    /// The member that this replica acts as. The current configuration may not include it.
     let identity: GroupDescriptor.Member
     private var node: NodeID { identity.node }
     var raft: RaftCore
-    /// Nil while the disk's snapshot was unreadable: nothing can be applied until a leader's has come.
+    /// Nil if the snapshot on disk was unreadable. Nothing can be applied until a leader sends a snapshot.
     var machine: (any HostedMachine)?
     /// The state type of the group's kind.
     let stateType: any GroupState.Type
@@ -35,19 +35,19 @@ final class Replica {
     var applied = LogIndex.zero
     /// See `ReplicaHandle.pauseApplying`.
     var isApplyPaused = false
-    /// The time that the entries have come to: a leader's never run backwards.
+    /// The group's clock, which follows the entries' timestamps so that a leader's never go backwards.
     var groupTime = SteadyTime()
-    /// What recovery found is not all applied yet.
+    /// Whether the replica is still replaying the entries found at startup.
     var isCatchingUp: Bool {
         get { raft.eligibility.isReplaying }
         set { raft.eligibility.isReplaying = newValue }
     }
     /// Committed entries of the replay are still to be applied, so the replica could not serve yet.
     var hasReplayBacklog: Bool { isCatchingUp && applied < raft.commit }
-    /// What was read from disk for a purpose, and what is being read.
+    /// The entries read back from disk and the read in progress, for each purpose.
     var windows: [ReadPurpose: ReadWindow] = [:]
 
-    /// There from the step in which the core wins until the one in which it steps down.
+    /// Non-nil exactly while the Raft core is the leader.
     var leadership: Leadership?
     var followers = FollowerNotes()
     var thrift = Thrift()
@@ -59,12 +59,10 @@ final class Replica {
     var reception = SnapshotReception()
     var doubtWatch = DoubtWatch()
     var damaged = DamagedEntries()
-    /// The note on the disk is not what it should be.
+    /// The `ReplicaNote` on disk is out of date and must be rewritten.
     var isNoteStale = false
 
-    /// - Parameters:
-    ///   - configurations: as noted; those that count.
-    ///   - losses: as noted.
+    /// `configurations` and `losses` are as in `ReplicaNote`. The configurations must be valid for the restored log.
     init(
         group: GroupID, founding: GroupDescriptor, stateType: any GroupState.Type,
         configurations: [ReplicaNote.Configuration],
@@ -98,19 +96,18 @@ final class Replica {
         adoptConfiguration()
     }
 
-    /// Goes on by the configuration of the core.
+    /// Updates the members from the Raft core's current configuration.
     func adoptConfiguration() {
         configurationIndex = raft.configurationIndex
         descriptor = descriptor(at: configurationIndex)
         peers = descriptor.members.map(\.node).filter { $0 != node }
-        // Should the newest snapshot be damaged, a start falls back on the one before: what was in force there is
-        // noted, too.
+        // Keep one older configuration, because recovery falls back to the previous snapshot if the newest is damaged.
         let first = raft.configurations[0].index
         let oldest = descriptors.keys.filter { $0 < first }.max() ?? first
         descriptors = descriptors.filter { $0.key >= oldest }
     }
 
-    /// What the configuration entry at `index` says, but for members that are lost for good.
+    /// Returns the members of the configuration entry at `index`, with `losses` applied.
     func descriptor(at index: LogIndex) -> GroupDescriptor { (descriptors[index] ?? founding).after(losses) }
 
     /// The configurations in the log, ascending. The first applies at its base, and the last now.
@@ -118,27 +115,27 @@ final class Replica {
         raft.configurations.map { GroupConfiguration(index: $0.index, descriptor: descriptor(at: $0.index)) }
     }
 
-    /// The core's view of a descriptor.
+    /// Converts a descriptor to a Raft configuration, with `losses` applied.
     func configuration(of descriptor: GroupDescriptor) -> RaftConfiguration {
         descriptor.after(losses).configuration(for: identity)
     }
 
-    /// Whether this replica is a voter of the configuration in force.
+    /// Whether this replica is a voter in the current configuration.
     var isVoter: Bool { descriptor.member(node) == identity }
-    /// Whether the configuration in force names this replica at all.
+    /// Whether the current configuration includes this replica in any role.
     var isNamed: Bool { descriptor.member(node)?.isSame(as: identity) ?? false }
-    /// Nobody else votes.
+    /// Whether this replica is the only voter.
     var isAlone: Bool { isVoter && raft.configuration.voters.count == 1 }
 
     var isLeader: Bool { raft.role == .leader }
-    /// A leader that has applied the no-op of its term knows everything that was ever confirmed.
+    /// Whether this replica leads and has applied its term's no-op, and thus all entries committed in earlier terms.
     var isServing: Bool {
         guard isLeader, let noop = leadership?.noop else { return false }
         return noop > .zero && applied >= noop
     }
     var isReconciling: Bool { leadership?.reconciliation.isRunning ?? false }
     var doubt: LogDoubt { doubtWatch.doubt }
-    /// Commands wait to become entries.
+    /// Whether commands are waiting to be proposed.
     var hasPending: Bool { !(leadership?.pending.isEmpty ?? true) }
     var knownLeader: NodeID? { election.leader }
     var hasClients: Bool { machine?.hasClients ?? false }
@@ -146,16 +143,16 @@ final class Replica {
 
     /// The durable entries that are not applied yet, as a list of at most one range.
     var unappliedRange: [ClosedRange<LogIndex>] { applied < locations.end ? [applied.next...locations.end] : [] }
-    /// The state needs no entry's body any more.
+    /// Whether the state machine needs no entry's body any more.
     var refersToNothing: Bool { machine?.refersToNothing ?? false }
-    /// Leader: the last index that every follower is known to have. Otherwise the log's last: nobody waits for it.
+    /// On a leader, the lowest match index of the followers. On any other replica, the last index of its log.
     var heldByFollowers: LogIndex {
         guard isLeader else { return raft.lastIndex }
         return peers.reduce(raft.lastIndex) { min($0, match(of: $1)) }
     }
-    /// Leader only: the last index known to be durable at a follower.
     /// Nil for an index that the log does not have.
     func term(at index: LogIndex) -> Term? { inPlace(&raft) { $0.term(at: index) } }
+    /// Leader only: the last index known to be durable at a follower.
     func match(of node: NodeID) -> LogIndex { raft.progress(of: node)?.match ?? .zero }
 
     func entry(at index: LogIndex, for purpose: ReadPurpose) -> Entry? {
@@ -163,18 +160,18 @@ final class Replica {
     }
 }
 
-/// Who leads a group, and what a replica does while nobody does.
+/// A replica's view of its group's leader, and its campaign state.
 struct Election {
-    /// When the group last did something; groups with recent traffic are elected first.
+    /// When the group was last active. Groups with recent traffic hold their elections first.
     var lastActivity: Instant
-    /// The leader as the shard last announced it, and the term of that.
+    /// The leader that the shard last announced, and its term.
     var leader: NodeID?
     var term = Term.zero
-    /// It had a leader and knows none now.
+    /// The replica has lost its leader, or has not found one since startup.
     var isLeaderless = false
-    /// Who led last, and until when; nil while somebody leads.
+    /// The previous leader and when it was lost; nil while a leader is known.
     var lastLeader: (node: NodeID, until: Instant)?
-    /// The group waits for this moment to campaign; nil while it has a leader.
+    /// When the next campaign is due; nil if none is scheduled.
     var campaignAt: Instant?
     /// When this replica last began to ask for votes.
     var campaignedAt = Instant.zero
@@ -186,14 +183,14 @@ struct Election {
     var roundBegan: Instant?
 }
 
-/// Which of the shard's lists have a group, so that none has it twice. They keep it when its leadership ends.
+/// Which of the shard's work lists contain a group, to prevent duplicates. Stepping down does not remove it from them.
 struct Listings {
     var isQueued = false
     var isActive = false
     var isSpared = false
-    /// Its members are to be changed, once fewer groups are at it.
+    /// A membership change is waiting because `ShardConfiguration.reconciliationLimit` is reached.
     var awaitsReconciliation = false
-    /// When its machine has to be told of the time.
+    /// When the state machine's next timeout is due.
     var timeoutAt = Instant.distantFuture
 }
 
@@ -204,9 +201,9 @@ enum ReadPurpose: Hashable {
     case follower(NodeID)
     /// Live entries of a snapshot, above an index.
     case snapshot(to: NodeID, after: LogIndex)
-    /// Entries that another member's disk lost.
+    /// Entries that another member needs to repair its log.
     case repair(of: NodeID)
-    /// Whether what is counted on is there.
+    /// Scrubbing, which checks that stored entries are still readable.
     case verification
     /// Entries that the machine has asked for with `ReplicaHandle.read`.
     case machine
@@ -216,14 +213,14 @@ enum ReadPurpose: Hashable {
 struct ReadWindow {
     /// Ascending by index, with gaps.
     private var entries: [Entry] = []
-    /// The read that is under way; the answer to any other is out of date.
+    /// The ID of the read in progress. The result of any other read is stale.
     var reading: UInt64?
-    /// After a read that failed: none before this.
+    /// The earliest time at which a failed read may be retried.
     var retryAt = Instant.zero
 
     subscript(index: LogIndex) -> Entry? {
         guard let first = entries.first?.index, index >= first else { return nil }
-        // Mostly there are no gaps.
+        // Fast path: there are usually no gaps.
         let distance = Int(clamping: index - first)
         if distance < entries.count && entries[distance].index == index { return entries[distance] }
         let low = entries.partitioningIndex { $0.index >= index }

@@ -41,7 +41,6 @@ package final class ReplicaLifecycle {
     private var undescribed: [GroupID: RecoveredGroup] = [:]
     /// Recovered groups of a kind that is not registered. A node with such groups must not start. Their logs are kept.
     package private(set) var unknownGroups: [UnknownGroupKind] = []
-    /// What this start has read for each group.
     package private(set) var recovery: RecoveryLedger
 
     init(_ shard: any ReplicaLifecycleHost, _ recovered: RecoveredStore) {
@@ -102,7 +101,7 @@ package final class ReplicaLifecycle {
         }
         let note = Self.note(recovered)
         let noted = note?.doubt ?? .none
-        // Lost acknowledgements are made good once the log is committed as far as it ever reached.
+        // Lost acknowledged entries are recovered once the commit index reaches the log's former end.
         var doubt = LogDoubt(
             transferredThrough: noted.transferredThrough,
             lostThrough: max(noted.lostThrough, recovered?.lostThrough ?? .zero))
@@ -113,7 +112,7 @@ package final class ReplicaLifecycle {
         // A crash came between a snapshot and the note that resolves the doubt. What the snapshot covers is committed,
         // but an incomplete log after it needs a commit first.
         if doubt.through <= restored.snapshotIndex && restored.mayVote { doubt = .none }
-        // An interrupted transfer can leave falling terms, which then indicate no other damage.
+        // An interrupted transfer can leave decreasing terms, which then indicate no other damage.
         let isInOrder = restored.mayVote || (doubt != .none && recovered?.mayVoteOnceWhole ?? false)
         restored.mayVote = isInOrder && doubt.lostThrough == .zero
         restored.isJoined = doubt == .none
@@ -145,7 +144,7 @@ package final class ReplicaLifecycle {
         return replica
     }
 
-    /// Brings the disk in line with a replica that was just made.
+    /// Writes the records that make the disk agree with a newly restored or created replica.
     private func writeRestored(_ replica: Replica) {
         if replica.isNoteStale { shard.writeNote(replica) }
         guard replica.doubt.transferredThrough > .zero else { return }
@@ -186,7 +185,7 @@ package final class ReplicaLifecycle {
         // volatile group cannot have had a log.
         let isNew = mayVote || founding.isVolatile
         let restored = known.map { RestoredLog($0) } ?? RestoredLog(mayVote: isNew, mayLead: isNew)
-        // The metadata may name a group only now whose members have been lost since.
+        // Some founding members may have been lost before the local metadata learned of this group.
         let lost = Set(founding.members.filter { shard.lossRecovery.isLost($0.store, of: $0.node) }.map(\.node))
         let losses = known?.configuration == nil ? founding.losses(of: lost) ?? [] : []
         let replica = makeReplica(group, founding, stateType, restored, known, losses: losses)
@@ -215,7 +214,7 @@ package final class ReplicaLifecycle {
         guard let copy = record.copy(on: shard.node), shard.replicas[record.group] == nil,
             // Only current metadata can tell which replica a log without a creation record belonged to.
             undescribed[record.group] == nil || shard.isMetadataCurrent,
-            // A start replays old metadata, which names replicas that were deleted since.
+            // Startup replays old metadata, which lists replicas that have since been deleted.
             copy.since > 0 || !removedGroups.contains(record.group),
             // During a start, the replicas on disk are restored first.
             !shard.founders.isEmpty, let founding = founding(of: record)
@@ -249,8 +248,8 @@ package final class ReplicaLifecycle {
 
     // MARK: Deleting
 
-    /// Deletes the local replica of a queue whose group goes on without it. A replica that is newer than `record`
-    /// stays, because a start replays old metadata.
+    /// Deletes the local replica of a queue if it was removed from the group. A replica that is newer than `record`
+    /// stays, because startup replays old metadata.
     func leave(_ record: QueueRecord, at index: LogIndex) {
         guard let replica = shard.replicas[record.group], replica.identity.since <= record.membershipRevision,
             !record.isTransient, record.copy(on: shard.node)?.since != replica.identity.since

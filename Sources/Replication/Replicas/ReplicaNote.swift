@@ -1,26 +1,26 @@
 package import Primitives
 
-/// What a replica notes about its own log beside the log: the payload of the group's configuration record.
+/// Metadata that a replica stores about its log: the payload of the group's configuration record.
 ///
-/// While a leader's snapshot is on its way, its live entries stand in the node log among those of the replica's own
-/// log. After a crash in between nobody can tell whether entries of the two join: the replica does not lead until it
-/// knows the whole stretch to be committed (`RestoredLog.isJoined`). When a part of the log is lost, what it had
-/// acknowledged there must be committed here first: until then it does not vote, either.
+/// During a snapshot transfer, the node log interleaves the snapshot's live entries with the replica's own. After a
+/// crash, recovery cannot tell whether they form one log. The replica therefore does not lead until it knows that the
+/// whole range is committed (`RestoredLog.isJoined`). If part of the log is lost, the replica also does not vote until
+/// the range that it had acknowledged is committed locally.
 ///
-/// A start reads no entries, so the members that entries brought stand here, too. The note precedes such an entry on
-/// the disk, and one without it follows the truncation that drops it; so of what is at or below a snapshot's index
-/// everything counts, and above it what the log has by index and term.
+/// Startup does not read entries, so the note repeats the configuration entries. A note is written before each such
+/// entry, and again after a truncation that drops one. All configurations at or below the snapshot index are therefore
+/// valid. A later one is valid if the log has an entry with its index and term.
 ///
-/// Layout, little-endian: u8 version, u64 `doubt.transferredThrough`. Version 2 goes on with a varint count of
-/// configurations, for each u64 index, u64 term and the descriptor, length-prefixed; then a u8 flag and, if it is 1,
-/// the installation: u64 index of the snapshot, u64 index of the configuration and its descriptor. Version 1 has
-/// neither.
-/// Version 3 begins as version 2 and ends with u64 `doubt.lostThrough`; what versions 1 and 2 call transferred may be
-/// lost. Version 4, written when there are `losses`, ends with a u8 count of these and for each u16 node, u64 high, u64
-/// low of the store and u8 role. Version 5, written for the metadata's group once all nodes know it, is version 4 with
-/// any number of losses, followed by `histories`.
+/// Layout, little-endian. Each version appends to the previous one:
+/// - Version 1: u8 version, u64 `doubt.transferredThrough`.
+/// - Version 2: a varint count of configurations, each with u64 index, u64 term and length-prefixed descriptor. Then a
+///   u8 flag and, if it is 1, the installation: u64 snapshot index, u64 configuration index and descriptor.
+/// - Version 3: u64 `doubt.lostThrough`. For earlier versions, it is taken to equal `doubt.transferredThrough`.
+/// - Version 4, written if there are `losses`: a u8 count, then for each u16 node, u64 high and u64 low half of the
+///   store ID, and u8 role.
+/// - Version 5, written for the metadata group once all nodes support it: `histories`. `losses` may be empty.
 package struct ReplicaNote: Hashable, Sendable {
-    /// Members that an entry brought.
+    /// The members that a configuration entry sets.
     package struct Configuration: Hashable, Sendable {
         package var index: LogIndex
         /// Zero when a snapshot covers the entry.
@@ -34,11 +34,11 @@ package struct ReplicaNote: Hashable, Sendable {
         }
     }
 
-    /// The members at the index of a leader's snapshot that becomes current: of no account before its mark is there;
-    /// from then on they take the place of all configurations up to it.
+    /// The members as of a leader's snapshot that is being installed. They are ignored until the snapshot is complete
+    /// on disk, and then replace all configurations up to its index.
     package struct Installation: Hashable, Sendable {
         package var snapshot: LogIndex
-        /// Zero for those that the group was created with.
+        /// The index of the configuration entry; zero for the founding members.
         package var index: LogIndex
         package var descriptor: GroupDescriptor
 
@@ -50,25 +50,25 @@ package struct ReplicaNote: Hashable, Sendable {
     }
 
     package var doubt: LogDoubt
-    /// Ascending by index; all of the log, and the last one that the snapshot covers.
+    /// The last configuration that the snapshot covers and all those in the log, ascending by index.
     package var configurations: [Configuration] = []
     package var installation: Installation?
-    /// Members whose data directories are lost for good, as `warren recover` was told, and what they are there for from
-    /// then on, whatever the configurations say.
+    /// Members whose data directories were declared permanently lost with `warren recover`. One that is listed as a
+    /// learner stays a learner, whatever the configurations say.
     package var losses: [GroupDescriptor.Member] = []
 
-    /// The starts that the entries of this node's logs may depend on.
+    /// The node starts that this node's log entries may depend on.
     package var histories: StoreHistories?
 
     package init(_ doubt: LogDoubt) { self.doubt = doubt }
 
-    /// The configurations that count for a log that begins behind `base`.
-    /// - Parameter term: of the log's entries; nil where it has none.
+    /// Returns the configurations that are valid for a log that starts after `base`.
+    /// - Parameter term: returns the term of a log entry, or nil if the log lacks it.
     package func configurations(base: LogIndex, term: (LogIndex) -> Term?) -> [Configuration] {
         func counts(_ configuration: Configuration) -> Bool {
             guard configuration.index > base else { return true }
             guard let term = term(configuration.index) else { return false }
-            // A snapshot covered the entry when it was noted, so it is committed, whatever snapshot is left.
+            // Term zero means that a snapshot covered the entry, so it is committed even if that snapshot is lost.
             return configuration.term == term || configuration.term == .zero
         }
         guard let installation, installation.snapshot == base else { return configurations.filter(counts) }
@@ -107,7 +107,7 @@ extension ReplicaNote {
         return writer.take()
     }
 
-    /// - Throws: `DecodingFailure` for another version or length.
+    /// - Throws: `DecodingFailure` for an unknown version or malformed content.
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
@@ -157,7 +157,7 @@ extension ReplicaNote {
 }
 
 extension GroupDescriptor {
-    /// The longest encoding.
+    /// The maximum encoded size in bytes.
     private static let sizeLimit = 512
 
     init(lengthPrefixed reader: inout ByteReader) throws(DecodingFailure) {

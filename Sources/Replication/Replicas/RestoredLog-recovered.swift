@@ -3,16 +3,15 @@ import Primitives
 import Raft
 
 extension RestoredLog {
-    /// The core's view of a recovered group: terms as runs, everything on disk durable. `recovered.usableEntries` are
-    /// the entries it counts with. Where the log
-    /// is known not to have gone beyond `lostThrough`, its vote depends on that; see `ReplicaLifecycle`.
+    /// Builds the Raft core's initial state from `recovered.usableEntries`, which all count as durable. If a loss is
+    /// bounded by `lostThrough`, `ReplicaLifecycle` decides whether the replica may vote.
     init(_ recovered: RecoveredGroup) {
         let entries = recovered.usableEntries
         var runs: [TermRun] = []
         for entry in entries where runs.last?.term != entry.term {
             runs.append(TermRun(first: entry.index, term: entry.term))
         }
-        // A term is on disk before its entries; where it is not, records were lost, and a vote with them.
+        // A term is persisted before its entries. If it is missing, records were lost, possibly including a vote.
         let lastTerm = entries.last?.term ?? recovered.snapshot?.term ?? .zero
         let isWhole = entries.count == recovered.entries.count && lastTerm <= recovered.term
         self.init(
@@ -26,12 +25,12 @@ extension RestoredLog {
 }
 
 extension RecoveredGroup {
-    /// Nothing is lost but what a log that is committed far enough makes good, whether terms fall in it now or not.
+    /// Whether the replica may vote once its log is committed past any lost range, even if its terms now decrease.
     var mayVoteOnceWhole: Bool {
         (mayVote || lostThrough > .zero) && (usableEntries.last?.term ?? snapshot?.term ?? .zero) <= term
     }
 
-    /// The entries up to where the loss of records shows: a log begins behind its snapshot, and terms never fall.
+    /// The entries before the first sign of lost records: a gap after the snapshot, or a decreasing term.
     package var usableEntries: [EntryLocation] {
         guard entries.first?.index == (snapshot?.index ?? .zero).next else { return [] }
         var last = snapshot?.term ?? .zero
