@@ -2,45 +2,43 @@ package import LogStore
 package import Primitives
 import Raft
 
-/// What a store has of a group some of whose members are lost for good, and how the group goes on.
+/// The local state of a group that has permanently lost members, and what the group needs to recover.
 ///
-/// Where the lost ones were a majority, the others can elect nobody. Their notes then say that lost members do not
-/// count any more (`ReplicaNote.losses`): as many of them as leave the survivors a bare majority. So the first election
-/// needs every survivor, and by the usual rule of votes the one that knows most leads. The log itself is not touched.
+/// Survivors that are not a majority cannot elect a leader. Their replica notes (`ReplicaNote.losses`) then demote just
+/// enough lost voters to make the survivors a majority. The first election therefore needs every survivor, and Raft's
+/// election restriction selects the most up-to-date log. No log entry is changed.
 package struct GroupLosses: Sendable {
-    /// How the group goes on.
+    /// Whether the group can elect a leader.
     package enum Prospect: Hashable, Sendable {
-        /// The survivors are a majority, and elect as always.
+        /// The survivors are a majority, and hold elections as usual.
         case goesOn
-        /// They are not; with ``GroupLosses/record`` written on each of them they are.
+        /// The survivors become a majority once ``GroupLosses/record`` has been written on each of them.
         case needsRecovery
-        /// The log here is damaged or in doubt, so this member can neither lead nor vote, and without it there is no
-        /// majority.
+        /// The local log is damaged or in doubt, so this member cannot take a full part in elections. The other
+        /// survivors are not a majority without it.
         case isDamaged
     }
 
-    /// The group.
     package let group: GroupID
-    /// Its voters, as far as this store knows; sorted.
+    /// The group's voters according to this data directory, sorted.
     package let members: [NodeID]
-    /// Those of them that are left; sorted, this node among them.
+    /// The voters that are not lost, sorted. They include this node.
     package let survivors: [NodeID]
-    /// Of the last entry here.
+    /// The term of the last local entry.
     package let lastTerm: Term
-    /// The last entry here; zero without any.
+    /// The index of the last local entry; zero if there is none.
     package let lastIndex: LogIndex
-    /// Known to be committed here: what a snapshot covers. What is behind it is so where a majority had it.
+    /// The snapshot index, up to which the log is known to be committed. Later entries may be committed too.
     package let committed: LogIndex
-    /// How the group goes on.
     package let prospect: Prospect
-    /// What lets the survivors go on, to be written while the node does not run; nil when nothing has to be.
+    /// The replica note that declares the losses, to be written while the node is stopped; nil if none is needed.
     package let record: LogRecord?
 
     /// - Parameters:
-    ///   - recovered: what the store holds of the group.
+    ///   - recovered: the group's state in the data directory.
     ///   - store: the data directory's identity.
-    ///   - lost: the nodes whose data directories are lost for good.
-    /// - Returns: nil for a group that none of these nodes votes in, or this store does not.
+    ///   - lost: the nodes whose data directories are permanently lost.
+    /// - Returns: nil if the losses do not affect the group, or if this directory is not a surviving voter.
     package init?(_ recovered: RecoveredGroup, store: StoreID, lost: Set<NodeID>) {
         guard let created = recovered.created, let founding = try? GroupDescriptor(decoding: created),
             !founding.isVolatile
@@ -51,13 +49,13 @@ package struct GroupLosses: Sendable {
         var note = (known ?? ReplicaNote(.none)) ?? ReplicaNote(.everything)
         let configurations = note.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
         let descriptor = (configurations.last?.descriptor ?? founding).after(note.losses)
-        // A recovery that is over says nothing any more: its nodes may be back on other directories.
+        // Discard the losses of a completed recovery, because those nodes may have returned on new directories.
         let inForce = configurations.isEmpty ? [founding] : configurations.suffix(2).map(\.descriptor)
         let named = Set(inForce.flatMap(\.members).map(\.store))
         if !note.losses.contains(where: { named.contains($0.store) }) { note.losses = [] }
         let voters = descriptor.members.filter { $0.role == .voter }
         let left = voters.filter { !lost.contains($0.node) }
-        // Who waits for survivors may be told later that another node is lost, too.
+        // An operator may declare further losses while an earlier recovery still waits for survivors.
         let isTold = !note.losses.isEmpty && !lost.isSubset(of: note.losses.map(\.node))
         guard left.count < voters.count || isTold, left.contains(where: { $0.store == store }) else { return nil }
         group = recovered.group
@@ -72,12 +70,12 @@ package struct GroupLosses: Sendable {
             record = nil
             return
         }
-        // Of earlier losses those count that some configuration still names, or that no store here ever knew.
+        // Keep an earlier loss only if the current configuration names its directory, or if it covers a whole node.
         note.losses.removeAll { loss in
             loss.store != .whole(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
         }
         note.losses += losses
-        // Nodes that this store does not know as members are not waited for, either.
+        // Record the remaining lost nodes too, so that the replica does not wait for them as survivors.
         let unnamed = lost.filter { node in !note.losses.contains { $0.node == node } }.sorted()
         note.losses += unnamed.map { GroupDescriptor.Member(node: $0, store: .whole(of: $0), role: .learner) }
         let doubted = max(note.doubt.through, recovered.strayThrough)
@@ -88,13 +86,13 @@ package struct GroupLosses: Sendable {
 }
 
 extension StoreID {
-    /// Stands for whatever data directory a node had.
+    /// A wildcard that stands for any data directory of a node.
     static func whole(of node: NodeID) -> StoreID { StoreID(high: .max, low: .max - UInt64(node.rawValue)) }
 }
 
 extension GroupDescriptor {
-    /// What the voters on lost nodes are there for from now on, so that the others are a bare majority; nil when they
-    /// are one, or when there are none.
+    /// Returns the voters on lost nodes, with just enough of them demoted to learners to make the survivors a majority.
+    /// Returns nil if the survivors already are a majority, or if there are none.
     package func losses(of lost: Set<NodeID>) -> [Member]? {
         let voters = members.filter { $0.role == .voter }
         var gone = voters.filter { lost.contains($0.node) }
@@ -104,7 +102,7 @@ extension GroupDescriptor {
         return gone
     }
 
-    /// The members, after some were lost for good.
+    /// Returns the configuration with the demotions in `losses` applied.
     package func after(_ losses: [Member]) -> GroupDescriptor {
         guard !losses.isEmpty else { return self }
         var next = self

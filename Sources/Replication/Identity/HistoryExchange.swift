@@ -24,21 +24,21 @@ protocol HistoryExchangeHost: ShardContext {
 /// Compares the histories of the data directories on every link, so that two branches of a restored directory never
 /// merge. See the page "Lost disks".
 ///
-/// Only the main shard has the histories. A worker collects what its output needs of them in `HistoryNeeds`.
+/// Only the main shard holds the histories. A worker requests history writes and messages through `HistoryNeeds`.
 package final class HistoryExchange {
-    /// Peers are told of new frames at this interval.
+    /// The interval at which new frame numbers are sent to peers.
     private static let messageInterval = Interval.seconds(1)
-    /// New frames are written at most at this interval, and only together with entries.
+    /// The minimum interval between writes of new frame numbers. They are written only together with entries.
     private static let recordInterval = Interval.milliseconds(100)
 
     private unowned let shard: any HistoryExchangeHost
-    /// The followed starts of all directories, and this directory's pending ones.
+    /// The followed starts of all directories, and this directory's pending ones; see `StoreStart.isFollowed`.
     private var known = StoreHistories()
-    /// The histories of linked peers that include pending starts. They are followed with the next entry.
+    /// The histories of linked peers that include pending starts. The next entry marks those starts as followed.
     private var offered: [NodeID: StoreHistories] = [:]
     /// Processes that the handshake found suspicious and admitted only for the comparison.
     private var suspectedProcesses: Set<PeerIdentity> = []
-    /// The metadata's note already contains histories, so all nodes can read that format.
+    /// The metadata group's replica note already contains histories, so all nodes can read that format.
     private(set) var isRecorded = false
     /// `known` has changed since it was written, or a start is pending.
     private(set) var needsRecord = true
@@ -69,7 +69,7 @@ package final class HistoryExchange {
 
     // MARK: This node's start
 
-    /// Loads the histories. Must be called before anything can write the metadata's note.
+    /// Loads the histories. Must be called before anything can write the metadata group's replica note.
     func restore(_ recovered: RecoveredStore) {
         let note = recovered.groups.first { $0.group == .topology }?.configuration
         if let recorded = note.flatMap({ try? ReplicaNote(decoding: $0) })?.histories {
@@ -118,17 +118,17 @@ package final class HistoryExchange {
 
     // MARK: Frames
 
-    /// This node's log is durable up to a frame.
+    /// Records that this node's log is durable up to `frame`.
     package func noteDurable(frame: UInt64) { noteFrame(frame, of: shard.identity) }
 
-    /// The log of a process is durable up to a frame.
+    /// Records that the log of `process` is durable up to `frame`.
     func noteFrame(_ frame: UInt64, of process: PeerIdentity) {
         guard known.note(frame: frame, of: process) else { return }
         needsRecord = true
         nextMessage = min(nextMessage, shard.now + Self.messageInterval)
     }
 
-    /// Takes the frames that an earlier start had heard. They may be newer than the recorded histories.
+    /// Merges the frame numbers saved before this node restarted. They may be newer than the recorded histories.
     func remember(_ frames: [StoreID: ProcessFrame]) {
         for (store, last) in frames { _ = known.note(frame: last.frame, of: last.incarnation, on: store) }
     }
@@ -149,12 +149,12 @@ package final class HistoryExchange {
 
     // MARK: Recording
 
-    /// The histories for the metadata's note; nil while an older release might have to read the note.
+    /// The histories for the metadata group's replica note; nil while an older release might have to read the note.
     var recordable: StoreHistories? {
         isRecorded || shard.topology.isEnabled(.storeHistories) ? known : nil
     }
 
-    /// Writes the metadata's note with the current histories.
+    /// Writes the metadata group's replica note with the current histories.
     func write() {
         guard recordable != nil, let metadata = shard.replicas[.topology] else { return }
         shard.writeNote(metadata)
@@ -181,7 +181,7 @@ package final class HistoryExchange {
         needs.isNewTerm = needs.isNewTerm || isNewTerm
     }
 
-    /// On a worker, returns what the output of the tick needs; nil if it can leave at once.
+    /// On a worker, returns the history writes and messages that must precede the tick's output; nil if there are none.
     func takeNeeds() -> HistoryNeeds? {
         defer { needs = HistoryNeeds() }
         return needs == HistoryNeeds() ? nil : needs
@@ -240,7 +240,7 @@ package final class HistoryExchange {
         nextMessage = shard.now
     }
 
-    /// Precedes a vote by the frame that holds it, so that the winner can later prove that it was given.
+    /// Sends the number of the frame that stores a vote before the vote itself, so the winner can detect its rollback.
     func send(beforeVoteTo peer: NodeID) {
         guard shard.isMain else { return needs.voters.contains(peer) ? () : needs.voters.append(peer) }
         guard shard.peers[peer]?.history == .compatible, shard.peers[peer]?.toldFrame != ownFrame else { return }
@@ -315,8 +315,8 @@ package final class HistoryExchange {
         }
     }
 
-    /// Refuses a peer whose directory was rolled back before anybody built on that. The next handshake tells it what to
-    /// do.
+    /// Refuses a peer whose directory was rolled back, when no entry depends on its new start yet. The peer receives
+    /// its `StoreVerdict` in the next handshake.
     private func refuseRollback(of peer: NodeID) {
         // The peer must learn the reason before the link is reset, or it could go on with other nodes.
         send(to: peer)

@@ -1,13 +1,13 @@
 package import Primitives
 
-/// Where a node's log of a group ends.
+/// The term and index of the last entry in a replica's log.
 package struct LogEnd: Hashable, Comparable {
     var term: Term
     var index: LogIndex
     /// The node could lead the group with this log.
     var mayLead: Bool
 
-    /// The order that elections use.
+    /// Orders logs by Raft's "more up-to-date" rule.
     package static func < (a: LogEnd, b: LogEnd) -> Bool { (a.term, a.index) < (b.term, b.index) }
 
     /// Decodes a `PeerMessageKind.logEnds` message.

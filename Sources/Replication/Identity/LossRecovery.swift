@@ -23,7 +23,7 @@ package final class LossRecovery {
     private var lostStores: [StoreID: NodeID] = [:]
     /// Where the logs of linked nodes end. They are requested only after a loss.
     private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
-    /// The nodes that were last reported as awaited.
+    /// The nodes in the last `awaitsSurvivors` event.
     private var awaited: [NodeID] = []
     /// See `startsOnAcceptedCopy`.
     private var isOnAcceptedCopy = false
@@ -32,7 +32,7 @@ package final class LossRecovery {
 
     // MARK: Lost directories
 
-    /// Takes the losses that a replica's note names.
+    /// Records the lost directories listed in the replica's note.
     func replicaAdded(_ replica: Replica) {
         let isOver = !hasOpenLosses(replica)
         for member in replica.losses where !isOver || member.store != .whole(of: member.node) {
@@ -40,14 +40,14 @@ package final class LossRecovery {
         }
     }
 
-    /// Takes the losses that another shard of this node has found at the start.
+    /// Merges the losses that another shard of this node found at startup.
     func addLosses(of other: LossRecovery) { lostStores.merge(other.lostStores) { own, _ in own } }
 
     func isLost(_ store: StoreID) -> Bool { lostStores[store] != nil }
 
     func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostStores[store] == node }
 
-    /// Whether a node's data directory is permanently lost. A node that has had another one since may know more.
+    /// Whether a node's data directory is permanently lost. A node with a later directory may hold newer entries.
     private func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
         // A queue waits for the metadata, which knows each node's directory. The metadata group uses its own members.
         guard replica.group == .topology else {
@@ -83,7 +83,7 @@ package final class LossRecovery {
         }
     }
 
-    /// An operator has accepted an older copy of this node's directory. Nodes with newer data are to lead.
+    /// Records that an operator accepted an older copy of this node's directory, so nodes with newer data should lead.
     package func startsOnAcceptedCopy() {
         isOnAcceptedCopy = true
         shard.workers.tell(.acceptedCopy)
@@ -107,7 +107,7 @@ package final class LossRecovery {
         return shard.isMetadataCurrent && replica.losses.allSatisfy { shard.clusterStore(of: $0.node) != $0.store }
     }
 
-    /// Whether all survivors have reported, and none of them could lead with a longer log.
+    /// Whether all survivors have reported, and none that could lead has a more up-to-date log.
     private func knowsAllSurvivors(_ replica: Replica) -> Bool {
         guard hasOpenLosses(replica) || isAsAccepted(replica) else { return true }
         let unheard = unheardSurvivors(of: replica)
@@ -127,7 +127,7 @@ package final class LossRecovery {
         let others = Set(shard.peerNodes + shard.clusterMembers + replica.descriptor.members.map(\.node))
         return others.filter { peer in
             guard peer != shard.node, !isLost(peer, for: replica) else { return false }
-            // An older release cannot report them, so its link has to suffice.
+            // An older release cannot report its log ends, so it only has to be connected.
             if let level = shard.peers[peer]?.featureLevel, level < ClusterFeature.returningStores.level {
                 return !(shard.peers[peer]?.isLinked ?? false)
             }

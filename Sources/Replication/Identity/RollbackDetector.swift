@@ -16,18 +16,18 @@ protocol RollbackDetectorHost: ShardContext {
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
 
-/// What happens to a node that wants to be linked.
+/// The result of checking a connecting node's data directory for a rollback.
 package enum StoreVerdict: Hashable, Sendable {
     case welcome
-    /// Its data directory is an older copy of itself, and every group has a majority without it. The node can set its
-    /// data aside and be refilled.
+    /// The directory was rolled back, and every group has a majority without it. The node can set its data aside and
+    /// replicate it again from its peers.
     case isReplaceable
-    /// Its data directory is an older copy of itself, and some group cannot do without it. The node must not vote.
+    /// The directory was rolled back, and some group has no majority without it. The node must not vote.
     case isOlder
-    /// Its data directory looks like an older copy, but a majority may have gone on with it. The node is admitted so
-    /// that both can compare their `StoreHistories`, and its other messages are ignored until then.
+    /// The directory appears rolled back, but a majority may have committed entries with it since. The node is admitted
+    /// only to compare `StoreHistories`, and its other messages are ignored until then.
     case awaitsHistory
-    /// A later process has used its data directory. Its incarnation cannot show whether it has what that one wrote.
+    /// A higher incarnation has used the directory, so the node's own cannot show whether it has that process's writes.
     case isOutrun(by: Incarnation)
 }
 
@@ -35,7 +35,7 @@ package enum StoreVerdict: Hashable, Sendable {
 package final class RollbackDetector {
     /// The metadata's leader records the nodes' log positions at this interval.
     private static let reportInterval = Interval.seconds(60)
-    /// It does so this soon after an operator has accepted a directory.
+    /// The delay before the positions are recorded after an operator has accepted a directory.
     private static let acceptanceDelay = Interval.seconds(1)
 
     private unowned let shard: any RollbackDetectorHost
@@ -56,7 +56,7 @@ package final class RollbackDetector {
     /// Whether the cluster tracks data directories. After a start, the local metadata may not show that yet.
     private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || memory.isRemembering }
 
-    /// A peer's heartbeat has said how far its log is durable.
+    /// Records the last durable frame from a peer's heartbeat.
     package func heard(_ identity: PeerIdentity, frame: UInt64) {
         memory.heard(identity, frame: frame)
         shard.histories.noteFrame(frame, of: identity)
@@ -65,16 +65,16 @@ package final class RollbackDetector {
     /// Returns the last durable frame of a directory, and the process that reported it.
     func reach(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? { memory.reach(of: store) }
 
-    /// What this node's next start should know about the other directories. Empty until the cluster tracks them.
+    /// The other directories' log positions, to be saved across a restart. Empty until the cluster tracks directories.
     package var knownStores: [StoreID: ProcessFrame] { isEnabled ? memory.known : [:] }
 
-    /// Takes the `knownStores` of an earlier start.
+    /// Restores the `knownStores` that an earlier process of this node saved.
     package func remember(_ known: [StoreID: ProcessFrame]) {
         memory.remember(known)
         shard.histories.remember(known)
     }
 
-    /// A process has said that an operator accepted its data directory as it is.
+    /// Handles a peer's announcement that an operator accepted its data directory in its current state.
     package func accepted(_ identity: PeerIdentity) {
         // The metadata must learn this before the node starts again.
         shard.histories.clearSuspicion(of: identity.store)
@@ -83,13 +83,13 @@ package final class RollbackDetector {
         }
     }
 
-    /// On the metadata's leader, records the nodes' log positions for the nodes that have not heard them.
+    /// On the metadata leader, records the log positions for nodes that did not receive them in heartbeats.
     func runTimers() {
         guard nextReport <= shard.now else { return }
         nextReport = shard.now + Self.reportInterval
         guard shard.topology.isEnabled(.returningStores), shard.replicas[.topology]?.isServing ?? false else { return }
         let reports = shard.peerNodes.compactMap { peer -> StoreReach? in
-            // A process that was heard but not admitted says nothing about what its directory held before.
+            // Skip a process that was not admitted: its position does not show what its directory held before.
             guard let store = shard.topology.store(of: peer), let (incarnation, frame) = memory.reach(of: store),
                 shard.peers[peer]?.process == incarnation, !shard.histories.hasSuspect(on: store),
                 !memory.isKnownToHaveForgotten(PeerIdentity(node: peer, store: store, incarnation: incarnation))
@@ -134,7 +134,7 @@ package final class RollbackDetector {
             && (memory.hasGoneBack(identity, found: mark) || isBehindRecord(identity, mark))
     }
 
-    /// Whether the metadata records more of a directory than a later process found there.
+    /// Whether a process started with less in its directory than the metadata records for an earlier process.
     private func isBehindRecord(_ identity: PeerIdentity, _ found: StoreMark?) -> Bool {
         guard let found, let known = shard.topology.reach(of: identity.node), known.store == identity.store,
             known.incarnation < identity.incarnation
@@ -154,7 +154,7 @@ package final class RollbackDetector {
         shard.output.events.append(.wentBack(node: process.node, store: process.store))
     }
 
-    /// A process has less than it had itself, because its machine was restored together with its memory.
+    /// Handles a process whose durable position has decreased, because its machine was restored with its memory.
     package func rewound(_ process: PeerIdentity) {
         guard isEnabled else { return }
         memory.forgot(process)
@@ -170,9 +170,9 @@ package final class RollbackDetector {
         shard.replicas[.topology].map { hasMajority(in: $0, without: peer) } ?? false
     }
 
-    /// Whether a peer may be emptied: every group that it votes in has a leader and a majority without it. Otherwise a
-    /// second node could be emptied while the first is still being refilled. Queues with one or two voters never have
-    /// such a majority, and do not count.
+    /// Whether a peer may set its data aside: every group that it votes in has a leader and a majority without it.
+    /// Otherwise a second node could drop its data while the first is still catching up. Queues with one or two voters
+    /// never have such a majority, and are ignored.
     func canReplace(_ peer: NodeID) -> Bool {
         hasMetadataMajority(without: peer) && shard.workers.sum { $0.rollbacks.groupsThatNeed(peer) } == 0
     }
@@ -195,8 +195,8 @@ package final class RollbackDetector {
 
     // MARK: This node
 
-    /// Withdraws this node's votes until the process ends, because its directory is an older copy of itself and the
-    /// other nodes are not known to be a majority.
+    /// Stops this node from voting until the process ends, because its directory was rolled back and the other nodes
+    /// are not known to be a majority.
     package func holdBack(now: Instant) {
         shard.now = now
         isHeldBack = true
@@ -207,7 +207,7 @@ package final class RollbackDetector {
     func holdBack(_ replica: Replica) {
         guard !replica.isVolatile else { return }
         replica.raft.forbidVoting()
-        // No commit can make up for what the directory has forgotten.
+        // After a rollback, later commits must not restore the replica's right to vote.
         replica.doubtWatch.stopWaiting()
         shard.readiness.voteLost(replica.group)
         if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }

@@ -4,9 +4,9 @@ package import Primitives
 /// One start of a node on a data directory.
 package struct StoreStart: Hashable, Sendable {
     package var incarnation: Incarnation
-    /// A random number. A restored directory can use an incarnation for the second time.
+    /// A random number that distinguishes starts, because a restored directory can reuse an incarnation.
     package var nonce: UInt32
-    /// What the start found: the previous incarnation and the last frame of the log.
+    /// The directory's state at startup: the previous incarnation and the last frame of the log.
     package var found: StoreMark
     /// The highest frame that this process is known to have made durable.
     package var frame: UInt64
@@ -49,20 +49,20 @@ package struct StoreHistories: Hashable, Sendable {
 
     package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
 
-    /// Whether both differ at most in their frames.
+    /// Whether both histories list the same starts. Frame numbers and flags are ignored.
     func hasSameStarts(as other: StoreHistories) -> Bool {
         starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
     }
 
-    /// The same without the pending starts.
+    /// The histories without the pending starts.
     package var followed: StoreHistories { filter { _, start in start.isFollowed } }
 
-    /// The pending starts that an operator has accepted. Nothing that came before them counts.
+    /// Each directory's latest pending start that an operator has accepted. It invalidates all earlier starts.
     package var acceptances: [StoreID: Incarnation] {
         starts.compactMapValues { $0.last { $0.isAccepted && !$0.isFollowed }?.incarnation }
     }
 
-    /// The same without the starts that precede the given ones.
+    /// Returns the histories without the starts that precede the given incarnations.
     package func dropping(before acceptances: [StoreID: Incarnation]) -> StoreHistories {
         filter { store, start in acceptances[store].map { start.incarnation >= $0 } ?? true }
     }
@@ -94,7 +94,7 @@ package struct StoreHistories: Hashable, Sendable {
 
     /// Raises the highest frame of a known start.
     ///
-    /// - Returns: whether that was new.
+    /// - Returns: whether the frame number increased.
     package mutating func note(frame: UInt64, of process: PeerIdentity) -> Bool {
         note(frame: frame, of: process.incarnation, on: process.store)
     }
@@ -107,7 +107,7 @@ package struct StoreHistories: Hashable, Sendable {
         return true
     }
 
-    /// Returns the knowledge of both, or nil if they contradict each other.
+    /// Returns the union of both histories, or nil if they contradict each other.
     package func merged(with other: StoreHistories) -> StoreHistories? {
         var result = self
         for (store, theirs) in other.starts {
@@ -152,7 +152,7 @@ package struct StoreHistories: Hashable, Sendable {
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let count = try reader.readVarint()
-        // A node's own directory may come on top of the limit.
+        // The limit may be exceeded by one, for the node's own directory.
         guard count <= StoreHistories.storeLimit + 1 else { throw .invalid("directory count") }
         for _ in 0..<count {
             let store = try reader.readStore()
@@ -188,7 +188,7 @@ package struct HistoryMessage: Hashable, Sendable {
     package var isUnverified = false
     /// The sender has other evidence that the receiver's directory was rolled back.
     package var suspectsReceiver = false
-    /// The sender's side of a divergence serves without the receiver, which is to set its data aside.
+    /// The histories diverged and the sender's side can serve without the receiver, which must set its data aside.
     package var replacesReceiver = false
 
     package init(_ histories: StoreHistories) { self.histories = histories }

@@ -1,42 +1,42 @@
 package import PeerLink
 package import Primitives
 
-/// How far the logs in other nodes' data directories had come, as this process has heard, and which of them have lost
-/// what they had acknowledged.
+/// The highest durable log position reported for each peer's data directory, and the directories that are known to have
+/// lost acknowledged writes.
 ///
-/// Frames of a node log are numbered, and the number never falls. A directory whose log ends before what an earlier
-/// process on it called durable was put back to an older copy, or its disk has lied: what it promised is forgotten.
+/// The frame numbers of a node log never decrease. If a log ends before a frame that an earlier process reported as
+/// durable, the directory was rolled back or its disk lost synced writes, so votes and acknowledgements may be lost.
 package struct StoreMemory {
     private struct Reach {
         var incarnation: Incarnation
-        /// By that process.
+        /// The highest durable frame reported by `incarnation`.
         var frame: UInt64
-        /// By those before it.
+        /// The highest durable frame reported by earlier incarnations.
         var earlier: UInt64 = 0
     }
 
     private var reaches: [StoreID: Reach] = [:]
-    /// The newest process that was seen on a directory that has forgotten something.
+    /// For each directory that has lost acknowledged writes, the process that was last found to lack them.
     private var forgetful: [StoreID: Incarnation] = [:]
 
-    /// Earlier starts of this node have left word: its cluster looks after data directories.
+    /// Saved positions were restored at startup, which implies that the cluster tracks data directories.
     package private(set) var isRemembering = false
 
     package init() {}
 
-    /// Takes over what earlier starts of this node had heard.
+    /// Restores the positions that earlier processes of this node saved.
     package mutating func remember(_ stores: [StoreID: ProcessFrame]) {
         isRemembering = !stores.isEmpty
         for (store, last) in stores { reaches[store] = Reach(incarnation: last.incarnation, frame: last.frame) }
     }
 
-    /// What the next start should know.
+    /// The positions to save for this node's next start.
     package var known: [StoreID: ProcessFrame] {
         reaches.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
     }
 
-    /// An operator has accepted a data directory as the process found it: what was on it before counts no more.
-    /// - Returns: whether anything was known of before.
+    /// Discards a directory's earlier positions, because an operator has accepted it as the process found it.
+    /// - Returns: whether there was anything to discard.
     package mutating func accept(_ identity: PeerIdentity) -> Bool {
         guard let known = reaches[identity.store],
             known.incarnation < identity.incarnation || known.earlier > 0 || forgetful[identity.store] != nil
@@ -46,7 +46,7 @@ package struct StoreMemory {
         return true
     }
 
-    /// A process said that its log is durable up to a frame.
+    /// Records a process's report that its log is durable up to `frame`.
     package mutating func heard(_ identity: PeerIdentity, frame: UInt64) {
         guard var known = reaches[identity.store] else {
             reaches[identity.store] = Reach(incarnation: identity.incarnation, frame: frame)
@@ -60,7 +60,7 @@ package struct StoreMemory {
         reaches[identity.store] = known
     }
 
-    /// A process lacks what an earlier one on its directory had acknowledged.
+    /// Records that a process lacks writes that were acknowledged from its directory.
     package mutating func forgot(_ identity: PeerIdentity) { forgetful[identity.store] = identity.incarnation }
 
     /// Whether `forgot` was called for this process.
@@ -68,13 +68,13 @@ package struct StoreMemory {
         forgetful[identity.store] == identity.incarnation
     }
 
-    /// The last frame of a node's log, and who said it; nil when nobody has.
+    /// Returns a directory's last durable frame and the process that reported it; nil if there was no report.
     package func reach(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
         reaches[store].map { ($0.incarnation, $0.frame) }
     }
 
-    /// Whether a process started on less than what others before it had.
-    /// - Parameter found: what it says that it found; nil for a release that does not say.
+    /// Whether a process lacks writes that were reported as durable in its directory.
+    /// - Parameter found: the directory's state when the process started; nil if its release does not report it.
     package func hasGoneBack(_ identity: PeerIdentity, found: StoreMark?) -> Bool {
         if isKnownToHaveForgotten(identity) { return true }
         guard let found, let known = reaches[identity.store], known.incarnation <= identity.incarnation else {
@@ -86,9 +86,9 @@ package struct StoreMemory {
 }
 
 extension Incarnation {
-    /// The number of a start that this later one is known before. It leaves some out, and not always as many: other
-    /// data directories of the node may be away, and count on from where they were when they come back, or were told of
-    /// the same start.
+    /// Returns an incarnation above this one, for a node that must restart because its peers know of this one. The
+    /// random gap avoids collisions with the node's other data directories, which may return and continue their own
+    /// count, or may have been told to overtake the same incarnation.
     package func overtaken(using randomness: inout some RandomNumberGenerator) -> Incarnation {
         Incarnation(min(rawValue, CounterBound.segment) + .random(in: 1_024..<65_536, using: &randomness))
     }

@@ -39,7 +39,7 @@ package final class StoreRegistry {
         return shard.topology.owner(of: shard.store) ?? members.first { $0.store == shard.store }?.node
     }
 
-    /// Whether a node's data directory will never count again, for the metadata or for any replica here.
+    /// Whether a node's data directory is permanently excluded from the metadata group and all local groups.
     package func isRetired(_ store: StoreID, of node: NodeID) -> Bool {
         shard.lossRecovery.isLost(store, of: node)
             || shard.topology.isRetired(store, of: node) && !isMetadataVoter(store)
@@ -50,7 +50,7 @@ package final class StoreRegistry {
         shard.topology.isReplaced(store, of: node) || shard.lossRecovery.isLost(store, of: node)
     }
 
-    /// Whether the metadata group may still count on a data directory.
+    /// Whether a data directory is a voter in the metadata group's last committed configuration or in a later one.
     private func isMetadataVoter(_ store: StoreID) -> Bool {
         guard let metadata = shard.replicas[.topology] else { return false }
         let known = metadata.configurations
@@ -85,7 +85,7 @@ package final class StoreRegistry {
     func checkStore(of peer: NodeID) {
         guard let replica = shard.replicas[.topology], replica.isServing, let store = presentStore(of: peer),
             let known = shard.clusterStore(of: peer), known != store,
-            // A node that runs under another's number has lost nothing, and neither has the other.
+            // A directory that was started with another node's ID is a misconfiguration, not a replaced disk.
             shard.topology.owner(of: store) ?? peer == peer,
             !shard.founders.contains(where: { $0.store == store && $0.node != peer })
         else { return }
@@ -100,7 +100,7 @@ package final class StoreRegistry {
 
     /// The metadata has recorded another data directory for a node.
     func storeReplaced(of peer: NodeID, by store: StoreID) {
-        // A change that is replayed at the start is not reported.
+        // Changes that are replayed at startup are not reported.
         if shard.isMain && !(shard.replicas[.topology]?.isCatchingUp ?? false) {
             shard.output.events.append(.storeReplaced(node: peer, by: store))
         }

@@ -1,28 +1,28 @@
 package import Primitives
 
-/// How a learner comes along on its way to be a voter, in the eyes of its leader.
+/// A leader's measure of whether a learner has caught up enough to be promoted to voter.
 ///
-/// A busy group never stands still for its learner, and one with a slower disk is always some entries behind. So what
-/// counts is time: what was committed when a round began, the learner must have before a second is over (thesis,
+/// In a busy group, a learner with a slower disk always lags by some entries. Progress is therefore measured in rounds:
+/// within one second, the learner must store everything that was committed when the round began (Raft dissertation,
 /// section 4.2.1).
 package struct CatchUp: Sendable {
-    /// A learner that lacks no more entries than this of what is committed is close enough, whatever its rounds take.
+    /// A learner that lacks at most this many committed entries has caught up, however long its rounds take.
     private static let distance: UInt64 = 16
     private static let roundLimit = Interval.seconds(1)
-    /// A learner that has got nothing for so long gives its place to others.
+    /// After this long without progress, the learner's group yields its reconciliation slot to waiting groups.
     private static let patience = Interval.seconds(5)
 
-    /// The round is over when the learner has this.
+    /// The index that the learner must reach to complete the round.
     private var goal: LogIndex
     private var roundBegan: Instant
     private var progress: LogIndex
     private var grewAt: Instant
-    /// It was told who the members are, in case that it does not know.
+    /// The leader has repeated the configuration entry, in case the learner has lost it.
     var isTold = false
 
     /// - Parameters:
-    ///   - counted: what the learner has durable, as far as its word counts.
-    ///   - commit: what is committed.
+    ///   - counted: the learner's match index, as far as it was acknowledged while the learner was eligible to vote.
+    ///   - commit: the leader's commit index.
     package init(counted: LogIndex, commit: LogIndex, now: Instant) {
         progress = counted
         goal = commit
@@ -30,19 +30,19 @@ package struct CatchUp: Sendable {
         grewAt = now
     }
 
-    /// The learner was heard, or looked at: whether it is close enough to be made a voter.
+    /// Updates the learner's progress, and returns whether it can be promoted to voter.
     ///
-    /// - Parameter received: what it has, whether or not its word counts yet.
+    /// - Parameter received: the learner's match index, including acknowledgements that do not count yet.
     package mutating func isComplete(
         counted: LogIndex, commit: LogIndex, received: LogIndex = .zero, now: Instant
     ) -> Bool {
-        // Who has everything gets on by counting only.
+        // Once the learner has received nearly everything, only an increase of `counted` is progress.
         let reached = isNear(received, commit: commit) ? counted : max(counted, received)
         if reached > progress {
             progress = reached
             grewAt = now
         }
-        // In a young group nothing at all would be near enough.
+        // `isNear` rejects index zero, or an empty learner would qualify in a group with few entries.
         if isNear(counted, commit: commit) { return true }
         guard counted >= goal else { return false }
         let isQuick = now - roundBegan < CatchUp.roundLimit
@@ -51,11 +51,11 @@ package struct CatchUp: Sendable {
         return isQuick
     }
 
-    /// Whether so much is as good as all that is committed.
+    /// Whether `index` is nonzero and at most `distance` entries behind the commit index.
     func isNear(_ index: LogIndex, commit: LogIndex) -> Bool {
         index > .zero && index.rawValue + CatchUp.distance >= commit.rawValue
     }
 
-    /// Whether the learner gets nowhere.
+    /// Whether the learner has made no progress for `patience`.
     package func isStuck(now: Instant) -> Bool { now - grewAt >= CatchUp.patience }
 }

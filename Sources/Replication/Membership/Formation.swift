@@ -2,46 +2,43 @@ package import Primitives
 
 /// What a node tells its peers about its data directory, inside the link's handshake.
 package struct StoreReport: Hashable, Sendable {
-    /// The members that founded the cluster, as this store knows them; empty when it never was part of one.
+    /// The cluster's founding members according to this directory; empty if it has never been part of a cluster.
     package var members: [GroupDescriptor.Member]
 
-    /// A report of these members.
     package init(members: [GroupDescriptor.Member]) { self.members = members }
 
-    /// The store never was part of a cluster.
+    /// Whether the directory has never been part of a cluster.
     package var isEmpty: Bool { members.isEmpty }
 
-    /// As a `GroupDescriptor`; no bytes for an empty report.
+    /// Encodes the report as a `GroupDescriptor`. An empty report has no bytes.
     package func encoded() -> Bytes {
         guard let first = members.first else { return Bytes() }
         return GroupDescriptor(members: members, preferredLeader: first.node).encoded()
     }
 
-    /// - Throws: `DecodingFailure` when there are bytes and they are no `GroupDescriptor`.
+    /// - Throws: `DecodingFailure` if `bytes` is neither empty nor a valid `GroupDescriptor`.
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         members = bytes.isEmpty ? [] : try GroupDescriptor(decoding: bytes).members
     }
 }
 
-/// Decides what a node with an empty store does.
+/// Decides whether a node with an empty data directory bootstraps a cluster, joins one or waits.
 ///
-/// A cluster is founded only when every configured node reports an empty store, and only by the lowest of them. What a
-/// peer reported may have changed since, and were each to found by what it was told once, two of them could name
-/// different stores. The others learn the founders from whoever knows them, and a report counts no longer than the link
-/// that it came with.
+/// Only the configured node with the lowest ID bootstraps a cluster, and only when all configured nodes report empty
+/// directories. Reports can become stale, so two nodes that each acted on them could choose different founding
+/// directories. The other nodes learn the founders from any peer that knows them. A report is valid only as long as the
+/// peer link on which it arrived.
 ///
-/// Where a peer knows a cluster already, the node is one of its founders and late, or is new to it, or lost its disk:
-/// then it takes no part of its own accord and waits to be taken in. So it can never found a second cluster or vote
-/// with an empty log.
+/// If a peer already knows a cluster, this node is a founder that started late, a new node, or a node that lost its
+/// disk. In the last two cases it waits to be added, so it never bootstraps a second cluster or votes with an empty
+/// log.
 package struct Formation: Sendable {
-    /// What to do next.
     package enum Decision: Hashable, Sendable {
-        /// Not every configured node has been heard, or the lowest of them is to found the cluster.
+        /// Some configured node has not reported yet, or another node has the lowest ID and must bootstrap the cluster.
         case wait
-        /// Create the topology group with these members, of which this store is one.
+        /// Create the metadata group with these founders, which include this directory.
         case found([GroupDescriptor.Member])
-        /// The cluster of these founders does not know this store: create the topology group as theirs, and wait for
-        /// its leader.
+        /// This directory is not a founder. Create the metadata group with these founders, and wait to be added.
         case join([GroupDescriptor.Member])
     }
 
@@ -60,7 +57,7 @@ package struct Formation: Sendable {
     /// The nodes that have not reported yet, in order.
     package var missing: [NodeID] { configured.filter { $0 != node && reports[$0] == nil } }
 
-    /// The nodes whose stores were empty when they reported, in order: they wait to be told of a cluster, as this one.
+    /// The nodes that reported an empty directory, ascending. Like this node, they are waiting for a cluster.
     package var waiting: [NodeID] { configured.filter { reports[$0]?.report.isEmpty ?? false } }
 
     /// Whom the node waits for and why, for the operator.
@@ -73,18 +70,18 @@ package struct Formation: Sendable {
             + "nodes are connected; not connected to this node: \(absent.isEmpty ? "none" : absent)"
     }
 
-    /// The link to a peer is gone: what it reported may not be so any more.
+    /// Discards a peer's report when its link closes, because the report may become stale.
     package mutating func forget(_ peer: NodeID) { reports[peer] = nil }
 
-    /// A peer said what its store knows; its newest report counts.
+    /// Records a peer's report, replacing any earlier one, and returns the resulting decision.
     package mutating func reported(by peer: NodeID, store: StoreID, report: StoreReport) -> Decision {
         reports[peer] = (store, report)
         return decision
     }
 
-    /// What follows from the reports so far.
+    /// The decision based on the reports received so far.
     package var decision: Decision {
-        // Members that have joined since the configuration was written know the cluster as well as any.
+        // Reports from unconfigured nodes count too: a member that joined later also knows the founders.
         for peer in reports.keys.sorted() {
             guard let (_, report) = reports[peer], !report.isEmpty else { continue }
             let isFounder = report.members.contains { $0.node == node && $0.store == store }

@@ -2,29 +2,24 @@ import LogStore
 package import Primitives
 import Raft
 
-/// The members of a group. A `group created` record says who they were first, written before the replica speaks; each
-/// configuration entry who they are from then on.
+/// A group's membership configuration. The initial one is stored in the `group created` record, which is written before
+/// the replica sends any message. Each later one is stored in a configuration entry.
 package struct GroupDescriptor: Hashable, Sendable {
-    /// What a member is there for.
     package enum Role: UInt8, Hashable, Sendable {
         /// Counts in every quorum.
         case voter = 1
-        /// Gets the log and counts for nothing.
+        /// Receives the log, but counts in no quorum.
         case learner = 2
     }
 
-    /// A member is a node on one data directory: a node with another store is not that member.
+    /// A node together with one data directory. The same node with another directory is a different member.
     package struct Member: Hashable, Sendable {
-        /// The node.
         package var node: NodeID
-        /// Its data directory.
         package var store: StoreID
-        /// Which of the copies that the node has had; see `QueueCopy.since`.
+        /// The membership revision that added this replica; see `QueueCopy.since`.
         package var since: UInt64
-        /// What it is there for.
         package var role: Role
 
-        /// A node on a data directory.
         package init(node: NodeID, store: StoreID, since: UInt64 = 0, role: Role = .voter) {
             self.node = node
             self.store = store
@@ -32,28 +27,28 @@ package struct GroupDescriptor: Hashable, Sendable {
             self.role = role
         }
 
-        /// Whether it is the same copy, whatever it is there for.
+        /// Whether both are the same replica, regardless of role.
         func isSame(as other: Member) -> Bool { node == other.node && store == other.store && since == other.since }
     }
 
-    /// Voters of one group at most, and so nodes of a cluster: each of them votes on its metadata.
+    /// The maximum number of voters in a group. It also limits the cluster size, as all nodes vote on the metadata.
     package static let voterLimit = RaftLimits.voters
 
     /// Sorted by node.
     package var members: [Member]
     /// The node that should lead first.
     package var preferredLeader: NodeID
-    /// Of the queue's members (`QueueRecord.membershipRevision`): metadata that know of an older one say nothing about
-    /// the group. In the record of a replica's creation it is the copy's `Member.since`.
+    /// The queue's `QueueRecord.membershipRevision`. Metadata with an older revision is stale for this group. In a
+    /// replica's creation record, this is the replica's `Member.since`.
     package var revision: UInt64
-    /// The group ends with its only member's process: nothing of it has to be on the disk, and what is there means
-    /// nothing to the next start.
+    /// The group ends with the process of its only member. Its records need not be durable, and are ignored after a
+    /// restart.
     package var isVolatile: Bool
     /// The state machine of the group. Only the record of the group's creation is consulted for it. The descriptors of
     /// the metadata group have the default; see `kind(of:)`.
     package var kind: GroupKind
 
-    /// Members in any order, each node once, 1 to `voterLimit` of them voters.
+    /// `members` may be in any order. It must name each node at most once, and have 1 to `voterLimit` voters.
     package init(
         members: [Member], preferredLeader: NodeID, revision: UInt64 = 0, isVolatile: Bool = false,
         kind: GroupKind = .queue
@@ -76,8 +71,8 @@ package struct GroupDescriptor: Hashable, Sendable {
         return nil
     }
 
-    /// The core's view of it from a member: one on that node with another store, or another copy, is none that the core
-    /// could be.
+    /// Returns the Raft configuration for the replica `own`. A member on the same node with another directory or
+    /// `since` is omitted, because the Raft core knows only node IDs and would mistake that member for itself.
     func configuration(for own: Member) -> RaftConfiguration {
         let known = members.filter { $0.node != own.node || $0.isSame(as: own) }
         return RaftConfiguration(
@@ -87,11 +82,14 @@ package struct GroupDescriptor: Hashable, Sendable {
 }
 
 extension GroupDescriptor {
-    /// Version 1, when all members are voters: u8 version, u16 preferred leader, u8 count, then u16 node and u64 high,
-    /// u64 low of the store for each member. Version 2: behind each store a u8 role. Version 3: as 1, of a volatile
-    /// group. Version 4: as 2, with the u64 revision behind the preferred leader and u64 `since` behind each role.
-    /// Version 5: u8 version, u8 kind, then a descriptor of version 1 to 4. Queues and the metadata never use version
-    /// 5, so earlier releases can read their descriptors.
+    /// Encodes the descriptor in one of these versions:
+    /// - 1, if all members are voters: u8 version, u16 preferred leader, u8 count, then for each member the u16 node
+    ///   and the store ID (u64 high, u64 low).
+    /// - 2: like 1, with a u8 role after each store ID.
+    /// - 3: like 1, for a volatile group.
+    /// - 4: like 2, with the u64 revision after the preferred leader and a u64 `since` after each role.
+    /// - 5: u8 version, u8 kind, then a descriptor of version 1 to 4. Queues and the metadata never use version 5, so
+    ///   earlier releases can read their descriptors.
     package func encoded() -> Bytes {
         let isRevised = revision > 0
         let hasRoles = isRevised || members.contains { $0.role != .voter }
@@ -113,7 +111,7 @@ extension GroupDescriptor {
         return writer.take()
     }
 
-    /// - Throws: `DecodingFailure` for another version, a count outside of the bounds or a node named twice.
+    /// - Throws: `DecodingFailure` for truncated input, an unknown version, a value out of range or a duplicate node.
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

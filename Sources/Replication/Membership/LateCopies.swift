@@ -3,7 +3,7 @@ package import Primitives
 /// Replicas that may lack what was committed while this node was down.
 package struct LateCopies {
     package private(set) var groups: Set<GroupID> = []
-    /// The commit index when this process first heard each group's leader. A busy group's current one keeps moving.
+    /// The first commit index received from each group's leader. A busy group's current one would be a moving target.
     private var goals: [GroupID: LogIndex] = [:]
 
     package init() {}

@@ -46,7 +46,7 @@ private struct VotelessMember {
 
     var process: Incarnation
     var since: Instant
-    /// The leader has repeated the configuration for it.
+    /// The leader has repeated the configuration entry for this member.
     var isTold = false
 }
 
@@ -71,8 +71,8 @@ final class MembershipReconciler {
             return descriptor(placements, preferredLeader: replica.descriptor.preferredLeader, revision: 0)
                 .map { keepingReturningStores($0, of: replica) }
         }
-        // Metadata that has issued the revision's number but does not have the revision lost it together with a
-        // majority of the disks.
+        // If the metadata has issued the group's revision number but the queue's record is older, the revision was lost
+        // together with a majority of the disks. The older record then applies.
         guard let queue = shard.topology.queue(group: replica.group),
             queue.membershipRevision >= replica.descriptor.revision
                 || shard.topology.hasGivenOut(replica.descriptor.revision)
@@ -94,8 +94,8 @@ final class MembershipReconciler {
         return GroupDescriptor(members: members, preferredLeader: preferredLeader, revision: revision)
     }
 
-    /// Keeps a replaced data directory in the metadata group while queues still count on it, so that it can complete
-    /// the majority that its return requires. Meanwhile the node's new directory receives the metadata without a vote.
+    /// Keeps a replaced data directory in the metadata group while queues depend on it, because its vote may be needed
+    /// to commit its own return. Meanwhile the node's new directory receives the metadata without a vote.
     private func keepingReturningStores(_ target: GroupDescriptor, of replica: Replica) -> GroupDescriptor {
         var next = target
         for place in next.members.indices {
@@ -238,8 +238,8 @@ final class MembershipReconciler {
             && replica.descriptor.members.filter { $0.node != shard.node } == target.members
     }
 
-    /// Whether a replaced data directory that may return stays a voter until its successor has the log. This costs an
-    /// odd number of voters nothing: without that voter, the group would need just as many of the others.
+    /// Whether a replaced data directory that may return stays a voter until its successor has the log. With an odd
+    /// number of voters this costs no fault tolerance, because removing one voter would not reduce the quorum.
     private func keepsSeat(_ member: GroupDescriptor.Member, _ replica: Replica, after target: GroupDescriptor) -> Bool
     {
         guard shard.topology.isEnabled(.returningStores), member.role == .voter,

@@ -24,7 +24,7 @@ package final class ReplicaReadiness {
     /// Replicas that are not voters in their group's configuration.
     private var outsiders: Set<GroupID> = []
     private var late = LateCopies()
-    /// When the node returned without its data; nil once it has everything again.
+    /// When the node returned without its data; nil once the rejoin is complete.
     private var rejoiningSince: Instant?
 
     init(_ shard: any ReplicaReadinessHost) { self.shard = shard }
@@ -52,7 +52,7 @@ package final class ReplicaReadiness {
 
     // MARK: Rejoining
 
-    /// Whether the node has returned without its data and does not have everything again yet.
+    /// Whether the node has returned without its data and is still restoring its replicas.
     package var isRejoining: Bool { rejoiningSince != nil }
 
     func beginRejoining() { rejoiningSince = shard.now }
@@ -118,11 +118,11 @@ package final class ReplicaReadiness {
         late.note(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
     }
 
-    /// The number of replicas that are late or far behind. Groups without a majority are left out, because nobody could
-    /// send them what they lack.
+    /// The number of replicas that are late (see `noteProgress`) or far behind. Groups without a majority are excluded,
+    /// because they have no leader to catch up from.
     package var lateReplicas: Int { shard.workers.sum { $0.readiness.lateReplicas(among: $0.groups[...]) } }
 
-    /// The same for some groups of this shard.
+    /// Counts the late or lagging replicas among the given groups of this shard.
     package func lateReplicas(among groups: ArraySlice<GroupID>) -> Int {
         groups.count { group in
             guard let replica = shard.replicas[group], late.contains(group) || isBehind(replica) else { return false }
@@ -130,7 +130,7 @@ package final class ReplicaReadiness {
         }
     }
 
-    /// The number of this shard's replicas that have been late since the start.
+    /// The number of this shard's voters that have not caught up since startup, in groups that have a majority.
     private var lateSinceStart: Int {
         late.groups.count { group in shard.replicas[group].map { $0.isVoter && shard.hearsMajority($0) } ?? false }
     }
@@ -146,7 +146,7 @@ package final class ReplicaReadiness {
     /// Except during a rejoin, the cost does not depend on the number of queues.
     package var serviceObstacle: ServiceObstacle? {
         if let reason = shard.histories.obstacle { return reason }
-        // A start replays old metadata first. Once that is current, every earlier queue has its replica here.
+        // Startup replays old metadata first. Once it is current, the local replicas of all earlier queues exist.
         guard let metadata = shard.replicas[.topology], !shard.workers.fromAll(\.isMetadataCurrent).contains(false)
         else { return .metadataBehind }
         guard let leader = metadata.knownLeader, shard.reaches(leader) else { return .noMetadataLeader }
@@ -156,7 +156,7 @@ package final class ReplicaReadiness {
         }
         if case let queues = shard.workers.sum(\.balancer.partitionedQueues), queues > 0 { return .partitioned(queues) }
         guard shard.lifecycle.mayVote else { return .recordsLost }
-        // These replicas make no progress that could be reported.
+        // Replicas without a vote are reported first, because they would show no progress in the checks below.
         if case let count = votelessReplicas, count > 0 { return .voteless(count) }
         if let progress = rejoinProgress { return .refilling(progress) }
         if case let count = shard.workers.sum(\.readiness.lateSinceStart), count > 0 { return .late(count) }
@@ -188,7 +188,7 @@ package final class ReplicaReadiness {
             .sorted()
     }
 
-    /// The same for some groups of this shard.
+    /// Like `groupsThatNeedThisNode(apart:)`, for the given groups of this shard.
     package func groupsThatNeedThisNode(among groups: ArraySlice<GroupID>, apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         groups.filter { group in
             guard let replica = shard.replicas[group], !replica.isVolatile else { return false }

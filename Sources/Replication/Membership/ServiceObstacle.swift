@@ -1,34 +1,34 @@
 package import Primitives
 
-/// Why a node does not serve clients as it should.
+/// Why a node is not ready for clients.
 package enum ServiceObstacle: Hashable, Sendable {
-    /// The cluster's metadata are not here, or are older than this start of the node.
+    /// The local metadata is missing, or has not recorded this start of the node yet.
     case metadataBehind
-    /// The metadata have no leader, or one that this node does not reach.
+    /// The metadata group has no leader that this node can reach.
     case noMetadataLeader
-    /// The metadata do not know the node's data directory, or the node is no full member of their group yet.
+    /// The metadata does not name the node's data directory, or the node is not a voter in the metadata group yet.
     case notTakenIn
-    /// With itself the node reaches no majority of those that vote on the metadata.
+    /// The node cannot reach a majority of the metadata group's voters, counting itself.
     case cutOff
     /// This many queues have no leader that this node can reach, although other nodes reach more of the cluster.
     case partitioned(Int)
-    /// The data directory before this one had copies of queues that are not whole here again.
+    /// Some queue replicas from the node's previous data directory have not been fully restored yet.
     case refilling(RejoinProgress)
-    /// So many copies here lack what was committed while the node was down.
+    /// This many local replicas lack entries that were committed while the node was down.
     case late(Int)
-    /// So many copies here have no vote, as their logs may lack what they had acknowledged.
+    /// This many local replicas may not vote, because their logs may lack acknowledged entries.
     case voteless(Int)
-    /// The disk has lost records, and with them perhaps votes: nothing here votes any more.
+    /// The disk has lost records, which may have included votes, so no local replica may vote.
     case recordsLost
-    /// The data directory is an older copy of itself, and without it there may be no majority.
+    /// The data directory was rolled back, and the other nodes may have no majority without it.
     case olderCopy
     /// The data directory is a file-level copy, and these nodes have not yet confirmed that it is up to date.
     case unverifiedCopy([NodeID])
-    /// These nodes have gone on from a restored data directory without this one, or the other way round, and neither
-    /// side can replace the other.
+    /// The histories of these nodes diverged from this node's after a data directory was restored, and neither side can
+    /// replace the other.
     case diverged([NodeID])
 
-    /// An election, or a link that is made anew, may be all that there is to it.
+    /// Whether the condition may be transient, and end with an election or a reconnection.
     package var mayPass: Bool {
         switch self {
         case .noMetadataLeader, .cutOff, .partitioned: true
@@ -39,16 +39,15 @@ package enum ServiceObstacle: Hashable, Sendable {
     }
 }
 
-/// How far a node is that lost its data directory.
+/// The progress of a node that is restoring its replicas after it lost its data directory.
 package struct RejoinProgress: Hashable, Sendable {
-    /// Replicated queues that should have a copy here.
+    /// The number of replicated queues that should have a replica on this node.
     package var queues: Int
-    /// Those that have it: it votes in the queue's group.
+    /// The number of those queues whose local replica is a voter.
     package var whole: Int
-    /// Queues whose only copy was in the lost directory, ascending: there is nobody to fill it again.
+    /// The queues whose only replica was in the lost directory, ascending. No peer can restore them.
     package var orphans: [GroupID]
 
-    /// Counts queues.
     package init(queues: Int, whole: Int, orphans: [GroupID] = []) {
         self.queues = queues
         self.whole = whole

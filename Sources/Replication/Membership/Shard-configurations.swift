@@ -48,7 +48,7 @@ extension Shard {
         }
     }
 
-    /// Returns the configurations among entries that were validated on arrival.
+    /// Decodes the configuration entries in `entries`, which were validated on arrival.
     static func configurations(in entries: [Entry]) -> [(index: LogIndex, descriptor: GroupDescriptor)] {
         entries.compactMap { entry in
             guard entry.header.kind == .configuration, let descriptor = try? GroupDescriptor(decoding: entry.headers)

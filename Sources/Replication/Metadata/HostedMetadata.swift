@@ -2,7 +2,7 @@ import Primitives
 import Raft
 import Topology
 
-/// The machine of the metadata group.
+/// The state machine of the metadata group.
 ///
 /// The shard holds the state, because it needs it before the group exists.
 final class HostedMetadata: HostedMachine {

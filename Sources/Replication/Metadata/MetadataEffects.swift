@@ -44,7 +44,7 @@ struct MetadataEffects {
         switch change {
         case .queueCreated(let record):
             shard.lifecycle.host(record)
-            // During a start, a group may elect its leader before the metadata names its members.
+            // During startup, a group may elect its leader before the metadata names its members.
             if let replica = shard.replicas[record.group] { shard.membership.review(replica) }
         case .queueMembersChanged(let record):
             shard.lifecycle.host(record)
@@ -112,7 +112,7 @@ struct MetadataEffects {
         }
         shard.stores.metadataRestored()
         shard.metadataProposer.metadataReplaced(by: newer)
-        // The event loops' copies must remember the same requests, even if nothing else has changed.
+        // The event loops' copies must deduplicate the same requests, even if nothing else has changed.
         if newer.lastApplied != older.lastApplied { shard.output.topologySteps.append(.replaced(by: newer)) }
         guard !changes.isEmpty else { return }
         shard.output.topologyApplied.append(TopologyApplied(request: .none, outcome: .done, changes: changes))

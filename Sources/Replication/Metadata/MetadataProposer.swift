@@ -74,7 +74,7 @@ final class MetadataProposer {
                 shard.submit(Proposal(headers: request, bodies: Bytes(), commandCount: 1), to: replica)
             }
         } else {
-            // Each is a message of its own, because together they may not fit into an entry.
+            // Send each request as a separate message, because together they may not fit into an entry.
             for request in commands {
                 shard.peers.outboxes[leader]?.outbox.append(
                     .topologyCommands, group: .topology, sizeHint: request.count

@@ -22,7 +22,7 @@ package struct MetadataInquiry: Sendable {
 /// has confirmed a change, the change should be visible on the other nodes.
 package final class MetadataQueries {
     private struct Question {
-        /// The index that the replicas have to reach; nil until the leader has named it.
+        /// The index that the replicas must apply; nil until the leader has reported it.
         var index: LogIndex?
         /// The other nodes that are not known to have reached it.
         var behind: Set<NodeID>
@@ -30,17 +30,17 @@ package final class MetadataQueries {
     }
 
     private static let leaderTimeout = Interval.seconds(2)
-    /// The timeout after the leader has failed to answer the previous question.
+    /// The timeout used when the leader did not answer the previous query.
     private static let shortTimeout = Interval.milliseconds(100)
     private static let followerTimeout = Interval.seconds(1)
     private static let retryInterval = Interval.milliseconds(50)
 
     private unowned let shard: any MetadataQueriesHost
-    /// This node's open questions, by number.
+    /// This node's pending queries, by ID.
     private var questions: [UInt64: Question] = [:]
-    /// Inquiries for an index that this node has not applied yet.
+    /// Peers' requests that wait for an index that this node has not applied yet.
     private var owed: [MetadataInquiry] = []
-    /// The metadata's leader did not answer the last question in time.
+    /// The metadata leader did not answer the last query in time.
     private var isLeaderSilent = false
     private(set) var nextDeadline = Instant.distantFuture
 
@@ -50,7 +50,7 @@ package final class MetadataQueries {
 
     /// Asks whether the local metadata includes every change that any node has confirmed so far.
     ///
-    /// - Returns: the question's number in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
+    /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func confirmMetadata(now: Instant) -> UInt64 {
         shard.now = now
         let timeout = isLeaderSilent ? Self.shortTimeout : Self.leaderTimeout
@@ -59,7 +59,7 @@ package final class MetadataQueries {
 
     /// Asks whether all reachable nodes have applied the metadata as far as this node has.
     ///
-    /// - Returns: the question's number in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
+    /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func awaitFollowers(now: Instant) -> UInt64 {
         shard.now = now
         let others = Set(shard.peerNodes.filter { shard.isUp($0) && shard.isLinked($0) && knowsQuestions($0) })
@@ -91,7 +91,7 @@ package final class MetadataQueries {
         }
     }
 
-    /// Older releases do not answer. The link is consulted too, because the local metadata may not show an upgrade yet.
+    /// Whether a peer's release answers queries. Its handshake counts too, as the local metadata may lag an upgrade.
     private func knowsQuestions(_ other: NodeID) -> Bool {
         shard.topology.isEnabled(.returningStores)
             || shard.peers[other]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
@@ -145,7 +145,7 @@ package final class MetadataQueries {
         settle(number)
     }
 
-    /// Decodes the number and the index of a question or of its answer.
+    /// Decodes the query ID and the index of a request or response.
     package static func decodeQuestion(_ content: Bytes) throws(DecodingFailure) -> (UInt64, LogIndex) {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
@@ -162,7 +162,7 @@ package final class MetadataQueries {
         for number in questions.keys.sorted() { settle(number) }
     }
 
-    /// Hands the inquiries whose index has been applied to the owner.
+    /// Passes the requests whose index has been applied to the shard's owner.
     private func releaseInquiries() {
         let applied = shard.topologyApplied
         shard.output.metadataInquiries += owed.filter { $0.index <= applied }
@@ -178,7 +178,7 @@ package final class MetadataQueries {
         shard.output.metadataAnswers.append((number, true))
     }
 
-    /// Repeats unanswered questions and expires old ones.
+    /// Retries the queries that the leader has not answered, and fails those that have timed out.
     func runTimers() {
         guard nextDeadline <= shard.now else { return }
         nextDeadline = questions.isEmpty ? .distantFuture : shard.now + Self.retryInterval

@@ -1,11 +1,11 @@
 package import Primitives
 package import Topology
 
-/// This node's topology commands that its own copy has not applied yet.
+/// This node's metadata commands that the local replica has not applied yet.
 ///
-/// A command is sent to whoever leads the topology group, again after each change of leader or link. It takes effect
-/// once, and the first time it is applied here answers it. The metadata remember so many of the last ones
-/// (`Topology.requestWindow`): what is further ahead of the oldest that waits is held back.
+/// A command is sent to the metadata leader, and resent after each leader change or reconnection. It takes effect once,
+/// and is answered when it is first applied locally. The metadata deduplicates only `Topology.requestWindow` requests
+/// per process, so a request that is at least that far ahead of the oldest pending one is held back.
 package struct TopologyRequests {
     private struct Pending {
         var counter: UInt64
@@ -14,7 +14,7 @@ package struct TopologyRequests {
     }
 
     private var pending = Ring<Pending>()
-    /// Made, and not sent yet; none while `pending` is empty.
+    /// Requests that are held back until `takeDue` finds them within the window.
     private var held = Ring<Pending>()
     private var counter: UInt64 = 0
 
@@ -23,7 +23,7 @@ package struct TopologyRequests {
     package var isEmpty: Bool { pending.isEmpty }
     package var nextDeadline: Instant { pending.first?.deadline ?? .distantFuture }
 
-    /// - Returns: the request, and whether it may leave at once; `takeDue` names it later otherwise.
+    /// - Returns: the request, and whether it may be sent now. If not, `takeDue` returns it later.
     package mutating func add(
         _ command: TopologyCommand, node: NodeID, incarnation: Incarnation, deadline: Instant
     ) -> (id: TopologyRequestID, encoded: Bytes, isDue: Bool) {
@@ -42,7 +42,7 @@ package struct TopologyRequests {
         counter - (pending.first?.counter ?? counter) < Topology.requestWindow
     }
 
-    /// A request was applied here, or is none that may leave.
+    /// Removes a request that was applied locally, or rejected before it was sent.
     package mutating func applied(_ counter: UInt64) {
         TopologyRequests.remove(counter, from: &pending)
         TopologyRequests.remove(counter, from: &held)
@@ -59,7 +59,7 @@ package struct TopologyRequests {
         for request in rest { requests.append(request) }
     }
 
-    /// Takes those that were held back and may leave now, in order.
+    /// Returns the held requests that now fit the window, in order, and marks them as sent.
     package mutating func takeDue() -> [Bytes] {
         var due: [Bytes] = []
         while let next = held.first, isWithinWindow(next.counter) {
@@ -70,7 +70,7 @@ package struct TopologyRequests {
         return due
     }
 
-    /// Takes those that a state of the metadata has, which came in one piece and not by their entries.
+    /// Removes and returns the pending requests that a metadata snapshot has already applied.
     package mutating func takeApplied(in topology: Topology) -> [TopologyRequest] {
         let requests = pending.compactMap { request in
             request.encoded.withUnsafeBytes { buffer in
@@ -82,10 +82,10 @@ package struct TopologyRequests {
         return requests
     }
 
-    /// All that have left, in order, to be sent again.
+    /// The requests that have been sent, in order, for retransmission.
     package var encoded: [Bytes] { pending.map(\.encoded) }
 
-    /// Takes one whose time is over.
+    /// Removes the oldest pending request if its deadline has passed, and returns its counter.
     package mutating func popExpired(now: Instant) -> UInt64? {
         guard let first = pending.first, first.deadline <= now else { return nil }
         pending.popFirst()

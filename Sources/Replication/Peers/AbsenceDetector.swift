@@ -10,13 +10,13 @@ protocol AbsenceDetectorHost: ShardContext {
 /// Decides when an unreachable node counts as gone, so that its node-local queues are deleted and what its clients hold
 /// is released.
 ///
-/// One node's view is not enough, because only a link may be down, so the other nodes are asked first. A process that
-/// has ended is given up as soon as nobody hears it, so that its clients find everything free when they reconnect.
+/// One node's view is not enough, because only a link may be down, so the other nodes are asked first. An ended process
+/// is declared lost once no node receives its heartbeats, so its clients find their resources free on reconnection.
 ///
 /// A silent node may only be paused, so its queues stay for `sessionExpiry`. But its clients may also have lost it and
 /// reconnected elsewhere, so a queue that a client declares again is deleted after `takeoverDelay`.
 package final class AbsenceDetector {
-    /// A question to the other nodes whether they hear an absent one.
+    /// A request to the other nodes to report whether they receive an absent node's heartbeats.
     private struct Inquiry {
         let askedAt: Instant
         /// The nodes that have not answered.
@@ -36,16 +36,16 @@ package final class AbsenceDetector {
     private var inquiries: [NodeID: Inquiry] = [:]
     /// The ids of each absent node's queues that clients have declared again since it fell silent.
     private var claims: [NodeID: (lostAt: Instant, queues: Set<UInt64>)] = [:]
-    /// When each absent node is due. Other entries in `due` have been superseded.
+    /// The time of each absent node's next check. Other entries in `due` have been superseded.
     private var nextChecks: [NodeID: Instant] = [:]
-    /// The silence of a node that this process has never heard counts from this time.
+    /// The time from which silence is measured for a node that has never sent this process a heartbeat.
     private var firstWatch: Instant?
 
     init(_ shard: any AbsenceDetectorHost) { self.shard = shard }
 
     var nextDeadline: Instant { due.next }
 
-    /// Schedules the next check of a node that is not heard.
+    /// Schedules the next check of a node whose heartbeats are missing.
     func watch(_ peer: NodeID) {
         inquiries[peer] = nil
         if firstWatch == nil { firstWatch = shard.now }
@@ -86,7 +86,7 @@ package final class AbsenceDetector {
             return
         }
         let silence = shard.now - max(state.lostAt, firstWatch ?? shard.now)
-        // A closed link alone proves nothing, because this node closes the link to every silent one. But gateways of
+        // A closed link does not rule out a pause, because this node disconnects every silent peer. But gateways of
         // older releases would lock clients out, and block publishers, for as long as the queues are kept.
         let mayBePaused = state.isLinked || shard.topology.isEnabled(.fencedDeletions)
         let limit = max(mayBePaused ? shard.configuration.sessionExpiry : .zero, shard.configuration.lossDelay)
@@ -127,7 +127,7 @@ package final class AbsenceDetector {
     }
 
     private func inquire(about peer: NodeID) {
-        // Older releases do not know the question.
+        // Older releases do not support this request.
         let others =
             shard.topology.isEnabled(.returningStores) ? shard.peerNodes.filter { $0 != peer && shard.isUp($0) } : []
         inquiries[peer] = Inquiry(askedAt: shard.now, open: Set(others), hasWitnesses: !others.isEmpty)
@@ -140,7 +140,7 @@ package final class AbsenceDetector {
         schedule(peer, at: others.isEmpty ? shard.now : shard.now + Self.answerTimeout)
     }
 
-    /// Decodes the node that a message is about, and whether the sender hears it.
+    /// Decodes the node that a message is about, and whether the sender receives its heartbeats.
     package static func decodeAbsence(_ content: Bytes) throws(DecodingFailure) -> (NodeID, Bool) {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

@@ -1,53 +1,53 @@
 package import Primitives
 
-/// What one message in a peer payload is about. A payload holds any number of messages, one behind the other:
+/// The type of a message in a peer payload. A payload is a sequence of messages, each encoded as:
 ///
 ///     u8 kind, u64 group, u32 length, content
 ///
 /// The link has checked the payload's CRC32C; lengths are still never trusted.
 package enum PeerMessageKind: UInt8, Sendable {
-    /// A `RaftMessage`; behind an append, its encoded entries.
+    /// A `RaftMessage`. An append is followed by its encoded entries.
     case raft = 1
     /// A `ClientMessage` from a gateway to the leader of the group.
     case client = 2
     /// A `LeaderMessage` from the leader of the group to the gateway of the receiver's first event loop.
     case leader = 3
-    /// Topology commands for the leader of the topology group, as an entry's command headers.
+    /// Commands for the metadata leader, encoded as an entry's command headers.
     case topologyCommands = 4
     /// The groups, with their terms, that the sender believes the receiver leads: (u64 group, u64 term) each.
     case leadershipInquiry = 5
-    /// The groups of an inquiry that the sender does not lead, in the same form.
+    /// The groups of a `leadershipInquiry` that the sender does not lead, in the same format.
     case leadershipDenial = 6
-    /// From broker to broker, for the receiver's first event loop: alarms, usage, questions and direct replies.
+    /// Gateway messages for the receiver's first event loop, such as alarms, usage, requests and direct replies.
     case gateway = 7
     /// A `SnapshotMessage`.
     case snapshot = 8
-    /// Entries that the sender's disk lost: (u64 index, u64 term) each; term 0 for one known to be committed.
+    /// Requests entries that the sender's disk lost: (u64 index, u64 term) each. Term 0 means known to be committed.
     case repairRequest = 9
-    /// Encoded entries, as far as the sender has them.
+    /// The response to `repairRequest`: the requested entries that the sender has, encoded.
     case repair = 10
-    /// As `leader`, for another event loop: its number (u16) stands before the message.
+    /// Like `leader`, for another event loop. The loop's number (u16) precedes the message.
     case leaderToLoop = 11
-    /// As `gateway`, for another event loop: its number (u16) stands before the messages.
+    /// Like `gateway`, for another event loop. The loop's number (u16) precedes the messages.
     case gatewayToLoop = 12
-    /// Queues, with their terms, that the sender leads and the receiver has no copy of, in the form of an inquiry.
-    /// Without any: the sender takes leaderships again.
+    /// The queues that the sender leads and the receiver has no replica of, in the format of `leadershipInquiry`. An
+    /// empty list asks the receiver to hand back the groups whose preferred leader is the sender.
     case leadershipNews = 13
-    /// Asks how far the receiver's logs go; no content. Only to a node that knows `ClusterFeature.returningStores`.
+    /// Requests the receiver's log ends; no content. Sent only to a node that knows `ClusterFeature.returningStores`.
     case logInquiry = 14
-    /// The answer: for each group that lasts `LogEnd`.
+    /// The response to `logInquiry`: a `LogEnd` for each durable group.
     case logEnds = 15
-    /// How far the metadata are: u64 question, u64 index, which is zero to ask the leader for it, and else one that the
-    /// receiver is to have applied before it answers. Only to a node that knows `ClusterFeature.returningStores`.
+    /// A u64 query ID and a u64 metadata index. Zero requests the leader's applied index. Otherwise the receiver
+    /// responds once it has applied the index. Sent only to a node that knows `ClusterFeature.returningStores`.
     case metadataInquiry = 16
-    /// The answer: u64 question, u64 index applied by the sender.
+    /// The response to `metadataInquiry`: the u64 query ID and a u64 index that the sender has applied.
     case metadataAnswer = 17
-    /// Asks whether the receiver hears a node: its number (u16), and u8 0. Only to a node that knows
+    /// Asks whether the receiver gets a node's heartbeats: u16 node ID, u8 0. Sent only to a node that knows
     /// `ClusterFeature.returningStores`.
     case absenceInquiry = 18
-    /// The answer: the node's number, and u8 1 when it is heard.
+    /// The response to `absenceInquiry`: the u16 node ID, and a u8 that is 1 if the sender gets its heartbeats.
     case absenceAnswer = 19
-    /// The nodes that the sender hears and is linked with, a u16 each. Sent only to a node that knows
+    /// The nodes that are up and connected to the sender, a u16 each. Sent only to a node that knows
     /// `ClusterFeature.partialPartitions`.
     case reachableNodes = 20
     /// A `HistoryMessage`. Sent only to a node that knows `ClusterFeature.storeHistories`.
@@ -64,9 +64,9 @@ package enum PeerMessageKind: UInt8, Sendable {
 package struct PeerOutbox: ~Copyable {
     private var writer = ByteWriter()
     private var closed: [Bytes] = []
-    /// Bytes of `closed`.
+    /// The total size of the payloads in `closed`.
     private var closedBytes = 0
-    /// Whether it holds more than messages between gateways.
+    /// Whether the outbox holds any message other than those between gateways.
     private(set) var hasShardMessages = false
 
     /// Size at which a payload is closed, so that one link frame stays small.
@@ -78,7 +78,7 @@ package struct PeerOutbox: ~Copyable {
 
     package var byteCount: Int { closedBytes + writer.count }
 
-    /// Appends one message; `content` writes it, `sizeHint` is what it is likely to take.
+    /// Appends the message that `content` writes. `sizeHint` is its expected size in bytes.
     package mutating func append(
         _ kind: PeerMessageKind, group: GroupID, sizeHint: Int = 64, _ content: (inout ByteWriter) -> Void
     ) {
@@ -95,7 +95,7 @@ package struct PeerOutbox: ~Copyable {
         closed.append(writer.take())
     }
 
-    /// The payloads of the tick; the outbox is empty afterwards.
+    /// Returns the tick's payloads and empties the outbox.
     package mutating func take() -> [Bytes] {
         if !writer.isEmpty { closed.append(writer.take()) }
         defer {
@@ -116,7 +116,7 @@ package struct PeerPayloadReader {
 
     /// The next message, nil at the end.
     ///
-    /// - Throws: `DecodingFailure` when the payload is malformed; nothing behind that point can be read.
+    /// - Throws: `DecodingFailure` if the message is malformed. The rest of the payload is then unreadable.
     package mutating func next() throws(DecodingFailure) -> (kind: PeerMessageKind, group: GroupID, content: Bytes)? {
         guard offset < payload.count else { return nil }
         let rest = payload[offset..<payload.count]
@@ -136,7 +136,7 @@ package struct PeerPayloadReader {
     private static let headLength = 13
 }
 
-/// What a `leaderToLoop` or `gatewayToLoop` holds.
+/// The content of a `leaderToLoop` or `gatewayToLoop` message.
 package struct LoopContent {
     package let shard: UInt16
     package let content: Bytes

@@ -1,15 +1,15 @@
 package import Primitives
 package import Raft
 
-/// One message of a peer payload, for a network that looks into what it carries.
+/// One message of a peer payload, for the simulation to inspect.
 package struct PeerPayloadItem: Sendable {
     package var kind: PeerMessageKind
     package var group: GroupID
     package var content: Bytes
-    /// The message with its head: a payload of its own.
+    /// The message including its header, which is a valid payload by itself.
     package var payload: Bytes
 
-    /// What one core says to another; nil when it cannot be read.
+    /// The content decoded as a Raft message; nil if decoding fails.
     package var raftMessage: RaftMessage? {
         content.withUnsafeBytes { buffer in
             var reader = ByteReader(buffer)
@@ -17,7 +17,7 @@ package struct PeerPayloadItem: Sendable {
         }
     }
 
-    /// The messages of a payload, in order; those behind a malformed one are left out.
+    /// Returns the messages of a payload in order, stopping at the first malformed one.
     package static func items(of payload: Bytes) -> [PeerPayloadItem] {
         var items: [PeerPayloadItem] = []
         var reader = PeerPayloadReader(payload)

@@ -3,13 +3,13 @@ import Topology
 
 /// What the shard knows of another node.
 struct PeerState {
-    /// Whether a process that is not heard is still there.
+    /// Whether a process whose heartbeats have stopped is known to have ended.
     enum End {
-        /// It is silent: it may stand still, or be cut off.
+        /// There is no evidence that the process has ended. It may be paused or partitioned.
         case open
-        /// Its connections were ended on its side, or by something in between.
+        /// The process announced its shutdown, or its connections were closed by its side or by the network.
         case alleged
-        /// The same, and no other node hears it.
+        /// Like `alleged`, and no other node reports receiving its heartbeats.
         case certain
     }
 
@@ -26,39 +26,39 @@ struct PeerState {
     }
 
     var history = History.unchecked
-    /// This node's durable frame as the peer was last told.
+    /// This node's durable frame number in the last history message to the peer.
     var toldFrame: UInt64 = 0
-    /// The node's heartbeats are heard.
+    /// The peer's heartbeats are arriving.
     var isUp = false
-    /// Its link has more than it can take.
+    /// The peer link is applying backpressure.
     var isBackedUp = false
-    /// Clients' commands leave the next tick to the appends that found no room in this one.
+    /// Appends that did not fit into this tick take priority over client commands in the next one.
     var isAppendsTurn = false
-    /// Its leaderships are not believed in: it was suspected and has not been heard since.
+    /// The peer is suspected to have failed, and is not trusted as a leader until its heartbeats resume.
     var isSuspected = false
-    /// The data connection stands.
+    /// The data connection is open.
     var isLinked = false
     var incarnation: Incarnation?
-    /// Which start of the node the newest data connection leads to.
+    /// The peer's incarnation on the newest data connection.
     var process: Incarnation?
-    /// When it was last given up.
+    /// When the peer last changed from up to suspected.
     var lostAt = Instant.zero
-    /// Until then its link may stand although the process behind it has ended: the metadata have heard that the node is
-    /// on another data directory.
+    /// Until this time, `store` is not trusted. The metadata has recorded another data directory for the node, and the
+    /// link may still be open although its process has ended.
     var storeDoubtedUntil = Instant.zero
-    /// What is known of the process since then.
+    /// Whether the process is known to have ended since its heartbeats stopped.
     var end = End.open
-    /// Of its newest data connection; nil before there was one.
+    /// The peer's data directory on the newest data connection; nil before the first connection.
     var store: StoreID?
-    /// What its release knows; nil before it was linked.
+    /// The feature level of the peer's release; nil before the first connection.
     var featureLevel: FeatureLevel?
     /// The failure timeout in its last heartbeat.
     var failureTimeout: Interval?
-    /// Its store was replaced by another: nothing it says counts.
+    /// The peer's data directory is retired, so its messages are ignored.
     var isForeign = false
-    /// A later process of the node lacks what the connection's process had: nothing that still comes by it counts.
+    /// The peer's data directory appears rolled back, so further messages on this connection are ignored.
     var isOverruled = false
-    /// Between its digest and the one that this node believes in.
+    /// Tracks a difference between the leadership digest that the peer reports and the one that this node expects.
     var mismatch = DigestMismatch()
     var digests = LeadershipDigests()
 }

@@ -1,15 +1,15 @@
 package import Primitives
 
-/// The other nodes: what is known of each, and what it is to be sent.
+/// The state and the outbox of every other node.
 struct Peers {
-    /// In order.
+    /// Sorted by ID.
     private(set) var nodes: [NodeID] = []
     private var states = NodeMap<PeerState>()
     private(set) var outboxes = NodeMap<OutboxBox>()
-    /// The cluster's nodes, or where they are, changed since the shell last looked.
+    /// The cluster's nodes or their addresses have changed since `ReplicationNode` last updated the peer links.
     var haveChanged = true
 
-    /// Nil for a node that is no peer.
+    /// Nil if the node is not a peer.
     subscript(node: NodeID) -> PeerState? {
         get { states[node] }
         _modify { yield &states[node] }
@@ -34,6 +34,6 @@ final class OutboxBox {
 }
 
 extension Shard {
-    /// All other nodes of the cluster, in order; those that are configured while it is not known.
+    /// The other nodes of the cluster, ascending. Until the membership is known, these are the configured nodes.
     package var peerNodes: [NodeID] { peers.nodes }
 }

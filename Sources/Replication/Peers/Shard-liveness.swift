@@ -82,7 +82,7 @@ extension Shard {
         }
     }
 
-    /// A node's heartbeats are heard: for the first time, again, or from a new process.
+    /// A node's heartbeats have started or resumed, or now come from a new process.
     package func nodeUp(_ node: NodeID, _ incarnation: Incarnation, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
@@ -145,7 +145,7 @@ extension Shard {
         for replica in allReplicas where replica.isLeader { replica.raft.peerRestarted(node) }
     }
 
-    /// The link to a peer has more data than it can take, or has drained. Appends and deliveries wait meanwhile.
+    /// Sets whether the link to a peer is applying backpressure. Appends and deliveries wait while it is.
     package func setBackedUp(_ peer: NodeID, _ isBackedUp: Bool, now: Instant) {
         self.now = now
         guard peers[peer]?.isBackedUp ?? isBackedUp != isBackedUp else { return }

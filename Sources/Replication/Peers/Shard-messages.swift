@@ -1,8 +1,8 @@
 package import Primitives
 
-// What arrives over the peer links.
+// Dispatches the messages that arrive over the peer links.
 extension Shard {
-    /// A payload of a peer. A malformed message ends the payload; the caller resets the link when false is returned.
+    /// Handles a peer's payload. Stops at a malformed message and returns false; the caller then resets the link.
     package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
         self.now = now
         guard let peer = peers[node], !peer.isForeign, !peer.isOverruled else { return true }
@@ -23,7 +23,7 @@ extension Shard {
         }
     }
 
-    /// Handles one message of a peer that is admitted.
+    /// Handles one message from an admitted peer.
     func receive(
         _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
     ) throws(DecodingFailure) {
@@ -73,7 +73,7 @@ extension Shard {
         }
     }
 
-    /// Sends bytes to the broker of another node's event loop.
+    /// Sends a payload to the gateway of an event loop on another node.
     package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
         let isFirst = loop == 0
         peers.outboxes[peer]?.outbox.append(

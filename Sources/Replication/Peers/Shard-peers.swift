@@ -3,13 +3,13 @@ import Topology
 
 // Which nodes are in the cluster.
 extension Shard {
-    /// Whether a node is heard; true for this one.
+    /// Whether a node's heartbeats are arriving. Always true for this node.
     package func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
 
     /// Whether the process of another node has certainly ended; see `AbsenceDetector`.
     package func hasEnded(_ peer: NodeID) -> Bool { peers[peer]?.end == .certain }
 
-    /// The nodes that are heard, this one included, ascending.
+    /// The nodes that are up, including this one, ascending.
     package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
 
     /// The bytes of client commands that may be forwarded to a leader in this tick. Unlimited if this node is the
@@ -21,19 +21,18 @@ extension Shard {
         return workers.isEmpty ? room : workers.commandRoom(to: leader).map { min($0, room) }
     }
 
-    /// The data directory that the cluster knows a node with, as far as this node knows.
+    /// Returns a node's data directory according to the local metadata, or else the founding configuration.
     package func clusterStore(of node: NodeID) -> StoreID? {
         if let store = topology.store(of: node) { return store }
         return topology.isForgotten(node) ? nil : founders.first { $0.node == node }?.store
     }
 
-    /// The nodes of the cluster, this one included, as far as it knows; sorted.
+    /// The cluster's nodes according to the founding configuration and the local metadata, sorted.
     package var clusterMembers: [NodeID] {
         let founding = founders.map(\.node).filter { !topology.isForgotten($0) }
         return Set(founding + topology.members).sorted()
     }
 
-    /// Adds a node to the peers.
     package func addPeer(_ peer: NodeID) {
         guard peer != node, peers[peer] == nil else { return }
         peers.add(peer)
@@ -48,7 +47,7 @@ extension Shard {
         }
     }
 
-    /// Whether a node is a member of the metadata's group.
+    /// Whether a node is a member of the metadata group, as a voter or a learner.
     func votesOnMetadata(_ peer: NodeID) -> Bool { replicas[.topology]?.descriptor.member(peer) != nil }
 
     func removePeer(_ peer: NodeID) {
