@@ -1,8 +1,8 @@
 import Primitives
 
-/// Who granted and who refused a term, by voter position.
+/// The grants and refusals of one vote or pre-vote round, by voter position.
 struct Ballot: Sendable {
-    /// What is voted about; zero for nothing.
+    /// The term of the election; zero if there is no round.
     let term: Term
     private var granted: UInt8 = 0
     private var refused: UInt8 = 0
@@ -15,7 +15,7 @@ struct Ballot: Sendable {
     /// Whether the voter at `position` has answered.
     func hasAnswer(of position: Int) -> Bool { (granted | refused) & (1 << UInt8(position)) != 0 }
 
-    /// A grant outweighs an earlier refusal: what was granted stays granted.
+    /// Records a reply. A grant overrides an earlier refusal and is never withdrawn.
     mutating func note(_ position: Int, isGranted: Bool) {
         let bit: UInt8 = 1 << UInt8(position)
         if isGranted {
@@ -27,7 +27,7 @@ struct Ballot: Sendable {
     }
 }
 
-/// Who asked for a pre-vote that was refused, and how.
+/// A refused pre-vote request and its sender.
 struct RefusedPreVote: Sendable {
     var node: NodeID
     var message: PreVote

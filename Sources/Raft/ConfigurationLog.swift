@@ -1,7 +1,6 @@
 import Primitives
 
-/// The configurations of a group's log. The newest is in force, committed or not; where its entry is truncated, the one
-/// before is again.
+/// The configurations in a group's log. The newest applies, committed or not. Truncating it restores the previous one.
 struct ConfigurationLog: Sendable {
     /// Ascending by index; the first is in force at the log's base. Never empty.
     private(set) var all: [PlacedConfiguration]
@@ -13,10 +12,10 @@ struct ConfigurationLog: Sendable {
     var newest: PlacedConfiguration { all[all.count - 1] }
     var previous: PlacedConfiguration? { all.count > 1 ? all[all.count - 2] : nil }
 
-    /// The one in force when the log ends at `index`; the oldest known when that is below the base.
+    /// The configuration in force at `index`; the oldest known one if `index` is below the base.
     func configuration(at index: LogIndex) -> PlacedConfiguration { all.last { $0.index <= index } ?? all[0] }
 
-    /// The one in force at `index`, and those behind it.
+    /// The configuration in force at `index`, and all later ones.
     func inForce(from index: LogIndex) -> ArraySlice<PlacedConfiguration> {
         all[(all.lastIndex { $0.index <= index } ?? 0)...]
     }
@@ -27,19 +26,18 @@ struct ConfigurationLog: Sendable {
         all.append(placed)
     }
 
-    /// Drops those of the entries from `index` on, which are above the base.
+    /// Drops the configurations at or after `index`, which must be above the base.
     mutating func truncate(from index: LogIndex) {
         while all.count > 1, newest.index >= index { all.removeLast() }
     }
 
-    /// The log begins behind `index` from now on.
+    /// Drops the configurations that precede the one in force at `index`, the new base.
     mutating func compact(through index: LogIndex) {
         guard let position = all.lastIndex(where: { $0.index <= index }), position > 0 else { return }
         all.removeFirst(position)
     }
 
-    /// A snapshot up to `index`, at which `placed` is in force, takes the place of what is up to there; what is behind
-    /// stays if `keepsSuffix`.
+    /// Replaces the configurations up to `index` with a snapshot's, `placed`. Later ones remain only if `keepsSuffix`.
     mutating func restart(after index: LogIndex, with placed: PlacedConfiguration, keepsSuffix: Bool) {
         all = [placed] + (keepsSuffix ? all.filter { $0.index > index } : [])
     }

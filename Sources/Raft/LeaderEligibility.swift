@@ -1,6 +1,6 @@
 /// Whether a replica is fit to lead, apart from its vote and its membership.
 package struct LeaderEligibility: Sendable {
-    /// False while entries of the log are damaged or in doubt.
+    /// False while entries of the log are damaged or unverified.
     var isLogIntact: Bool
     /// The state machine is still applying the entries that recovery found. The replica can be elected, but it tells
     /// its leader not to hand the leadership over.

@@ -1,71 +1,68 @@
 public import Primitives
 
-/// What a leader knows of one other member.
+/// A leader's view of another member's replication progress.
 public struct FollowerProgress: Hashable, Sendable {
-    /// The last index known to be durable there.
+    /// The last index known to be durable on the follower.
     public var match: LogIndex
-    /// `match` as far as a quorum may count it: acknowledged while the follower's word counted
-    /// (`RestoredLog.mayVote`).
+    /// The part of `match` that counts towards a quorum: acknowledged while `RestoredLog.mayVote` was true.
     public var counted: LogIndex
     /// The next index to send.
     public var next: LogIndex
-    /// One append at a time, until the follower accepts one; else appends are pipelined.
+    /// Whether the leader sends one append at a time until one is accepted, instead of pipelining.
     public var isProbing: Bool
-    /// It needs a snapshot, up to this index at least, before appends can go on; nil when appends will do.
+    /// The minimum index of the snapshot that the follower needs before appends resume; nil if it needs none.
     public var pendingSnapshot: LogIndex?
     /// Appends with entries sent and not acknowledged.
     public var inflight: Int
-    /// Something was sent whose answer is missing: entries, a probe, a read round or a snapshot. Without it nothing is
-    /// lost by waiting.
+    /// Whether entries, a probe, a read round or a snapshot are unanswered. If not, nothing needs retransmitting.
     public var awaitsReply: Bool
-    /// The caller said that its link is congested.
+    /// Whether the caller has reported the peer link as congested.
     public var isPaused: Bool
-    /// Its last acknowledgement said that it could take over the leadership and serve at once.
+    /// Whether the follower last reported that it could take over the leadership and serve immediately.
     public var mayLead: Bool
 }
 
 /// How a leader sends to a follower.
 enum ProgressState: Hashable, Sendable {
-    /// One append at a time, to find where the logs join.
+    /// One append at a time, to find the last index at which the logs match.
     case probe
-    /// Appends follow each other without waiting.
+    /// Appends are pipelined.
     case replicate
-    /// No appends at all: what it needs next is covered by the leader's snapshot, up to `pending` when it was named.
+    /// No appends, because the next entry was compacted. `pending` is the log's base when the snapshot was requested.
     case snapshot(pending: LogIndex)
 }
 
-/// A leader's book on one other member.
+/// A leader's replication state for one other member.
 struct Progress: Sendable {
     let node: NodeID
     /// Counts towards a quorum.
     var isVoter: Bool
-    /// The last index durable there and known to match. Only grows while this node leads, unless the follower says that
-    /// its store lost records.
+    /// The last index known to match and be durable on the follower. Drops only if it restarts or reports lost records.
     var match = LogIndex.zero
-    /// `match` as far as a quorum may count it: acknowledged while the follower might vote.
+    /// The part of `match` that counts towards a quorum: acknowledged while the follower was allowed to vote.
     var counted = LogIndex.zero
-    /// What an earlier process of the node had acknowledged in this term, until the one that runs now has confirmed it.
-    /// What a process says to have on its disk binds its successors, unless the disk was put back or has lied.
+    /// The index that the follower acknowledged in this term before it restarted; nil once it has replied again. It
+    /// must still have those entries, unless its disk was rolled back or lost synced writes.
     var promised: LogIndex?
     /// The next index to send; above `match` and above the log's base. Optimistic: entries below it may have been lost.
     var next: LogIndex
     var state = ProgressState.probe
-    /// While probing: one was sent and not answered.
+    /// Whether a probe is unanswered.
     var probeIsOut = false
     /// The log was compacted past the follower's position. It will probably reject the probe at the base and need a
     /// snapshot, so entries in that probe would be sent twice.
     var isBehindBase = false
-    /// The last index of each append with entries on its way, ascending.
+    /// The last index of each non-empty append in flight, ascending.
     var inflight = Ring<LogIndex>()
-    /// The commit index last told to it while pipelining. Every later append repeats it, so the follower knows it as
-    /// far as its log goes.
+    /// The commit index last sent while pipelining. Later appends repeat it, so the follower learns it as it catches
+    /// up.
     var toldCommit = LogIndex.zero
-    /// The highest read round it has echoed.
+    /// The highest read round that the follower has echoed.
     var echoed: UInt64 = 0
     var isPaused = false
-    /// The first entry that waits for `replicateToSpares`; nil when all may go to it.
+    /// The first entry that is deferred until `replicateToSpares`; nil if none is.
     var spareFrom: LogIndex?
-    /// It could lead, as it said with its last acknowledgement.
+    /// Whether the follower's last acknowledgement reported that it could lead.
     var mayLead = false
 
     init(node: NodeID, isVoter: Bool, next: LogIndex) {
@@ -76,10 +73,10 @@ struct Progress: Sendable {
 
     var isProbing: Bool { state == .probe }
 
-    /// Whether its next entry may go to it.
+    /// Whether the next entry may be sent now, rather than being deferred.
     var isNextDue: Bool { spareFrom.map { next < $0 } ?? true }
 
-    /// What it needs up to, when it waits for a snapshot.
+    /// The minimum index of the snapshot that the follower is waiting for, if any.
     var pendingSnapshot: LogIndex? {
         guard case .snapshot(let pending) = state else { return nil }
         return pending
@@ -106,14 +103,14 @@ struct Progress: Sendable {
         isBehindBase = false
     }
 
-    /// Appends cannot help any more.
+    /// Suspends appends until the follower has a snapshot.
     mutating func awaitSnapshot(base: LogIndex) {
         probe(base: base)
         next = max(match, promised ?? .zero, base).next
         state = .snapshot(pending: base)
     }
 
-    /// Another process runs on the node: nothing counts before it has said the same.
+    /// Stops counting a restarted follower's acknowledgements until it repeats them.
     mutating func restarted(isSameStore: Bool, base: LogIndex) {
         let acknowledged = max(match, promised ?? .zero)
         promised = isSameStore && acknowledged > .zero ? acknowledged : nil
@@ -123,7 +120,7 @@ struct Progress: Sendable {
         if pendingSnapshot == nil { probe(base: base) }
     }
 
-    /// Notes an acknowledgement, and forgets appends that it covers.
+    /// Records an acknowledgement and removes the in-flight appends that it covers.
     mutating func acknowledge(through index: LogIndex, counts: Bool) {
         promised = nil
         match = max(match, index)
@@ -131,7 +128,7 @@ struct Progress: Sendable {
         while let last = inflight.first, last <= match { inflight.popFirst() }
     }
 
-    /// The follower's store lost what is above `index`.
+    /// Records that the follower's store lost the entries after `index`.
     mutating func forget(above index: LogIndex) {
         promised = nil
         match = min(match, index)

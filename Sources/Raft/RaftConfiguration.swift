@@ -1,11 +1,11 @@
 public import Primitives
 
-/// Who votes in a group, and who follows without a vote.
+/// The voters and learners of a group.
 public struct RaftConfiguration: Hashable, Sendable {
-    /// The voters, ascending and distinct, at most 7. The node itself may be missing: it then follows and never
-    /// campaigns. None only in the eyes of a replica that was a voter's and lost its disk: it can do nothing by itself.
+    /// The voters, ascending and distinct, at most 7. A node that is absent only follows, once its removal is
+    /// committed. Empty only on a former voter that lost its disk, which can do nothing on its own.
     public let voters: [NodeID]
-    /// Get the log like voters, count for nothing and never campaign; ascending, distinct, none of them a voter.
+    /// Members that receive the log, count towards no quorum and never campaign. Ascending, distinct, and not voters.
     public let learners: [NodeID]
 
     /// - Precondition: at most 7 voters and 9 learners, all distinct; any order.
@@ -20,36 +20,36 @@ public struct RaftConfiguration: Hashable, Sendable {
         }
     }
 
-    /// The smallest number of voters of which any two sets share a member.
+    /// The size of a majority of the voters.
     public var quorum: Int { voters.count / 2 + 1 }
 
     /// Voters and learners, ascending.
     public var members: [NodeID] { (voters + learners).sorted() }
 
-    /// Whether `next` may follow: at most one voter comes or goes, so that a majority of the one shares a node with
-    /// every majority of the other, and who comes was a learner, whose log is not empty. Learners change freely, and
-    /// the same again may follow, as its entry may say more to the caller.
+    /// Whether `next` is a valid successor. At most one voter is added or removed, so that old and new majorities
+    /// overlap. A new voter must have been a learner, so that its log is not empty. Learners may change freely. An
+    /// unchanged configuration is valid, because its entry may carry other data for the caller.
     public func isOneStep(to next: RaftConfiguration) -> Bool {
         let coming = next.voters.filter { !voters.contains($0) }
         let going = voters.filter { !next.voters.contains($0) }
         return !next.voters.isEmpty && coming.count + going.count <= 1 && coming.allSatisfy { learners.contains($0) }
     }
 
-    /// The place of `node` among the voters; nil when it is none.
+    /// The position of `node` in `voters`; nil if it is not a voter.
     package func position(of node: NodeID) -> Int? {
         for position in voters.indices where voters[position] == node { return position }
         return nil
     }
 }
 
-/// A configuration and the index of the entry that brought it; 0 for the one that the group was created with.
+/// A configuration and its position in the log.
 public struct PlacedConfiguration: Hashable, Sendable {
-    /// Of the entry.
+    /// The index of the configuration entry; 0 for the group's initial configuration.
     public var index: LogIndex
-    /// In force from the moment on in which a replica has the entry.
+    /// The configuration, which takes effect as soon as a replica appends the entry.
     public var configuration: RaftConfiguration
 
-    /// A configuration in its place.
+    /// Pairs a configuration with the index of its entry.
     public init(index: LogIndex, configuration: RaftConfiguration) {
         self.index = index
         self.configuration = configuration
@@ -58,16 +58,16 @@ public struct PlacedConfiguration: Hashable, Sendable {
 
 /// Why a leader does not propose a configuration.
 public enum ConfigurationRefusal: Error, Hashable, Sendable {
-    /// Not the leader, or one that is handing its leadership over.
+    /// This node is not the leader, or is transferring its leadership.
     case notLeading
-    /// Nothing of the leader's term is committed yet: an earlier leader's change might still be, and majorities of the
-    /// two need not meet (the bug of July 2015 in the algorithm as it was published).
+    /// No entry of the leader's term is committed yet. An earlier leader's change could still commit, and the two
+    /// majorities need not overlap (the single-server membership bug reported in July 2015).
     case notCommittedInTerm
-    /// The change before is not committed.
+    /// The previous change is not committed yet.
     case changeUnderWay
-    /// More than one voter would come or go, or one that was no learner.
+    /// The change adds or removes more than one voter, adds a voter that was not a learner, or leaves no voters.
     case notOneStep
-    /// A learner that is to vote does not have the entry yet that made it one.
+    /// The learner to be promoted has not acknowledged the newest configuration entry.
     case notCaughtUp
 }
 
@@ -82,23 +82,21 @@ public enum RaftLimits {
     /// A probe carries the missing entries only if there are at most this many. A larger probe would waste too much
     /// when the follower rejects it or already has the entries.
     public static let entriesPerProbe: UInt64 = 8
-    /// Appends with entries on their way to one follower.
+    /// Non-empty appends in flight to one follower.
     public static let inflightAppends = 64
-    /// Reads that wait for a quorum's echo; further ones fail.
+    /// Reads that are waiting for confirmation by a quorum. Further reads fail.
     public static let pendingReads = 4_096
-    /// The highest term, index or read context that a message may name, so that arithmetic on a peer's numbers never
-    /// overflows.
+    /// The highest term, index or read context in a message, so that arithmetic on a peer's values cannot overflow.
     public static let highestNumber = CounterBound.received
     /// The largest entry count that a decoded append may state: room for later versions, and far from overflow.
     public static let decodedEntries: UInt64 = 65_536
 }
 
-/// What a node must never forget about a group: one record on disk, so that a new term clears the vote in the same
-/// write.
+/// A replica's persistent term and vote. They share one record, so that a new term clears the vote atomically.
 public struct HardState: Hashable, Sendable {
     /// The newest term this node has seen.
     public var term: Term
-    /// Whom it voted for in `term`.
+    /// The candidate that this node voted for in `term`.
     public var vote: NodeID?
 
     /// A term, and the vote in it if there is one.
@@ -108,14 +106,14 @@ public struct HardState: Hashable, Sendable {
     }
 }
 
-/// The part a replica plays in its group.
+/// A replica's role in its group.
 public enum RaftRole: UInt8, Hashable, Sendable {
     /// Follows a leader, or waits for one.
     case follower
-    /// Asks whether an election could succeed; nothing is written for it (thesis, section 9.6).
+    /// Runs a pre-vote, which writes nothing to disk (thesis, section 9.6).
     case preCandidate
-    /// Asks for votes in a term of its own.
+    /// Requests votes in a term that it has started.
     case candidate
-    /// Orders the log.
+    /// Appends proposals to the log and replicates them.
     case leader
 }

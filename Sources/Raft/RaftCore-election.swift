@@ -3,18 +3,18 @@ public import Primitives
 // MARK: - Inputs
 
 extension RaftCore {
-    /// The node of this group's leader is held to be dead, stalled or cut off. From here on this replica helps to elect
-    /// another, until it hears from a leader again.
+    /// Reports that the leader's node is suspected to be dead, stalled or partitioned. This replica then takes part in
+    /// elections until it hears from a leader again.
     public mutating func leaderSuspected(into ready: inout RaftReady) {
         guard leader != id else { return }
         setLeader(nil, into: &ready)
         guard let refused = refusedPreVote, refused.message.term > term else { return }
-        // Whoever noticed first need not ask again.
+        // Reconsider the refused pre-vote, so that the replica that detected the failure first need not retry.
         onPreVote(refused.message, from: refused.node, into: &ready)
     }
 
-    /// The campaign timer fired: begin (again) with a pre-vote. Does nothing while a leader is known, while this
-    /// replica may not lead, and while its own vote of a running candidacy is on its way to the disk.
+    /// Starts a pre-vote round when the campaign timer fires. Does nothing if a leader is known, if this replica may
+    /// not campaign, or if it is a candidate whose own vote is not yet durable.
     public mutating func campaign(into ready: inout RaftReady) {
         guard canCampaign, leader == nil, role != .leader else { return }
         if role == .candidate && durableHardState != hardState { return }
@@ -27,23 +27,22 @@ extension RaftCore {
         if let ownPosition { notePreVote(at: ownPosition, isGranted: true, into: &ready) }
     }
 
-    /// The first campaign of a group that was just created, by the member that is to lead it: without a pre-vote, since
-    /// no term has passed that it could disturb. Where one has, a campaign like any other.
+    /// Starts the first election of a new group on its intended leader. In term zero there is no leader to disrupt, so
+    /// the pre-vote is skipped. In any later term this is the same as `campaign`.
     public mutating func firstCampaign(into ready: inout RaftReady) {
         guard term == .zero, role == .follower, canCampaign, leader == nil else { return campaign(into: &ready) }
         becomeCandidate(isTransfer: false, into: &ready)
     }
 
-    /// A replica without a vote needs an entry of a later term: it enters one, and the others have to elect somebody in
-    /// one that is later still. Does nothing while this replica votes or knows no leader.
+    /// Enters the next term to force an election in a still later one, because a replica that may not vote needs an
+    /// entry of a later term to recover. Does nothing if this replica may vote or knows no leader.
     public mutating func renewTerm(into ready: inout RaftReady) {
         guard !mayVote, role == .follower, leader != nil else { return }
         becomeFollower(term.next, leader: nil, into: &ready)
         for node in configuration.members where node != id { send(.leaderGone(term), to: node, into: &ready) }
     }
 
-    /// Commits have stalled, or the node's verdict is that it is cut off from a quorum: the leader steps down and says
-    /// so.
+    /// Steps down and notifies the followers. Call it when commits have stalled or the node cannot reach a quorum.
     public mutating func quorumLost(into ready: inout RaftReady) {
         guard role == .leader else { return }
         becomeFollower(term, leader: nil, into: &ready)
@@ -67,7 +66,7 @@ extension RaftCore {
         let isGranted = isEligible && (leader == nil || planted(.ignoresLeader))
         refusedPreVote = isEligible && !isGranted ? RefusedPreVote(node: node, message: message) : nil
         if isGranted && role == .preCandidate {
-            // The other asks with a better claim: leave the field, or both would vote for themselves.
+            // Yield to the better candidate, or both would vote for themselves and split the vote.
             isCandidacyOpen = false
             setRole(.follower, into: &ready)
         }
@@ -76,7 +75,7 @@ extension RaftCore {
         if !isGranted { makeKnown(to: node, into: &ready) }
     }
 
-    /// Whether this replica asks for the same term with an equal log and comes first in the succession.
+    /// Whether this replica is a pre-candidate for the same term, with an equal log and an earlier rank.
     private func isPreferred(to message: PreVote, from node: NodeID) -> Bool {
         guard role == .preCandidate, message.term == term.next else { return false }
         guard message.lastIndex == log.lastIndex, message.lastTerm == log.lastTerm else { return false }
@@ -93,7 +92,7 @@ extension RaftCore {
         notePreVote(at: position, isGranted: message.isGranted, into: &ready)
     }
 
-    /// One who refused first, as it still heard the leader, may grant when the round seemed lost.
+    /// Whether a reply counts. A voter that refused because of stickiness may still grant after the round seemed lost.
     private func countsPreVote(_ message: VoteReply) -> Bool {
         guard preVotes.term == term.next, leader == nil else { return false }
         guard message.isGranted else { return role == .preCandidate }
@@ -114,13 +113,12 @@ extension RaftCore {
         ballot.refusedCount > configuration.voters.count - configuration.quorum
     }
 
-    /// A leader that asks for votes in a later term no longer leads, whatever became of its `leaderGone`.
+    /// A leader that requests votes for a later term has stepped down, even if its `leaderGone` was lost.
     private mutating func forgetLeaderThatCampaigns(_ node: NodeID, term asked: Term, into ready: inout RaftReady) {
         if leader == node && asked > term { setLeader(nil, into: &ready) }
     }
 
-    /// A leader shows itself to a voter that asks for votes: it must have missed the election, and an idle group sends
-    /// nothing.
+    /// Announces this leader to a campaigning voter, which missed the election. An idle group sends no heartbeats.
     private mutating func makeKnown(to node: NodeID, into ready: inout RaftReady) {
         guard role == .leader, let peer = peerPosition(node) else { return }
         replicate(to: peer, atLeastOne: true, into: &ready)
@@ -136,8 +134,7 @@ extension RaftCore {
                 term: term, lastIndex: log.lastIndex, lastTerm: log.lastTerm, isTransfer: isTransferCandidacy))
     }
 
-    /// Enters a new term with a vote for itself. The requests leave, and the own vote counts, when that vote is
-    /// durable.
+    /// Enters a new term and votes for itself. The requests are sent, and the vote counts, once it is durable.
     mutating func becomeCandidate(isTransfer: Bool, into ready: inout RaftReady) {
         enter(term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
@@ -150,18 +147,18 @@ extension RaftCore {
         }
     }
 
-    /// Whether this replica may have a say: a configuration of its log names it. One that none names is new, or was let
-    /// go and has forgotten its log: it may have given a vote and forgotten that, too. Whoever takes it in sends it the
-    /// entry that names it before it counts. An entry that lets it go may still come to nothing; a committed one may
-    /// not, and from then on nothing that this replica says counts for whoever comes in its place.
+    /// Whether the committed configuration or a later one includes this replica, which it requires in order to vote.
+    /// Any other replica is new, or was removed and may have forgotten a vote along with its log. A new member receives
+    /// the entry that adds it before it counts. An uncommitted removal can still be truncated, but after a committed
+    /// one this replica's replies must not count for its replacement.
     var isNamed: Bool {
         if ownPosition != nil { return true }
         let named = planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
         return named.contains { $0.configuration.voters.contains(id) || $0.configuration.learners.contains(id) }
     }
 
-    /// Whether what this replica acknowledges is its leader's to count: the leader goes by the newest members. They may
-    /// name the copy that comes in this one's place.
+    /// Whether the leader may count this replica's acknowledgements, which requires membership in the newest
+    /// configuration. After a removal, the leader's configuration may refer to a replacement on the same node.
     var isCounted: Bool {
         guard !planted(.countsDismissed) else { return isNamed }
         return ownPosition != nil || configuration.learners.contains(id)
@@ -171,7 +168,7 @@ extension RaftCore {
         forgetLeaderThatCampaigns(node, term: message.term, into: &ready)
         if message.term > term {
             if leader != nil && !message.isTransfer && !planted(.ignoresLeader) {
-                // Stickiness: while the leader is heard, not even the term moves (thesis, section 4.2.3).
+                // Leader stickiness: while a leader is known, do not even raise the term (thesis, section 4.2.3).
                 send(.voteReply(VoteReply(term: term, isGranted: false)), to: node, into: &ready)
                 makeKnown(to: node, into: &ready)
                 return
@@ -199,7 +196,7 @@ extension RaftCore {
         noteVote(at: position, isGranted: message.isGranted, into: &ready)
     }
 
-    /// The own vote counts once it is durable.
+    /// Counts this node's vote for itself once that vote is durable.
     mutating func countOwnVote(into ready: inout RaftReady) {
         guard isCandidacyOpen, durableHardState == hardState, let ownPosition else { return }
         noteVote(at: ownPosition, isGranted: true, into: &ready)
@@ -222,7 +219,7 @@ extension RaftCore {
             || role == .candidate && !votes.hasAnswer(of: position)
     }
 
-    /// Asks `node` again, when it has not answered the round that runs.
+    /// Resends the pre-vote or vote request if `node` has not answered the current round.
     mutating func repeatRequest(to node: NodeID, into ready: inout RaftReady) {
         guard let position = configuration.position(of: node) else { return }
         if role == .preCandidate && !preVotes.hasAnswer(of: position) {
@@ -234,10 +231,10 @@ extension RaftCore {
     }
 }
 
-// MARK: - Leaving
+// MARK: - Stepping down
 
 extension RaftCore {
-    /// The end of a leadership, before the term moves: reads fail, a transfer ends, the others are told.
+    /// Notifies the followers, ends any transfer and fails pending reads. Must run before the term changes.
     mutating func leaveLeadership(into ready: inout RaftReady) {
         for peer in peers {
             ready.sendNow.append(RaftOutgoing(to: peer.node, message: .leaderGone(term)))
@@ -255,8 +252,7 @@ extension RaftCore {
         }
     }
 
-    /// The leader hands over to this node: campaign without a pre-vote. One from a past term, or to a node that may not
-    /// lead, does nothing.
+    /// Campaigns without a pre-vote if the current term's leader requests it and this replica may campaign.
     mutating func onTimeoutNow(_ asked: Term, from node: NodeID, into ready: inout RaftReady) {
         guard asked == term, leader == node, role == .follower, canCampaign else { return }
         becomeCandidate(isTransfer: true, into: &ready)

@@ -14,8 +14,8 @@ extension RaftCore {
         accept(message, from: node, configurations, into: &ready)
     }
 
-    /// Follows `node`, which shows itself as the leader of `shown`, a term not below the current one. False, and a
-    /// violation, when that term has another leader.
+    /// Follows `node` as the leader of term `shown`, which is at least the current term. Reports a violation and
+    /// returns false if that term has another leader.
     mutating func follow(_ node: NodeID, term shown: Term, into ready: inout RaftReady) -> Bool {
         if shown > term || (role != .follower && role != .leader) {
             becomeFollower(shown, leader: node, into: &ready)
@@ -28,7 +28,7 @@ extension RaftCore {
         return true
     }
 
-    /// Takes over what the leader of this term sent, as far as the logs join.
+    /// Appends the current leader's entries if the logs match at `prevIndex`.
     private mutating func accept(
         _ message: Append, from node: NodeID, _ configurations: [PlacedConfiguration], into ready: inout RaftReady
     ) {
@@ -51,11 +51,11 @@ extension RaftCore {
                 return
             }
         } else if last >= log.baseIndex && message.entriesTerm != log.baseTerm {
-            // What a snapshot covers is committed, so it is skipped; of that part only the last term is still known.
+            // Entries covered by the snapshot are committed and skipped. Only the last one's term can be checked.
             ready.violations.append(.conflictBelowCommit(node: node, index: log.baseIndex))
             return
         }
-        // What is there already stays, whatever the length of this append: it may be older than one that came before.
+        // Truncate only on a conflict, because this append may be older and shorter than one already received.
         var index = max(message.prevIndex, log.baseIndex).next
         while index <= last, let ownTerm = log.term(at: index), ownTerm == message.entriesTerm {
             index = min(log.endOfTerm(at: index), last).next
@@ -89,8 +89,8 @@ extension RaftCore {
             commit = newCommit
             ready.commit = newCommit
         }
-        // New entries are acknowledged when they are durable. The first answer in a term lets the leader pipeline, and
-        // the echo of a read round confirms it; neither waits for that.
+        // New entries are acknowledged once durable. Two replies do not wait for that: the first in a term, which lets
+        // the leader start pipelining, and the echo of a read round.
         if !hasNews || message.readContext != 0 || acknowledged == nil {
             sendAccepted(message.readContext, into: &ready)
         }
@@ -114,12 +114,12 @@ extension RaftCore {
         let reply = AppendReply(
             term: term, isAccepted: false, index: message.prevIndex, hintIndex: hint,
             hintTerm: log.term(at: hint) ?? .zero, readContext: message.term == term ? message.readContext : 0,
-            // A leader that counted what is in doubt now has to begin below it.
+            // False makes the leader stop counting entries that are now unverified, and resume below them.
             mayVote: mayVote && isCounted && doubtfulAfter == nil)
         send(.appendReply(reply), to: node, into: &ready)
     }
 
-    /// Tells the leader how far this log is durable and matches.
+    /// Builds a reply that reports how far this log is durable and matches the leader's.
     func acceptedReply(_ readContext: UInt64) -> AppendReply {
         AppendReply(
             term: term, isAccepted: true, index: min(durableIndex, verified), hintIndex: verified,
@@ -133,7 +133,7 @@ extension RaftCore {
         send(.appendReply(reply), to: leader, into: &ready)
     }
 
-    /// The disk got further: acknowledge what was held back.
+    /// Acknowledges verified entries that have become durable since the last reply.
     mutating func acknowledgeDurable(into ready: inout RaftReady) {
         guard min(durableIndex, verified) > acknowledged ?? .zero else { return }
         sendAccepted(0, into: &ready)

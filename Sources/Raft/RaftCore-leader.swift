@@ -3,8 +3,7 @@ public import Primitives
 // MARK: - Inputs
 
 extension RaftCore {
-    /// Reserves the next `count` indices for entries of the current term, which the caller makes, and sends them to the
-    /// followers.
+    /// Reserves `count` indices in the current term and replicates them. The caller creates the entries.
     ///
     /// - Parameter count: at least 1.
     /// - Returns: the first index; nil when this node does not lead, or is handing its leadership over.
@@ -22,11 +21,11 @@ extension RaftCore {
         return first
     }
 
-    /// Proposes another configuration, in an entry of the current term that the caller makes. It is in force at once;
-    /// a leader that it does not name as a voter goes on until the entry is committed, and steps down then.
+    /// Proposes a configuration, which takes effect immediately. The caller creates the entry, in the current term. A
+    /// leader that is no longer a voter keeps leading until the entry is committed, and then steps down.
     ///
     /// - Returns: the index of the entry.
-    /// - Throws: `ConfigurationRefusal`; nothing has happened then.
+    /// - Throws: `ConfigurationRefusal`, without changing any state.
     public mutating func proposeConfiguration(
         _ next: RaftConfiguration, into ready: inout RaftReady
     ) throws(ConfigurationRefusal) -> LogIndex {
@@ -44,13 +43,13 @@ extension RaftCore {
         return index
     }
 
-    /// Whether a learner has all entries that say who it is: before that it might deny others its vote.
+    /// Whether a learner has acknowledged the active configuration. Until then it might refuse to vote (`isNamed`).
     private func isCounted(_ learner: NodeID) -> Bool {
         planted(.promotesAtOnce) || progress(of: learner).map { $0.counted >= configurationIndex } ?? false
     }
 
-    /// The link to `node` was lost, and with it whatever was on the way: start again after what it has acknowledged.
-    /// Sends nothing; `retransmit` does when the link is back.
+    /// Reports that the peer link to `node` and all messages in flight were lost. Replication resumes after the last
+    /// acknowledged entry. Sends nothing; call `retransmit` when the peer link is restored.
     public mutating func peerReset(_ node: NodeID, into ready: inout RaftReady) {
         if leader == node { acknowledged = nil }
         guard let peer = peerPosition(node) else { return }
@@ -58,16 +57,16 @@ extension RaftCore {
         if transferTarget == node { isTransferSent = false }
     }
 
-    /// The process on `node` is another than the one that has acknowledged entries to this leader. It is asked where
-    /// the other one was; a whole store costs one round trip. Sends nothing; `retransmit` does.
-    /// - Parameter isSameStore: false on another data directory, which the other one has promised nothing for.
+    /// Reports that `node` has restarted. The leader will probe at the last acknowledged index, which costs one round
+    /// trip if the store is intact. Sends nothing; call `retransmit` for that.
+    /// - Parameter isSameStore: false for a different data directory, to which earlier acknowledgements do not apply.
     public mutating func peerRestarted(_ node: NodeID, isSameStore: Bool = true) {
         guard let peer = peerPosition(node), !planted(.trustsRestarted) else { return }
         peers[peer].restarted(isSameStore: isSameStore, base: log.baseIndex)
     }
 
-    /// Like `peerReset`, and sends again at once: the append that is due, the request for a vote that `node` has not
-    /// answered, or the acknowledgement that it may be waiting for. A node that waits for a snapshot is named again.
+    /// Calls `peerReset`, then resends the next append, the unanswered vote request or the acknowledgement, depending
+    /// on the role. A node that is waiting for a snapshot is reported in `snapshotNeeded` again.
     public mutating func retransmit(_ node: NodeID, into ready: inout RaftReady) {
         peerReset(node, into: &ready)
         switch role {
@@ -82,16 +81,16 @@ extension RaftCore {
         }
     }
 
-    /// The caller's buffer for `node` is full (`isPaused`) or has room again. A paused follower gets no entries; it is
-    /// no reason for the quorum to wait.
+    /// Pauses or resumes replication when the caller's send buffer for `node` fills or drains. A paused follower is
+    /// sent no entries, and the quorum is formed from the others if possible.
     public mutating func setPaused(_ node: NodeID, _ isPaused: Bool, into ready: inout RaftReady) {
         guard let peer = peerPosition(node) else { return }
         peers[peer].isPaused = isPaused
-        // Of what was committed meanwhile nobody else tells it, when nothing follows.
+        // In an idle group, no later append would carry a commit index that advanced during the pause.
         replicate(to: peer, atLeastOne: needsCommit(peer), into: &ready)
     }
 
-    /// Sends all entries to the followers that the quorum does without, too.
+    /// Sends the entries that thrifty replication has deferred.
     public mutating func replicateToSpares(into ready: inout RaftReady) {
         guard role == .leader else { return }
         for peer in peers.indices where peers[peer].spareFrom != nil {
@@ -99,19 +98,19 @@ extension RaftCore {
         }
     }
 
-    /// Sends an append without entries to each follower that has not been told the newest commit index; with `isForced`
-    /// to all, which also shows them their leader.
+    /// Sends an empty append to each follower that has not been sent the newest commit index. With `isForced`, sends
+    /// one to every follower that is not waiting for a snapshot, which also announces the leader.
     public mutating func broadcastCommit(isForced: Bool = false, into ready: inout RaftReady) {
         for peer in peers.indices {
             if isForced || needsCommit(peer) { sendEmpty(to: peer, into: &ready) }
         }
     }
 
-    /// Hands leadership to `node` as soon as it has the whole log; proposals are refused meanwhile. Called again, it
-    /// repeats the request. Ends with the leadership or by `abortTransfer`.
+    /// Transfers leadership to `node` as soon as it has the whole log, and refuses proposals meanwhile. A second call
+    /// repeats the request. The transfer ends when this node steps down or `abortTransfer` is called.
     ///
-    /// - Returns: false when this node does not lead, or `node` is not another voter, or waits for a snapshot; a
-    ///   transfer to it that was under way has then ended.
+    /// - Returns: false if this node does not lead, or if `node` is not another voter or is waiting for a snapshot. Any
+    ///   transfer to `node` has then ended.
     @discardableResult
     public mutating func transfer(to node: NodeID, into ready: inout RaftReady) -> Bool {
         guard let peer = peerPosition(node), peers[peer].isVoter else { return false }
@@ -135,7 +134,7 @@ extension RaftCore {
 // MARK: - Own entries
 
 extension RaftCore {
-    /// A quorum's votes are in: lead, with a no-op first (thesis, section 6.4).
+    /// Becomes leader after winning the election, and appends a no-op (thesis, section 6.4).
     mutating func becomeLeader(into ready: inout RaftReady) {
         precondition(durableHardState == hardState && vote == id, "a leader without a durable vote for itself")
         isCandidacyOpen = false
@@ -161,8 +160,8 @@ extension RaftCore {
 // MARK: - Sending
 
 extension RaftCore {
-    /// Sends entries as far as the window allows; with `atLeastOne` at least one append, be it empty, or word that a
-    /// snapshot is needed.
+    /// Sends as many entries as the in-flight window allows. With `atLeastOne`, always sends an append, possibly empty,
+    /// or reports that the follower needs a snapshot.
     mutating func replicate(to peer: Int, atLeastOne: Bool, into ready: inout RaftReady) {
         peers[peer].spareFrom = nil
         if peers[peer].pendingSnapshot != nil {
@@ -194,7 +193,7 @@ extension RaftCore {
         if atLeastOne && !hasSent { sendEmpty(to: peer, into: &ready) }
     }
 
-    /// Sends an append without entries, whatever the window; none to a follower that waits for a snapshot.
+    /// Sends an empty append regardless of the in-flight window, unless the follower is waiting for a snapshot.
     mutating func sendEmpty(to peer: Int, into ready: inout RaftReady) {
         guard peers[peer].pendingSnapshot == nil else { return }
         let append = makeAppend(for: peer, withEntries: false)
@@ -234,7 +233,7 @@ extension RaftCore {
         return progress.probeIsOut || !progress.inflight.isEmpty || hasUnreadRound || progress.pendingSnapshot != nil
     }
 
-    /// The place of a follower in the succession: the one with the longest durable log first.
+    /// A follower's rank in the campaign order. The follower with the longest durable log is first.
     private func rank(of peer: Int) -> UInt8 {
         var rank: UInt8 = 0
         let own = peers[peer]
@@ -248,8 +247,8 @@ extension RaftCore {
         return rank
     }
 
-    /// Whether the quorum does without a follower: enough others that come before it keep up. Who could not lead does
-    /// not count for them, as it would be the only one to have what was committed last.
+    /// Whether a follower's entries can be deferred, because enough followers earlier in the rotation are keeping up.
+    /// Followers that cannot lead are not counted: they could end up as the only ones with the last committed entries.
     func isSpare(_ peer: Int) -> Bool {
         guard case .quorum(let turn) = recipients, transferTarget == nil, peers[peer].isVoter, ownPosition != nil
         else { return false }
@@ -275,7 +274,7 @@ extension RaftCore {
     }
 }
 
-// MARK: - Answers
+// MARK: - Replies
 
 extension RaftCore {
     mutating func onAppendReply(_ reply: AppendReply, from node: NodeID, into ready: inout RaftReady) {
@@ -307,7 +306,7 @@ extension RaftCore {
         case .snapshot(let pending):
             acceptedWaiting(reply, known: known, pending: pending, from: peer, into: &ready)
         case .probe where known < log.baseIndex:
-            // Older than the compaction: the probe at the base decides.
+            // The reply predates the compaction, so wait for the reply to the probe at the base.
             break
         case .probe, .replicate:
             peers[peer].next = max(peers[peer].next, known.next)
@@ -323,7 +322,7 @@ extension RaftCore {
         if !reply.mayVote { peers[peer].forget(above: reply.hintIndex) }
         if let promised = peers[peer].promised, peers[peer].isProbing, reply.index == peers[peer].next - 1 {
             peers[peer].promised = nil
-            // Entries of this leader's, or before them: nobody else can have taken them away.
+            // These entries matched this leader's log, so no other leader can have truncated them.
             if reply.index <= promised {
                 ready.violations.append(.forgotAcknowledged(node: peers[peer].node, index: promised))
             }
@@ -332,8 +331,7 @@ extension RaftCore {
         guard progress.pendingSnapshot == nil else { return }
         if progress.isProbing {
             guard reply.index == progress.next - 1 else { return }
-            // What was acknowledged is not refused: this answer is older than the acknowledgement, and asking again
-            // would loop.
+            // A rejection of an acknowledged index is stale, and probing again would loop.
             guard reply.index > progress.match else { return }
             let limit = min(reply.hintIndex, reply.index - 1)
             let candidate = log.lastIndex(atMost: limit, termAtMost: reply.hintTerm)
@@ -344,15 +342,14 @@ extension RaftCore {
             peers[peer].next = max(candidate ?? progress.match, progress.match).next
             peers[peer].probeIsOut = false
         } else {
-            // A rejection below what is acknowledged is older than the acknowledgement.
+            // A rejection of an acknowledged index is stale.
             guard reply.index > progress.match, reply.index < progress.next else { return }
             peers[peer].probe(base: log.baseIndex)
         }
         replicate(to: peer, atLeastOne: true, into: &ready)
     }
 
-    /// Commits what a quorum has on disk, if it is of this term: earlier entries commit with it (Raft paper, section
-    /// 5.4.2).
+    /// Commits up to the last entry of this term that is durable on a quorum (Raft paper, section 5.4.2).
     mutating func advanceCommit(into ready: inout RaftReady) {
         guard role == .leader else { return }
         var best = commit
@@ -362,7 +359,7 @@ extension RaftCore {
         commit = best
         ready.commit = best
         guard ownPosition != nil || configurationIndex > commit else {
-            // The configuration that this node does not lead in is committed.
+            // The configuration that removes this node from the voters is committed.
             return becomeFollower(term, leader: nil, into: &ready)
         }
         startReadRound(into: &ready)
@@ -383,7 +380,7 @@ extension RaftCore {
         if count >= configuration.quorum { best = index }
     }
 
-    /// Sends `timeoutNow` once the target has everything.
+    /// Sends `timeoutNow` once the transfer target has the whole log.
     mutating func continueTransfer(into ready: inout RaftReady) {
         guard role == .leader, !isTransferSent, let transferTarget, let peer = peerPosition(transferTarget),
             peers[peer].match == log.lastIndex || planted(.transfersBlindly)

@@ -6,7 +6,7 @@ struct PendingRead: Sendable {
     let context: UInt64
     /// The commit index when its round began.
     var index: LogIndex
-    /// The round whose echo confirms it; 0 until one begins that is later than the read.
+    /// The round that confirms the read; 0 until a round starts after the read has arrived.
     var round: UInt64
 }
 
@@ -23,8 +23,8 @@ extension RaftCore {
         startReadRound(into: &ready)
     }
 
-    /// Begins a round for the reads that wait for one. Not before an entry of this term is committed: until then the
-    /// commit index may be behind what an earlier leader has confirmed.
+    /// Starts a confirmation round for the waiting reads, but only once an entry of this term is committed. Until then
+    /// the commit index may be lower than an earlier leader's.
     mutating func startReadRound(into ready: inout RaftReady) {
         guard commit >= termStart, confirmedRound == readRound, let last = reads.last, last.round == 0 else { return }
         readRound += 1

@@ -3,13 +3,13 @@ public import Primitives
 // MARK: - Compaction
 
 extension RaftCore {
-    /// The last index that the own snapshot covers; entries begin after it. Zero without a snapshot.
+    /// The last index that this replica's snapshot covers; entries begin after it. Zero without a snapshot.
     public var baseIndex: LogIndex { log.baseIndex }
     /// The term of the entry at `baseIndex`; zero without a snapshot.
     public var baseTerm: Term { log.baseTerm }
 
-    /// A snapshot of the state machine up to `index` is durable: forget the terms of the entries it covers, whatever
-    /// the role. A follower that still needs them gets the snapshot instead, once a probe behind it has failed.
+    /// Compacts the log, in any role, once a snapshot up to `index` is durable. A follower that still needs the
+    /// compacted entries is sent the snapshot after it has rejected a probe at the new base.
     ///
     /// - Precondition: `index` is above `baseIndex` and not above `commit`.
     public mutating func compact(through index: LogIndex) {
@@ -30,14 +30,14 @@ extension RaftCore {
 // MARK: - Leader
 
 extension RaftCore {
-    /// Names a follower that appends cannot help, for the first time or again.
+    /// Suspends appends to a follower and reports it in `snapshotNeeded`. May be called repeatedly.
     mutating func needSnapshot(_ peer: Int, into ready: inout RaftReady) {
         peers[peer].awaitSnapshot(base: log.baseIndex)
         ready.addSnapshotNeeded(peers[peer].node)
     }
 
-    /// An accepted answer of a follower that waits for a snapshot.
-    /// - Parameter known: the last index known to match there, `>= reply.index`.
+    /// Handles an acknowledgement from a follower that is waiting for a snapshot.
+    /// - Parameter known: the last index known to match on the follower, `>= reply.index`.
     mutating func acceptedWaiting(
         _ reply: AppendReply, known: LogIndex, pending: LogIndex, from peer: Int, into ready: inout RaftReady
     ) {
@@ -54,12 +54,11 @@ extension RaftCore {
 // MARK: - Follower
 
 extension RaftCore {
-    /// `node` offers a snapshot, or a part of one, as leader of `term`. Treated like an append as far as terms and
-    /// leadership go: a newer term is entered, and the sender of an older one is told of the newer.
+    /// Handles the offer of a snapshot, or of a part of one, from the leader of `term`. The term is checked as for an
+    /// append: this replica enters a newer term, and replies to an older one with its own.
     ///
-    /// - Returns: whether `node` leads in the current term, so that the transfer may go on. The caller then compares
-    ///   the snapshot's index with `commit`: where it is not above, `installSnapshot` at once answers that nothing is
-    ///   needed.
+    /// - Returns: whether `node` leads the current term, so that the transfer may proceed. If the snapshot's index is
+    ///   at most `commit`, the caller calls `installSnapshot` immediately, which replies that no transfer is needed.
     public mutating func receiveSnapshotOffer(
         term offered: Term, from node: NodeID, into ready: inout RaftReady
     ) -> Bool {
@@ -73,31 +72,29 @@ extension RaftCore {
         return follow(node, term: offered, into: &ready)
     }
 
-    /// Whether the entries behind a snapshot at (`index`, `term`) stay when it is installed: when the log has that very
-    /// entry, or everything up to `index` is known to be committed anyway.
+    /// Whether the entries after a snapshot at (`index`, `term`) survive its installation. They do if the log contains
+    /// that entry, or if `index` is already committed.
     ///
-    /// The caller asks in the step in which it hands the record that makes the snapshot current to the disk, and when
-    /// the answer is false, hands over before it a truncation from `index + 1` on (needless if `lastIndex` is not above
-    /// `index`).
+    /// Call this in the step that submits the snapshot's mark, the record that makes it current. If the result is false
+    /// and `lastIndex` is above `index`, submit a truncation from `index + 1` before the mark.
     public func keepsSuffix(afterSnapshotAt index: LogIndex, term: Term) -> Bool {
         index <= commit || log.term(at: index) == term
     }
 
-    /// A snapshot up to (`index`, `term`) that `node` offered as leader of `leaderTerm` (`receiveSnapshotOffer` came
-    /// first, so that this term precedes it on disk) is complete and durable, and current there: go on behind it.
-    /// Reported by `snapshotInstalled`, with the new commit index; ignored, but answered, when `index` is not above
-    /// `commit`.
+    /// Installs a snapshot up to (`index`, `term`) that is complete, durable and current on disk. `node` must have
+    /// offered it as leader of `leaderTerm` through `receiveSnapshotOffer`, so that this term precedes it on disk.
+    /// Reports `snapshotInstalled` and the new commit index. If `index` is at most `commit`, only replies.
     ///
-    /// - From the step of `keepsSuffix` until this call the core gets no append and is not told to campaign. Hold
-    ///   appends back rather than drop them: word of a commit is not repeated while the link stands.
-    /// - `placed` is the configuration in force at `index`; nil when the sender did not say, as it knew of no change.
-    /// - `leaderTerm` is checked as for an append. The *snapshot* of a leader of an older term is taken nonetheless:
-    ///   what it covers is committed, whoever leads now, and the disk already starts from it; only its sender is not
-    ///   followed. Entries that contradict it are not committed and never will be.
-    /// - A leader takes none: it has what is committed. (Then, as when `index` is not above `commit`, the disk's
-    ///   snapshot may be ahead of `baseIndex` until the caller calls `compact`.)
-    /// - Numbers that cannot be a snapshot's, and a second leader's snapshot, are ignored.
-    /// - Precondition: `ready` holds no entries to persist; work off earlier inputs first.
+    /// - Between `keepsSuffix` and this call, the caller must not deliver appends or call `campaign`. It should buffer
+    ///   appends rather than drop them, because a commit index is not resent while the peer link stays up.
+    /// - `placed` is the configuration at `index`; nil if the sender omitted it because it knew of no change.
+    /// - `leaderTerm` is checked as for an append. A snapshot from an older term's leader is still installed, because
+    ///   its contents are committed and recovery would already start from it, but its sender is not followed. Entries
+    ///   that conflict with the snapshot can never be committed.
+    /// - A leader installs nothing, because it has all committed entries. In that case, and if `index` is at most
+    ///   `commit`, the snapshot on disk may be ahead of `baseIndex` until the caller calls `compact`.
+    /// - A snapshot with an invalid index or term, or from a second leader of the same term, is ignored.
+    /// - Precondition: `ready` holds no entries to persist. Process earlier inputs first.
     public mutating func installSnapshot(
         index: LogIndex, term snapshotTerm: Term, configuration placed: PlacedConfiguration? = nil, leaderTerm: Term,
         from node: NodeID, into ready: inout RaftReady
@@ -133,7 +130,7 @@ extension RaftCore {
             doubtfulAfter = nil
         }
         adoptConfiguration(into: &ready)
-        // Committed, so whoever leads in the current term has it too.
+        // The snapshot is committed, so it matches the log of the current term's leader.
         verified = max(verified, index)
         leaderCommit = max(leaderCommit, index)
         commit = index
@@ -141,7 +138,7 @@ extension RaftCore {
         ready.snapshotInstalled = index
     }
 
-    /// The log is known to be one that a leader had up to `index`; behind it, if there is more, it is not.
+    /// Records that the log matches a leader's log up to `index`, and that any later entries are unverified.
     mutating func setDoubt(after index: LogIndex) {
         doubtfulAfter = index < log.lastIndex ? index : nil
     }

@@ -1,102 +1,97 @@
 public import Primitives
 
-/// The consensus core of one group: inputs in, work out in a `RaftReady`. It has no clock, no I/O and no entry bytes.
+/// The consensus core of one group. Each input adds work to a `RaftReady`. The core has no clock, I/O or entry data.
 ///
-/// **Safety** rests on the caller for two things only: what one group hands over becomes durable in that order, and
-/// `sendAfterDurable` waits for it. Messages may be lost, repeated and reordered at will.
+/// **Safety** requires only two things of the caller: a group's writes become durable in submission order, and
+/// `sendAfterDurable` waits for them. Messages may be lost, duplicated and reordered.
 ///
-/// **Liveness** rests on the caller's timers and verdicts, since the core has none:
-/// - while `leader` is nil and `canCampaign` is true, call `campaign` after rank × 15 ms (`successorRank`), then again
-///   and again after a random 50–100 ms: a lost pre-vote, vote or answer is repaired by the next round only;
-/// - when a node is found dead, call `leaderSuspected` on each group that it leads, and again whenever a later ready
-///   names it the leader (a buffered append may arrive behind the verdict);
-/// - likewise when a node's digest shows that it no longer leads a group in which it is believed to;
-/// - when the link to a node is lost, call `peerReset`; when it is back, call `retransmit`;
-/// - while this node leads and `awaitsReply(from:)` a node that is up, but its progress stands still for longer than a
-///   few round trips and fsyncs, call `retransmit`;
-/// - when `needsCommitBroadcast` stays true at the end of a tick, call `broadcastCommit`;
-/// - send a snapshot to whom `RaftReady.snapshotNeeded` names;
-/// - while leading with `hasUncommitted` or waiting reads and no progress for the suspicion time, call `quorumLost`;
-/// - end a transfer that takes too long by `abortTransfer`.
+/// **Liveness** depends on the caller's timers and failure detector:
+/// - While `leader` is nil and `canCampaign` is true, call `campaign` after `successorRank` × 15 ms, then at random
+///   intervals of 50–100 ms. The next round recovers from a lost pre-vote, vote or reply.
+/// - When a node is declared dead, call `leaderSuspected` on each group that it leads. Call it again whenever a later
+///   ready reports that node as leader, because a buffered append may arrive after the failure was detected.
+/// - Do the same when a node's digest shows that it no longer leads a group that it is believed to lead.
+/// - Call `peerReset` when a peer link is lost, and `retransmit` when it is restored.
+/// - On a leader, call `retransmit` when `awaitsReply(from:)` is true for a live node that has made no progress for
+///   longer than a few round trips and fsyncs.
+/// - Call `broadcastCommit` when `needsCommitBroadcast` is still true at the end of a tick.
+/// - Send a snapshot to each node in `RaftReady.snapshotNeeded`.
+/// - Call `quorumLost` when a leader with `hasUncommitted` or pending reads stalls for the suspicion timeout.
+/// - Call `abortTransfer` when a leadership transfer takes too long.
 ///
-/// A leader answers the pre-vote of a voter that does not know it with an append, so a replica that merely missed the
-/// news finds its leader by campaigning.
+/// A leader also answers a pre-vote with an append, so a voter that missed the election learns who leads.
 public struct RaftCore: Sendable {
-    /// Who gets a leader's new entries at once.
+    /// The followers to which a leader sends new entries immediately.
     public enum Recipients: Hashable, Sendable {
         /// Every follower.
         case all
-        /// As many followers as the quorum needs (the thrifty optimisation of Paxos's kin); which ones goes by `turn`.
-        /// The others get them by `replicateToSpares`: the caller has to see that they do, and soon where the quorum is
-        /// slow.
+        /// Only as many followers as the quorum needs (thrifty replication), selected by `turn`. The caller must call
+        /// `replicateToSpares` for the others, and must do so promptly if the quorum is slow.
         case quorum(turn: UInt64)
     }
 
     /// This node.
     public let id: NodeID
-    /// The group; it only rotates the succession, so that the leaders of many groups spread.
+    /// The group's ID. It only rotates the order of followers, so that leaders spread across nodes.
     public let group: GroupID
-    /// Who votes: the newest configuration of the log, committed or not.
+    /// The active configuration: the newest one in the log, committed or not.
     public private(set) var configuration: RaftConfiguration
-    /// This node's place among the voters; nil for whoever is none.
+    /// This node's position among the voters; nil if it is not a voter.
     private(set) var ownPosition: Int?
     var configurationLog: ConfigurationLog
 
     var log: TermLog
-    /// Term and vote as they stand in memory.
+    /// The term and vote in memory.
     var hardState: HardState
-    /// Term and vote on disk: never ahead of `hardState`, and what messages may reveal.
+    /// The term and vote on disk. Never ahead of `hardState`. Messages may reveal only this state.
     var durableHardState: HardState
     /// The last durable entry, `<= lastIndex`.
     public internal(set) var durableIndex: LogIndex
-    /// The last entry handed to the disk before this term's hard state and not truncated since: durable when that is,
-    /// as the disk keeps the order.
+    /// The last entry that was submitted to the disk before this term's hard state and not truncated since. Writes
+    /// complete in order, so the entry is durable once that hard state is.
     var enteredIndex: LogIndex
 
-    /// The part this replica plays now.
+    /// This replica's current role.
     public internal(set) var role = RaftRole.follower
-    /// The leader of `term`; nil while unknown or suspected. This node keeps no other from being elected while it is
-    /// nil.
+    /// The leader of `term`; nil while unknown or suspected, in which case leader stickiness does not apply.
     public internal(set) var leader: NodeID?
     /// The last index known to be committed. Only grows, and is never truncated.
     public internal(set) var commit: LogIndex
-    /// This node's place in the succession as the last leader told it, 0 first; `Append.noRank` when unknown.
+    /// This node's rank in the campaign order (0 is first), set by the last leader; `Append.noRank` if unknown.
     public internal(set) var successorRank = Append.noRank
     /// See `RestoredLog.mayVote`.
     var mayVote: Bool
     package var eligibility: LeaderEligibility
-    /// Set while the restored log is in doubt behind this index: only up to here have appends of this life gone over
-    /// it. At least the base, below `lastIndex`.
+    /// If set, the restored log is untrusted after this index, because appends since the restart have verified it only
+    /// this far. At least the base, and below `lastIndex`.
     var doubtfulAfter: LogIndex?
 
     /// Follower: the last index known to match the log of the leader of this term.
     var verified: LogIndex
-    /// Follower: the commit index as the leader of this term last told it.
+    /// Follower: the commit index last received from the leader of this term.
     var leaderCommit = LogIndex.zero
-    /// Follower: the last index acknowledged to the leader of this term; nil until it was answered, and after a link
-    /// reset.
+    /// Follower: the last index acknowledged to this term's leader; nil at first and after a peer link reset.
     var acknowledged: LogIndex?
 
-    /// The running pre-vote round; none when a leader was heard since.
+    /// The current pre-vote round. It is cleared when a leader becomes known.
     var preVotes = Ballot()
-    /// A pre-vote that this replica would have granted, had it not heard its leader.
+    /// A pre-vote that this replica refused only because of leader stickiness.
     var refusedPreVote: RefusedPreVote?
     /// The votes in `term`; counts only while `isCandidacyOpen`.
     var votes = Ballot()
-    /// This node asked for votes in `term` and may still win them, also while a later pre-vote round runs.
+    /// Whether this node can still win its election in `term`, even during a later pre-vote round.
     var isCandidacyOpen = false
     /// The votes asked for in `term` belong to a leadership transfer.
     package internal(set) var isTransferCandidacy = false
 
     /// Leader: the other members, ascending; empty otherwise.
     var peers: [Progress] = []
-    /// Leader: the index of this term's no-op. Nothing commits by counting, and no read is confirmed, before it is
-    /// committed.
+    /// Leader: the index of this term's no-op. No entry commits and no read is confirmed until a quorum has it.
     var termStart = LogIndex.zero
-    /// Leader: whom leadership is being handed to; proposals are refused meanwhile.
+    /// Leader: the target of the leadership transfer in progress. Proposals are refused while it is set.
     public internal(set) var transferTarget: NodeID?
     var isTransferSent = false
-    /// Leader: who gets new entries at once.
+    /// Leader: the followers that are sent new entries immediately.
     public var recipients = Recipients.all
     /// Leader: reads in order of arrival.
     var reads: [PendingRead] = []
@@ -107,8 +102,8 @@ public struct RaftCore: Sendable {
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<RaftBug>()
 
-    /// A replica as recovered: a follower that knows no leader.
-    /// - Parameter configuration: the one that the group was created with.
+    /// Creates a follower with no known leader from recovered state.
+    /// - Parameter configuration: the group's initial configuration.
     public init(id: NodeID, group: GroupID, configuration: RaftConfiguration, restored: RestoredLog) {
         self.id = id
         self.group = group
@@ -140,11 +135,11 @@ public struct RaftCore: Sendable {
     /// The term of the entry at `index`; nil beyond the log and below the snapshot.
     public func term(at index: LogIndex) -> Term? { log.term(at: index) }
 
-    /// Whether `campaign` can do anything: a voter whose log and hard state are whole.
+    /// Whether this replica may campaign: it is a voter, its hard state is trusted, and it is eligible to lead.
     public var canCampaign: Bool { mayVote && eligibility.mayCampaign && (ownPosition != nil || isLeaving) }
 
-    /// A voter until the newest configuration is committed, which it may be the only one to have: nobody else could be
-    /// elected then, so it campaigns, without a vote of its own (thesis, section 4.2.2).
+    /// Whether an uncommitted configuration removes this voter. If only this replica has that entry, it may be the only
+    /// electable one, so it campaigns without counting its own vote (thesis, section 4.2.2).
     private var isLeaving: Bool {
         configurationIndex > commit && configurationLog.previous?.configuration.position(of: id) != nil
     }
@@ -152,35 +147,35 @@ public struct RaftCore: Sendable {
     /// Whether its votes and acknowledgements count; see `RestoredLog.mayVote`.
     package var mayVoteNow: Bool { mayVote }
 
-    /// The whole log is known to be a leader's, or its beginning.
+    /// Whether the whole log is known to be a prefix of a leader's log.
     package var isAllVerified: Bool { verified >= log.lastIndex }
 
-    /// Whether the leader of this term has shown this follower all that is committed in its log, and nothing else.
+    /// Whether this follower's verified log and commit index both end exactly at the leader's last known commit index.
     package var hasAllCommitted: Bool {
         role == .follower && acknowledged != nil && verified == commit && leaderCommit == commit
     }
 
-    /// The same, but for what a busy leader has committed in the last moments.
+    /// Whether this follower's verified log trails the leader's last known commit index by at most 64 entries.
     package var hasMostCommitted: Bool {
         role == .follower && acknowledged != nil && verified.rawValue + 64 >= leaderCommit.rawValue
     }
 
-    /// Follower: what the leader had committed when it last said so, as soon as all of earlier terms is here; nil while
-    /// the leader was not heard.
+    /// Follower: the leader's last known commit index. Nil until this replica has acknowledged an append and committed
+    /// an entry of the current term, which implies that it has all committed entries of earlier terms.
     package var heardCommit: LogIndex? {
         role == .follower && acknowledged != nil && term(at: commit) == term ? leaderCommit : nil
     }
 
-    /// Follower: what it has told its leader to have on its disk.
+    /// Follower: the last index reported to the leader as durable.
     package var acknowledgedIndex: LogIndex { acknowledged ?? .zero }
 
-    /// Whether nothing but its vote and its membership keeps this replica from leading.
+    /// Whether the log is intact enough to lead. Voting rights and membership are not considered.
     package var mayLeadNow: Bool { eligibility.isLogIntact }
 
     /// Whether this leader has entries that are not committed.
     public var hasUncommitted: Bool { role == .leader && commit < log.lastIndex }
 
-    /// Whether this leader has entries for followers that the quorum does without.
+    /// Whether this leader has deferred entries for followers that the quorum does not need.
     public var hasSpareBacklog: Bool {
         role == .leader && peers.contains { $0.spareFrom != nil }
     }
@@ -188,7 +183,7 @@ public struct RaftCore: Sendable {
     /// Whether reads wait for a quorum.
     public var hasPendingReads: Bool { !reads.isEmpty }
 
-    /// Leader: what it knows of `node`; nil otherwise.
+    /// Returns the replication progress of `node`; nil unless this replica leads and `node` is another member.
     public func progress(of node: NodeID) -> FollowerProgress? {
         guard let peer = peerPosition(node) else { return nil }
         let progress = peers[peer]
@@ -210,26 +205,27 @@ public struct RaftCore: Sendable {
         return false
     }
 
-    /// Entries turned out to be damaged: this replica does not campaign until `permit` says so. One that leads goes on
-    /// until `quorumLost` or another leader ends it.
+    /// Reports damaged entries. Until `permit` is called, this replica campaigns only if `isCaretaker` is set. A leader
+    /// keeps leading until `quorumLost` is called or another leader replaces it.
     public mutating func forbidLeading() { eligibility.isLogIntact = false }
 
-    /// The log lacks what it had acknowledged, as others can tell: this replica has no say until its process ends. One
-    /// that leads goes on until `quorumLost` or another leader ends it; one that asks for votes cannot win.
+    /// Stops this replica from voting and campaigning, because peers found that its log lost acknowledged entries. The
+    /// caller keeps it so until the process exits. A candidacy is abandoned. A leader keeps leading until `quorumLost`
+    /// is called or another leader replaces it.
     public mutating func forbidVoting() { (mayVote, eligibility.isLogIntact, isCandidacyOpen) = (false, false, false) }
 
-    /// Lifts a restriction of `RestoredLog`, once damaged entries or identities have been repaired. `voting` says that
-    /// the replica's promises are known again, and that its log is whole.
+    /// Lifts a restriction of `RestoredLog` after damaged entries, or their indices and terms, have been repaired.
+    /// `voting` asserts that the replica's hard state can be trusted again and that its log is complete.
     public mutating func permit(voting: Bool, leading: Bool) {
         if voting { doubtfulAfter = nil }
         mayVote = mayVote || voting
         if leading { eligibility.isLogIntact = true }
     }
 
-    /// A message of this group from `node`. Any replica may send any message; what does not fit is refused or ignored.
+    /// Handles a message from `node`. Any replica may send any message; an invalid one is rejected or ignored.
     ///
     /// For an append, `ready.persist` says which of the attached entries are new and must be written.
-    /// - Parameter configurations: those of the attached entries that bring one, ascending.
+    /// - Parameter configurations: the configurations among the attached entries, in index order.
     public mutating func receive(
         _ message: RaftMessage, from node: NodeID, configurations: [PlacedConfiguration] = [],
         into ready: inout RaftReady
@@ -247,11 +243,11 @@ public struct RaftCore: Sendable {
         }
     }
 
-    /// The entries up to `index` are durable; `term` is the term of the entry at `index` when it was handed over.
+    /// Reports that the entries up to `index` are durable. `term` is the term with which that entry was submitted.
     ///
-    /// Ignored when the log has another term there (ra #516), and until this term's hard state is durable: the write
-    /// may then be of an entry that was truncated and has come back with the same index and term, while the disk has
-    /// the truncation and not yet the return. Several completions may be reported by their last.
+    /// Ignored if the entry now has another term (ra #516). Also ignored until this term's hard state is durable: the
+    /// entry may have been truncated and appended again with the same index and term, and the disk may have the
+    /// truncation but not yet the second write. Reporting only the last of several completions is enough.
     public mutating func durable(term: Term, through index: LogIndex, into ready: inout RaftReady) {
         guard durableHardState.term == self.term, index > durableIndex,
             log.term(at: index) == term || (planted(.countsOverwrittenWrites) && index <= log.lastIndex)
@@ -259,8 +255,8 @@ public struct RaftCore: Sendable {
         advanceDurable(to: index, into: &ready)
     }
 
-    /// `state`, handed over by an earlier ready, is durable, and so is what was handed over before it. Call it before
-    /// `durable(term:through:into:)` of the same ready: entries are not taken for durable before their term is.
+    /// Reports that `state`, from an earlier ready, and all writes before it are durable. Call this before
+    /// `durable(term:through:into:)` for the same ready, because entries count as durable only after their term does.
     public mutating func durable(hardState state: HardState, into ready: inout RaftReady) {
         let isNewer =
             state.term > durableHardState.term
@@ -286,13 +282,13 @@ extension RaftCore {
     /// The configurations of the log, ascending; the first is in force at the base, the last now.
     public var configurations: [PlacedConfiguration] { configurationLog.all }
 
-    /// The index of the entry that brought the configuration in force.
+    /// The index of the entry that contains the active configuration.
     public var configurationIndex: LogIndex { configurationLog.newest.index }
 
     /// The configuration that is in force once the log is applied up to `index`, which is not below the base.
     public func configuration(at index: LogIndex) -> PlacedConfiguration { configurationLog.configuration(at: index) }
 
-    /// Goes on by the newest configuration of the log.
+    /// Activates the newest configuration in the log.
     mutating func adoptConfiguration(into ready: inout RaftReady) {
         let newest = configurationLog.newest.configuration
         guard newest != configuration else { return }
@@ -300,18 +296,17 @@ extension RaftCore {
         ownPosition = newest.position(of: id)
         guard role != .leader else {
             renewPeers()
-            // Nobody may be left whose echo would do it. A quorum of these members meets each one of those before.
+            // No further reply may arrive to confirm pending reads. This is safe because old and new quorums overlap.
             return confirmReads(into: &ready)
         }
-        // Answers were noted by their places in the old one.
+        // Ballots are indexed by voter position in the old configuration.
         preVotes = Ballot()
         votes = Ballot()
         isCandidacyOpen = false
         setRole(.follower, into: &ready)
     }
 
-    /// Leader: keeps book on the members of the configuration. Who was none before begins anew, whatever it had when it
-    /// was one.
+    /// Leader: rebuilds `peers` from the configuration. An added member starts from zero, even if it was one before.
     mutating func renewPeers() {
         let next = log.lastIndex.next
         peers = configuration.members.filter { $0 != id }.map { node in
@@ -325,10 +320,10 @@ extension RaftCore {
     }
 }
 
-// MARK: - Shared by the parts
+// MARK: - Shared helpers
 
 extension RaftCore {
-    /// Sends what reveals this node's term: at once when term and vote are durable, else after them.
+    /// Sends a message that reveals this node's term, deferring it until the term and vote are durable.
     mutating func send(_ message: RaftMessage, to node: NodeID, into ready: inout RaftReady) {
         if durableHardState == hardState {
             ready.sendNow.append(RaftOutgoing(to: node, message: message))
@@ -374,8 +369,8 @@ extension RaftCore {
         setLeader(newLeader, into: &ready)
     }
 
-    /// Whether a log that ends at (`lastTerm`, `lastIndex`) holds all that is committed, as far as this log can tell
-    /// (Raft paper, 5.4.1). Both sides speak of the log in memory: votes leave and are granted after it is durable.
+    /// Whether a log that ends at (`lastTerm`, `lastIndex`) is at least as up to date as this one (Raft paper, 5.4.1).
+    /// Both sides use their in-memory log, because vote requests and grants are sent only after it is durable.
     func isUpToDate(lastIndex: LogIndex, lastTerm: Term) -> Bool {
         lastTerm > log.lastTerm || (lastTerm == log.lastTerm && lastIndex >= log.lastIndex) || planted(.votesBlindly)
     }

@@ -50,10 +50,9 @@ extension RaftMessage {
         }
     }
 
-    /// Reads one message and leaves the reader behind it, where an append's entry bytes begin.
+    /// Decodes one message and leaves the reader at its end, where an append's entry data begins.
     ///
-    /// Whatever the bytes are, a message that comes out has numbers the core can calculate with, and fields that fit
-    /// together.
+    /// For any input, a decoded message has consistent fields and values that cannot overflow in the core.
     /// - Throws: `DecodingFailure`.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         guard let tag = MessageTag(rawValue: try reader.read()) else { throw .invalid("raft message") }

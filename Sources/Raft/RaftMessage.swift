@@ -1,14 +1,13 @@
 public import Primitives
 
-/// A message between the replicas of one group. Group and sender travel in the envelope, which is the caller's.
+/// A message between the replicas of one group. The caller's envelope carries the group and the sender.
 ///
-/// Messages may be lost, repeated, delayed and reordered; none of that breaks safety. See `RaftCore` for what brings
-/// progress back.
+/// Loss, duplication, delay and reordering do not affect safety. See `RaftCore` for the liveness requirements.
 public enum RaftMessage: Hashable, Sendable {
-    /// Would you vote for me? Changes no one's term.
+    /// Asks whether the receiver would grant a vote. Changes no replica's term.
     case preVote(PreVote)
     case preVoteReply(VoteReply)
-    /// Vote for me.
+    /// Requests a vote.
     case vote(Vote)
     case voteReply(VoteReply)
     /// Entries, commit index, rank and read round of a leader; without entries it is a heartbeat or a probe.
@@ -20,18 +19,18 @@ public enum RaftMessage: Hashable, Sendable {
     case leaderGone(Term)
 }
 
-/// A question before an election (thesis, section 9.6).
+/// A pre-vote request (thesis, section 9.6).
 public struct PreVote: Hashable, Sendable {
     /// The term that the sender would campaign in: its own plus one.
     public var term: Term
     /// The last index of the sender's log.
     public var lastIndex: LogIndex
-    /// The term of the entry there.
+    /// The term of the entry at `lastIndex`.
     public var lastTerm: Term
-    /// The sender's successor rank; it breaks ties between two that ask at the same time.
+    /// The sender's successor rank, which breaks ties between simultaneous pre-candidates.
     public var rank: UInt8
 
-    /// A question with all its fields.
+    /// Creates a pre-vote request.
     public init(term: Term, lastIndex: LogIndex, lastTerm: Term, rank: UInt8) {
         self.term = term
         self.lastIndex = lastIndex
@@ -40,18 +39,18 @@ public struct PreVote: Hashable, Sendable {
     }
 }
 
-/// A request for a vote (Raft paper, section 5.2). It leaves only when the sender's own vote is durable.
+/// A request for a vote (Raft paper, section 5.2). It is sent only after the sender's own vote is durable.
 public struct Vote: Hashable, Sendable {
     /// The term that the sender campaigns in.
     public var term: Term
     /// The last index of the sender's log.
     public var lastIndex: LogIndex
-    /// The term of the entry there.
+    /// The term of the entry at `lastIndex`.
     public var lastTerm: Term
-    /// The old leader asked for this election: voters do not hold on to it.
+    /// Whether the election is part of a leadership transfer, which overrides leader stickiness.
     public var isTransfer: Bool
 
-    /// A request with all its fields.
+    /// Creates a vote request.
     public init(term: Term, lastIndex: LogIndex, lastTerm: Term, isTransfer: Bool) {
         self.term = term
         self.lastIndex = lastIndex
@@ -64,20 +63,20 @@ public struct Vote: Hashable, Sendable {
 public struct VoteReply: Hashable, Sendable {
     /// The term asked for when a pre-vote is granted, else the sender's own term.
     public var term: Term
-    /// Whether the sender says yes.
+    /// Whether the vote or pre-vote is granted.
     public var isGranted: Bool
 
-    /// An answer with all its fields.
+    /// Creates a reply.
     public init(term: Term, isGranted: Bool) {
         self.term = term
         self.isGranted = isGranted
     }
 }
 
-/// The head of an AppendEntries request (Raft paper, section 5.3).
+/// The header of an AppendEntries request (Raft paper, section 5.3).
 ///
-/// Its entries are those at `prevIndex + 1 ... prevIndex + count`, all of one term (a leader ends a message where the
-/// term changes). Their bytes follow the message and are the caller's.
+/// The entries are `prevIndex + 1 ... prevIndex + count`. They all have the same term, because the leader starts a new
+/// message at each term boundary. The caller attaches their data after the header.
 public struct Append: Hashable, Sendable {
     /// The leader's term.
     public var term: Term
@@ -91,12 +90,12 @@ public struct Append: Hashable, Sendable {
     public var count: UInt64
     /// The term of each of the `count` entries; zero when there are none.
     public var entriesTerm: Term
-    /// The receiver's place in the succession, 0 first; `Append.noRank` when it has none.
+    /// The receiver's rank in the campaign order (0 is first); `Append.noRank` if it has none.
     public var rank: UInt8
     /// The read round to echo; 0 for none.
     public var readContext: UInt64
 
-    /// No place in the succession.
+    /// The rank of a replica that has no position in the campaign order.
     public static let noRank: UInt8 = 255
 
     /// An append; the defaults are those of a heartbeat.
@@ -120,9 +119,9 @@ public struct Append: Hashable, Sendable {
     /// The indices whose bytes follow; nil when there are none.
     public var entries: ClosedRange<LogIndex>? { count == 0 ? nil : prevIndex.next...lastIndex }
 
-    /// The same append as two, to bound the bytes of a message: the first `count` entries, and the rest.
+    /// Splits the append into its first `count` entries and the rest, to limit the size of a message.
     ///
-    /// The core need not know: replies name indices, not messages.
+    /// The core need not know about the split, because replies refer to indices rather than messages.
     /// - Precondition: `count` is in `1..<self.count`.
     public func split(after count: UInt64) -> (first: Append, rest: Append) {
         precondition(count > 0 && count < self.count)
@@ -136,29 +135,28 @@ public struct Append: Hashable, Sendable {
     }
 }
 
-/// The answer to an append. It speaks of durable entries only, so it is sent when they are.
+/// The reply to an append. It acknowledges only durable entries.
 public struct AppendReply: Hashable, Sendable {
     /// The sender's term.
     public var term: Term
     /// Whether the sender's log matches the leader's at `prevIndex`.
     public var isAccepted: Bool
-    /// Accepted: the last index that is both durable here and known to match the leader's log. Rejected: the
-    /// `prevIndex` refused.
+    /// Accepted: the sender's last durable index known to match the leader's log. Rejected: the append's `prevIndex`.
     public var index: LogIndex
-    /// Accepted: the last index known to match, durable or not. Rejected: where to look next, the last index here whose
-    /// term is not above `prevTerm`.
+    /// Accepted: the last index known to match, durable or not. Rejected: where the leader should probe next, which is
+    /// the sender's last index up to `prevIndex` whose term is at most `prevTerm`.
     public var hintIndex: LogIndex
     /// Rejected: the term at `hintIndex`. Accepted: zero.
     public var hintTerm: Term
     /// The read round of the append; 0 for none.
     public var readContext: UInt64
-    /// False: the sender's store lost records (`RestoredLog.mayVote`). Its answer steers replication, and no quorum
-    /// counts it.
+    /// False if the reply only steers replication and counts towards no quorum: the sender lost records
+    /// (`RestoredLog.mayVote`), is not in its newest configuration, or rejects while it has unverified entries.
     public var mayVote: Bool
     /// Accepted: whether the sender could be elected and serve at once, if its log is long enough.
     public var mayLead: Bool
 
-    /// An answer with all its fields.
+    /// Creates a reply.
     public init(
         term: Term, isAccepted: Bool, index: LogIndex, hintIndex: LogIndex, hintTerm: Term = .zero,
         readContext: UInt64 = 0, mayVote: Bool = true, mayLead: Bool = true

@@ -1,11 +1,10 @@
 public import Primitives
 
-/// An append for `to`. The caller attaches the bytes of `append.entries`; it may send at once, before its own disk has
-/// them.
+/// An append to send. The caller attaches the data of `append.entries`, and need not wait for its own disk.
 public struct AppendOrder: Hashable, Sendable {
     /// The receiver.
     public var to: NodeID
-    /// The head of the message, which names its entries.
+    /// The message header, which identifies the entries.
     public var append: Append
 
     /// An append for a node.
@@ -31,9 +30,9 @@ public struct RaftOutgoing: Hashable, Sendable {
 
 /// Who leads the group, as far as this replica knows.
 public struct LeaderChange: Hashable, Sendable {
-    /// Nil: nobody is known to lead; the caller's campaign timer runs.
+    /// The leader; nil if none is known, in which case the caller runs its campaign timer.
     public var leader: NodeID?
-    /// The term it leads in, or in which the leader is unknown.
+    /// The term to which `leader` applies.
     public var term: Term
 }
 
@@ -51,8 +50,8 @@ public struct ReadableIndex: Hashable, Sendable {
     }
 }
 
-/// A peer did what Raft rules out: its disk lost what it had promised to keep, or it is not the node that it says it
-/// is. The message was ignored; log it loudly.
+/// A protocol violation by a peer: its disk lost durable data, or it is not the node that it claims to be. The caller
+/// should log it prominently. The core ignores the offending content, except for `forgotAcknowledged`.
 public enum RaftViolation: Hashable, Sendable {
     /// `node` claims to lead in a term that has another leader.
     case secondLeader(node: NodeID, term: Term)
@@ -60,67 +59,64 @@ public enum RaftViolation: Hashable, Sendable {
     case conflictBelowCommit(node: NodeID, index: LogIndex)
     /// `node` acknowledges an index that this leader does not have.
     case acknowledgedBeyondLog(node: NodeID, index: LogIndex)
-    /// `node` was started again and lacks what it had acknowledged up to `index`: its disk was put back, or has lied.
+    /// `node` restarted without entries it had acknowledged up to `index`: its disk was rolled back or lost writes.
     case forgotAcknowledged(node: NodeID, index: LogIndex)
 }
 
-/// What the caller must do after an input. Owned and reused by the caller: inputs append to it, `removeAll()` keeps the
-/// memory.
+/// The work that inputs produce. The caller owns and reuses it: inputs add to it, and `removeAll()` keeps the capacity.
 ///
-/// Order of work:
-/// 1. Drop the log's suffix from `truncateFrom`, in memory and (by a record) on disk; make the no-op for `noopAt`.
-/// 2. Hand `hardState`, the truncation and the entries of `persist` to the disk. **What a group hands over must become
-///    durable in the order in which it was handed over.**
-/// 3. Send `sendNow` and `appends` at once, in parallel with the disk.
-/// 4. When the disk has `hardState` and `persist`, both: call `durable(hardState:into:)` first, then
-///    `durable(term:through:into:)` with the last index and its term, and send `sendAfterDurable`. Each hardState must
-///    be reported, or a later one.
-/// 5. Start the state machine over if `snapshotInstalled`, then apply up to `commit`, serve `readable`, fail
-///    `failedReads`.
-/// 6. Send snapshots to the nodes of `snapshotNeeded`.
+/// Process it in this order:
+/// 1. Truncate the log from `truncateFrom`, in memory and with a record on disk. Create the no-op for `noopAt`.
+/// 2. Submit `hardState`, the truncation and the entries of `persist` to the disk. **A group's writes must become
+///    durable in submission order.**
+/// 3. Send `sendNow` and `appends` immediately, in parallel with the write.
+/// 4. When both `hardState` and `persist` are durable, call `durable(hardState:into:)`, then
+///    `durable(term:through:into:)` with the last index and its term, and send `sendAfterDurable`. Every hard state
+///    must be reported, unless a later one is.
+/// 5. If `snapshotInstalled` is set, restore the state machine from the snapshot. Then apply up to `commit`, serve
+///    `readable` and fail `failedReads`.
+/// 6. Send snapshots to the nodes in `snapshotNeeded`.
 ///
-/// Several `propose`, `durable` and `readIndex` inputs may share a ready. After a `receive` work it off before the next
-/// `receive` into it, as `persist` and `truncateFrom` refer to the entries attached to that one message.
+/// Several `propose`, `durable` and `readIndex` inputs may share a ready. Process the ready between two calls of
+/// `receive`, because `persist` and `truncateFrom` refer to the entries attached to a single message.
 public struct RaftReady: Sendable {
     /// Term and vote to make durable. Repeated when messages depend on it and it is not known to be durable yet.
     public var hardState: HardState?
     /// Drop the log from here on; always above the commit index, always with a `persist` that starts at or below it.
     public var truncateFrom: LogIndex?
-    /// Entries new to this log, to write. A follower takes them from the message just received, a leader from its
-    /// proposals.
+    /// New entries to write. A follower takes them from the message just received, a leader from its proposals.
     public var persist: ClosedRange<LogIndex>?
-    /// Of `persist`, the index of the no-op of a new leader's term (`RaftCore.term`): the caller makes the entry.
+    /// The index within `persist` of a new leader's no-op. The caller creates the entry with `RaftCore.term`.
     public var noopAt: LogIndex?
-    /// Messages that depend on nothing unwritten.
+    /// Messages that need not wait for the disk.
     public var sendNow: [RaftOutgoing] = []
-    /// Messages that must not leave before all of this ready is durable.
+    /// Messages to send only after all writes of this ready are durable.
     public var sendAfterDurable: [RaftOutgoing] = []
-    /// Appends, with and without entries; the bytes are the caller's to attach.
+    /// Appends to send, including empty ones. The caller attaches the entry data.
     public var appends: [AppendOrder] = []
     /// The new commit index; it may be ahead of what is durable here.
     public var commit: LogIndex?
     /// The new role.
     public var role: RaftRole?
-    /// The new leader, or that there is none. If it is a node the caller holds to be down, it calls `leaderSuspected`
-    /// again.
+    /// A change of leader. If the caller considers the new leader down, it must call `leaderSuspected` again.
     public var leader: LeaderChange?
     /// Confirmed reads.
     public var readable: [ReadableIndex] = []
-    /// Contexts of reads that cannot be confirmed here: not the leader, or no longer.
+    /// The contexts of reads that failed because this node does not lead, or because too many reads are pending.
     public var failedReads: [UInt64] = []
-    /// Followers that only a snapshot can help, at or above `RaftCore.baseIndex`: the caller sends its newest. Each is
-    /// named again while that has not helped (by `retransmit`, or when it asks for votes): go on with a transfer that
-    /// runs, begin anew where it may have been lost.
+    /// Followers that need a snapshot at or above `RaftCore.baseIndex`. The caller sends its newest one. Until a
+    /// follower has it, `retransmit` and the follower's vote requests report it again. The caller then continues a
+    /// running transfer, or restarts one that may have been lost.
     public var snapshotNeeded: [NodeID] = []
-    /// The snapshot up to this index has taken the place of the log up to there: the state machine starts over from it.
+    /// A snapshot has replaced the log up to this index. The caller restores the state machine from it.
     public var snapshotInstalled: LogIndex?
-    /// With `snapshotInstalled`: the entries from here on, the index behind the snapshot, went too. They are to be
-    /// dropped from memory; on disk they went before (`RaftCore.keepsSuffix`).
+    /// Set with `snapshotInstalled` if the entries after the snapshot, from this index on, were discarded too. The
+    /// caller drops them from memory. They are already truncated on disk (`RaftCore.keepsSuffix`).
     public var snapshotDroppedFrom: LogIndex?
-    /// What a peer did wrong.
+    /// Protocol violations by peers.
     public var violations: [RaftViolation] = []
 
-    /// Nothing to do.
+    /// Creates an empty ready.
     public init() {}
 
     /// Whether there is nothing to do.
@@ -150,12 +146,11 @@ public struct RaftReady: Sendable {
         violations.removeAll(keepingCapacity: true)
     }
 
-    /// Names a follower once, however many inputs share this ready.
+    /// Adds a follower at most once, however many inputs share this ready.
     mutating func addSnapshotNeeded(_ node: NodeID) {
         if !snapshotNeeded.contains(node) { snapshotNeeded.append(node) }
     }
 
-    /// Notes entries appended at the end of the log.
     mutating func addPersist(_ range: ClosedRange<LogIndex>) {
         guard let earlier = persist else {
             persist = range
@@ -165,7 +160,7 @@ public struct RaftReady: Sendable {
         persist = earlier.lowerBound...range.upperBound
     }
 
-    /// Notes a truncation, and forgets entries noted before it that it drops.
+    /// Records a truncation, and removes the truncated entries from `persist` and `noopAt`.
     mutating func addTruncate(from index: LogIndex) {
         if let earlier = persist, earlier.upperBound >= index {
             persist = earlier.lowerBound < index ? earlier.lowerBound...(index - 1) : nil

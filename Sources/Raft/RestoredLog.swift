@@ -1,6 +1,6 @@
 public import Primitives
 
-/// A stretch of the log: the entries from `first` on have `term`, until the next run begins.
+/// A run of consecutive entries with the same term, from `first` to the start of the next run.
 public struct TermRun: Hashable, Sendable {
     /// The first index of the run.
     public var first: LogIndex
@@ -14,9 +14,9 @@ public struct TermRun: Hashable, Sendable {
     }
 }
 
-/// What recovery found on disk for a group: all of it durable.
+/// The durable state that recovery found for a group.
 public struct RestoredLog: Sendable {
-    /// Term and vote; at least the term of the last entry.
+    /// The term and vote. The term is at least that of the last entry.
     public var hardState: HardState
     /// The terms of the entries after `snapshotIndex`, both fields ascending; empty when there are none.
     public var termRuns: [TermRun]
@@ -26,31 +26,28 @@ public struct RestoredLog: Sendable {
     public var snapshotIndex: LogIndex
     /// The term of the entry at `snapshotIndex`; zero without a snapshot.
     public var snapshotTerm: Term
-    /// The configurations that entries brought, ascending by index: of those that the snapshot covers the last one at
-    /// least, and all behind it.
+    /// The configuration entries in index order: at least the last one that the snapshot covers, and all later ones.
     public var configurations: [PlacedConfiguration]
-    /// False when the hard state or the log's identity is in doubt: records that were once durable may be gone. Such a
-    /// replica follows; it neither votes nor campaigns, and **no quorum counts what it acknowledges** or echoes.
+    /// False if durable records may have been lost, so that the hard state or the log's indices and terms are
+    /// untrusted. The replica follows, but neither votes nor campaigns, and **no quorum counts its replies**.
     ///
-    /// Not voting is not enough. A vote also promises to take nothing from leaders of earlier terms, and a replica that
-    /// forgot the vote forgot that promise. Of three, n1 leads in term 1; n3 asks n2 for its vote in term 2 and gets
-    /// it; n2 loses the record and restarts in term 1. It takes an entry from n1, truly has it on disk, and says so. If
-    /// n1 counted that, it would commit and confirm the entry, while n3 leads in term 2 without it, and overwrites it.
-    /// Likewise n2's echo would confirm a read of n1 that misses what n3 has committed. So its answers say what
-    /// they are worth (`AppendReply.mayVote`): they steer replication and count for nothing, as if it were down.
+    /// Not voting is not enough, because a forgotten vote is also a forgotten promise to reject earlier leaders.
+    /// Suppose that n1 leads three nodes in term 1, and n2 votes for n3 in term 2, loses that record and restarts in
+    /// term 1. It then stores and acknowledges an entry from n1. If n1 counted that, it would commit and confirm an
+    /// entry that n3, the leader of term 2, lacks and will overwrite. Likewise, n2 could confirm a read on n1 that
+    /// misses n3's commits. The replica therefore clears `AppendReply.mayVote`, and its replies only steer replication.
     ///
-    /// Nor does a matching (index, term) vouch for what is below it in such a log. Where a truncation and the entries
-    /// that followed it are lost, old entries lie under newer ones in an order that no leader ever had. So it refuses
-    /// appends that join above what appends of this life, from the snapshot on and without a gap, have gone over.
+    /// The Log Matching property does not hold for such a log either. If a truncation and the entries after it are
+    /// lost, old entries precede newer ones in a sequence that no leader had. The replica therefore rejects an append
+    /// unless appends since the restart have verified every entry from the snapshot to its `prevIndex`.
     public var mayVote: Bool
-    /// False when a crash interrupted a transfer: entries of a snapshot, all of them committed, stand among the log's
-    /// own, and nobody can tell where the two join. Such a replica votes by its last entry as found, which is no less
-    /// than what it ever acknowledged: an acknowledged entry that is committed is neither contradicted by a committed
-    /// one nor by a leader that followed, so it is still there, and terms ascend. It never campaigns, and refuses
-    /// appends that join above what appends of this life have gone over; what it acknowledges of those counts.
+    /// False if a crash interrupted a snapshot transfer, so that the snapshot's committed entries are mixed with the
+    /// log's own at an unknown boundary. The replica votes according to its last recovered entry. That is safe because
+    /// terms ascend and every committed entry that it acknowledged is still present: neither another committed entry
+    /// nor a later leader can conflict with it. The replica never campaigns, and rejects an append whose `prevIndex`
+    /// has not been verified since the restart. Its acknowledgements of verified entries count.
     public var isJoined: Bool
-    /// False while entries are damaged: such a replica follows and votes by the identities it knows, and never
-    /// campaigns.
+    /// False while entries are damaged. The replica follows and votes by their indices and terms, but cannot campaign.
     public var mayLead: Bool
 
     /// A log as recovered; the defaults are those of a new group.

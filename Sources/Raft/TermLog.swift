@@ -1,12 +1,12 @@
 package import Primitives
 
-/// The shape of a group's log, without its bytes: which term each index has.
+/// The term of each index in a group's log, without the entry data.
 package struct TermLog: Sendable {
     /// First indices strictly ascending from `baseIndex + 1`, terms strictly ascending.
     private var runs: [TermRun]
     /// The last entry; `baseIndex` when there is none.
     package private(set) var lastIndex: LogIndex
-    /// What a snapshot covers; entries begin after it. Only grows.
+    /// The last index that the snapshot covers; entries begin after it. Only grows.
     package private(set) var baseIndex: LogIndex
     package private(set) var baseTerm: Term
 
@@ -97,7 +97,7 @@ package struct TermLog: Sendable {
         lastIndex = index
     }
 
-    /// The position of the run that holds `index`, which is in the log. Mostly the last.
+    /// The position of the run that contains `index`, which must be in the log. It is usually the last run.
     private func run(of index: LogIndex) -> Int {
         let last = runs.count - 1
         return runs[last].first <= index ? last : max(runs.partitioningIndex { $0.first > index } - 1, 0)

@@ -1,48 +1,48 @@
 package import Primitives
 
-/// What the clocks of a node and of the others that are heard say together: the one in the middle counts, and of two
-/// the earlier. So a clock that is wrong does not end the lives of messages, as long as most are right. The node's
-/// own clock counts while it agrees with the middle one.
+/// The median of the wall clocks of this node and its reachable peers (the lower median for an even count). A wrong
+/// clock therefore cannot expire messages early as long as most clocks are right. The node uses its own clock while
+/// that is ahead of the median by no more than `agreement`.
 package struct ClusterClock {
-    /// What a heartbeat says of its sender's clock.
+    /// A peer's clock reading from a heartbeat.
     private struct Reading {
-        /// Milliseconds that it is ahead of this process's monotonic clock; nil when the sender does not tell.
+        /// The offset from this process's monotonic clock, in milliseconds; nil if the peer sends no time.
         var lead: Int64?
-        /// Of the heartbeat, which may be looked at more than once.
+        /// The heartbeat's sequence number, because the same heartbeat may be reported more than once.
         var sequence: UInt64
     }
 
-    /// Of the nodes that are heard.
+    /// The readings of the reachable peers.
     private var others: [NodeID: Reading] = [:]
     private var own: Int64 = 0
     private var middle: Int64 = 0
-    /// Nodes of the cluster, this one included.
+    /// The number of nodes in the cluster, including this one.
     package var size = 1 {
         didSet { update() }
     }
-    /// Whether a majority was heard once: time goes on as it was when that is lost. Before, it is this node's own.
+    /// Whether a majority has ever reported. Until then the local clock is used. Losing the majority keeps the median.
     package private(set) var isKnown = false
 
-    /// What reading a clock once more may change although nobody has set it.
+    /// Changes of the local clock's offset up to this many milliseconds are ignored as jitter.
     private static let tolerance: Int64 = 2
-    /// Milliseconds that a heartbeat may be on its way. The quickest says best what the clock says, and as both clocks
-    /// run alike, only one that was set back says less.
+    /// The assumed maximum delay of a heartbeat, in milliseconds. The fastest heartbeat gives the best offset. Both
+    /// clocks run at the same rate, so an offset that drops by more than this means that the peer's clock was set back.
     private static let latency: Int64 = 100
 
-    /// Milliseconds that a node's own clock may be ahead of the middle one, and count. The others seem behind by the
-    /// age of their heartbeats, most of all after a start: a time that lagged with them would leap when quicker ones
-    /// come, and end lives early.
+    /// The milliseconds by which the local clock may be ahead of the median and still be used. Peers appear to lag by
+    /// the age of their heartbeats, especially after startup. A clock that followed them would jump forward when faster
+    /// heartbeats arrive, and expire messages early.
     package static let agreement: Int64 = 1_000
 
-    /// Nothing is known.
+    /// Creates a clock with no readings.
     package init() {}
 
     private static func lead(of wall: WallTime, at now: Instant) -> Int64 {
-        // A peer's word, which no sum may overflow.
+        // The value may come from a peer, so clamp it to prevent overflow.
         Int64(min(wall.milliseconds, 1 << 60)) - Int64(now.nanoseconds / 1_000_000)
     }
 
-    /// This node's clock says `wall` now.
+    /// Records a reading of this node's wall clock.
     package mutating func note(_ wall: WallTime, at now: Instant) {
         let lead = ClusterClock.lead(of: wall, at: now)
         guard abs(lead - own) > ClusterClock.tolerance else { return }
@@ -50,7 +50,7 @@ package struct ClusterClock {
         update()
     }
 
-    /// Another node's clock says `wall` now; nil when it does not tell.
+    /// Records a reading of a peer's wall clock. `wall` is nil if the peer sends no time.
     package mutating func note(_ wall: WallTime?, of node: NodeID, sequence: UInt64, at now: Instant) {
         guard others[node]?.sequence != sequence else { return }
         let lead = wall.map { ClusterClock.lead(of: $0, at: now) }
@@ -62,7 +62,7 @@ package struct ClusterClock {
         if known == nil || known?.lead != lead { update() }
     }
 
-    /// The node is not heard any more.
+    /// Discards the reading of a peer that has become unreachable.
     package mutating func forget(_ node: NodeID) {
         if others.removeValue(forKey: node) != nil { update() }
     }
@@ -77,7 +77,7 @@ package struct ClusterClock {
         isKnown = true
     }
 
-    /// Milliseconds that this node's clock is ahead of the middle one; negative when it is behind.
+    /// The milliseconds by which this node's clock is ahead of the median; negative if it is behind.
     package var error: Int64 { isKnown ? own - middle : 0 }
 
     package subscript(now: Instant) -> WallTime {

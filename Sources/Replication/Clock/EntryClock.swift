@@ -1,26 +1,26 @@
 package import Primitives
 
-/// Gives entries their timestamps: the time of most nodes' clocks, and never before the group's newest entry.
+/// Assigns timestamps to entries from the `ClusterClock`. A timestamp never precedes that of the group's newest entry.
 package final class EntryClock {
     /// How long the commands of a new leader wait for the clocks of a majority.
     private static let majorityTimeout = Interval.seconds(1)
 
     private unowned let shard: any ShardContext
     private var cluster = ClusterClock()
-    /// When the waiting commands go on without a majority's clocks.
+    /// When waiting commands are proposed even without clock readings from a majority.
     private(set) var nextDeadline = Instant.distantFuture
 
     init(_ shard: any ShardContext) { self.shard = shard }
 
-    /// Takes a reading of this node's wall clock.
+    /// Records a reading of this node's wall clock.
     func note(_ wall: WallTime, at now: Instant) { cluster.note(wall, at: now) }
 
     func setClusterSize(_ size: Int) { cluster.size = size }
 
-    /// Forgets the clock of a node that is no longer heard.
+    /// Discards the clock reading of a peer that has become unreachable.
     func forget(_ node: NodeID) { cluster.forget(node) }
 
-    /// Takes the clock reading in a peer's heartbeat; nil for an older release.
+    /// Records the clock reading in a peer's heartbeat. `wall` is nil if the peer runs an older release.
     package func receive(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard shard.peers[node] != nil else { return }
@@ -58,17 +58,17 @@ package final class EntryClock {
         if nextDeadline <= shard.now { proposeWaiting() }
     }
 
-    /// Groups that still have to wait set the deadline again.
+    /// Schedules the groups that have pending commands. Those that still have to wait set the deadline again.
     private func proposeWaiting() {
         nextDeadline = .distantFuture
         for replica in shard.allReplicas where replica.hasPending { shard.enqueue(replica) }
     }
 
-    /// Whether some group's entries have the time of this node's clock alone, because no majority was heard.
+    /// Whether some group's timestamps come from the local clock alone, because no majority has reported its clocks.
     package var goesByOwnClock: Bool {
         !cluster.isKnown && shard.allReplicas.contains { $0.isLeader && knowsTime($0, now: shard.now) }
     }
 
-    /// The milliseconds by which this node's clock is ahead of most nodes' clocks; negative if it is behind.
+    /// The milliseconds by which this node's clock is ahead of the cluster's median; negative if it is behind.
     package var error: Int64 { cluster.error }
 }

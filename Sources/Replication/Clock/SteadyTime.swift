@@ -1,16 +1,16 @@
 import Primitives
 
-/// Wall time of a group that neither goes back nor stands still: earlier leaders may have been ahead. Lives and delays
-/// of messages are measured in it, and so they end in time whatever is done to clocks.
+/// A group's wall time, which never goes back or stops, even if an earlier leader's clock was ahead. Message TTLs and
+/// delays are measured in it, so setting a clock back does not prolong them.
 struct SteadyTime {
     private var anchor = Instant.zero
     private var base: UInt64 = 0
 
-    /// An entry is of this time.
+    /// Advances the time to an entry's timestamp, if that is later.
     mutating func adjust(to wall: WallTime, at now: Instant) {
         guard wall > self[now] else { return }
         anchor = now
-        // A peer's word, which no sum may overflow.
+        // The value may come from a peer, so clamp it to prevent overflow.
         base = min(wall.milliseconds, 1 << 60)
     }
 

@@ -11,7 +11,7 @@ protocol EntryLoaderHost: ShardContext {
     func sendWaitingAppends(_ replica: Replica, to node: NodeID)
 }
 
-/// Reads entries back from disk that have left memory, with one read at a time for each group and purpose.
+/// Reads evicted entries back from disk. Each `ReadWindow` has at most one read in progress.
 package final class EntryLoader {
     private struct PendingRead {
         var group: GroupID
@@ -64,7 +64,7 @@ package final class EntryLoader {
         return (next - 1, size)
     }
 
-    /// Queues a read and returns its number.
+    /// Queues a read and returns its ID.
     @discardableResult
     func request(_ locations: [EntryLocation], of group: GroupID, for purpose: ReadPurpose) -> UInt64 {
         let id = shard.nextQuestion()
@@ -82,7 +82,7 @@ package final class EntryLoader {
         while let request = budget.startRead(limit: halfLimit) { shard.output.reads.append(request) }
     }
 
-    /// Takes the result of an item of `ShardOutput.reads`.
+    /// Handles the result of a read in `ShardOutput.reads`.
     package func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
         shard.now = now
         guard let pending = reads.removeValue(forKey: id) else { return }

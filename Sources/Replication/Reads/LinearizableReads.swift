@@ -11,7 +11,7 @@ protocol LinearizableReadsHost: ShardContext {
 /// A read of a group's state that waits until a quorum has confirmed the leader and the state has caught up.
 struct LinearizableRead {
     enum Purpose {
-        /// The machine answers it.
+        /// The state machine answers the read.
         case machine
         /// A node asks for the metadata's applied index.
         case metadata(NodeID, question: UInt64)
