@@ -1,13 +1,13 @@
 public import Primitives
 
-/// One event loop of one node, as the side that speaks to clients.
+/// Identifies a gateway: one event loop of one node, which serves clients.
 public struct GatewayID: Hashable, Comparable, Sendable {
-    /// The node. 0 is no node's number; it is kept for sessions that belong to a queue instead of to a client.
+    /// The node. No node has the number 0, which is reserved for sessions that belong to a queue instead of a client.
     public var node: NodeID
     /// The event loop's number within the node.
     public var shard: UInt16
 
-    /// The gateway of a node's shard.
+    /// Creates the ID of a node's event loop.
     @inlinable public init(node: NodeID, shard: UInt16) {
         self.node = node
         self.shard = shard
@@ -19,13 +19,13 @@ public struct GatewayID: Hashable, Comparable, Sendable {
     }
 }
 
-/// One client's dialogue with a queue: the unit of numbering and deduplication (Raft dissertation, section 6.3).
+/// Identifies a session, within which commands are numbered and deduplicated (Raft dissertation, section 6.3).
 ///
-/// A gateway gives increasing numbers within an incarnation of its node; an id is never used twice.
+/// A gateway assigns increasing numbers within an incarnation of its node, so an ID is never reused.
 public struct SessionID: Hashable, Comparable, Sendable {
-    /// Who opened it.
+    /// The gateway that opened the session.
     public var gateway: GatewayID
-    /// The gateway's, so that numbers may start again.
+    /// The incarnation of the gateway's node. Session numbers may restart in each incarnation.
     public var incarnation: Incarnation
     /// Increases per gateway and incarnation; at most 2⁶² - 1.
     public var number: UInt64
@@ -44,11 +44,11 @@ public struct SessionID: Hashable, Comparable, Sendable {
     }
 }
 
-/// A consumer of a session. Number 0 holds what the session took with `get`.
+/// Identifies a consumer of a session. Consumer 0 holds the messages that the session fetched with `get`.
 public struct ConsumerID: Hashable, Comparable, Sendable {
     /// The session that attached it.
     public var session: SessionID
-    /// Chosen by the gateway, used once in the session.
+    /// Chosen by the gateway, and never reused within the session.
     public var number: UInt32
 
     /// The consumer with this number.

@@ -1,49 +1,48 @@
 public import Primitives
 
-/// What a queue asks its leader to do. Every replica computes the same effects from the same entry; only the leader
-/// performs them, and a new leader makes up for what the old one did not from the machine's state.
+/// An action that results from applying an entry. Every replica computes the same effects, but only the leader performs
+/// them. A new leader uses the machine's state to recover those that its predecessor did not perform.
 public enum QueueEffect: Hashable, Sendable {
-    /// Every command of the session up to `through` has been applied; those with an `Outcome` were reported before. At
-    /// most one per session and entry, after the entry's outcomes and before the deliveries to its consumers. Repeated
-    /// commands repeat it.
+    /// The session's commands up to `through` have been applied. Emitted at most once per session and entry, after all
+    /// of the entry's outcomes and before the deliveries at the end of the entry. Duplicate commands emit it again.
     case applied(SessionID, through: UInt64)
-    /// A result that is more than "done".
+    /// The result of a command that reports more than plain success.
     case outcome(SessionID, sequence: UInt64, Outcome)
-    /// The commands behind one session header were refused, all of them.
+    /// The commands that follow one session header were refused.
     case refused(SessionID, SessionRefusal)
-    /// A command was numbered too high and ignored, with all behind it; the session's next is `expected`.
+    /// A command skipped the sequence number `expected`. It was ignored, as were the commands after it.
     case outOfSequence(SessionID, expected: UInt64)
-    /// Messages now belong to a consumer: at the end of the entry's effects, right behind the outcome of a get, or
-    /// before that of a command that finds what came before it delivered.
+    /// Messages are delivered to a consumer. This happens at the end of an entry, directly after the outcome of a `get`
+    /// or `look`, for a `reread`, or before the outcome of a command that depends on earlier deliveries.
     case deliver(Delivery)
-    /// The session was ended by the leader's doing, not by a `close` of its own.
+    /// The queue closed the session because its node expired or restarted.
     case sessionClosed(SessionID)
-    /// Another consumer has taken the place of this one, whose node was not heard.
+    /// The queue detached this consumer, to replace it (if suspended or a link's) or to recall blocked dead letters.
     case consumerGone(ConsumerID)
     /// A consumer with credit has become the single active consumer, or is that no longer.
     case activity(ConsumerID, isActive: Bool)
-    /// The queue was to end as nobody used it, and has consumers (`Command.sealUnused`).
+    /// `Command.sealUnused` found attached consumers, so the queue is not deleted automatically.
     case stays
 }
 
-/// Consecutive messages of one entry that now belong to one consumer, numbered consecutively.
+/// Consecutive messages of one entry that are delivered to one consumer under consecutive delivery numbers.
 public struct Delivery: Hashable, Sendable {
-    /// Who gets it.
+    /// The receiving consumer.
     public var consumer: ConsumerID
-    /// The delivery number of the first, from 1 per consumer.
+    /// The first message's delivery number. Each consumer's numbers start at 1.
     public var firstNumber: UInt64
     /// The entry that holds the bodies.
     public var index: LogIndex
-    /// The first one's number among the enqueues of that entry.
+    /// The first message's ordinal within that entry.
     public var firstOrdinal: UInt16
     /// At least 1, at most 4,096.
     public var count: UInt16
-    /// What became of these messages before; the same for all of the run.
+    /// The delivery history, which all of these messages share.
     public var history: MessageHistory
     /// Whether the consumer is a link's, which is told the messages' positions.
     public var isForLink: Bool
 
-    /// A delivery with all its fields.
+    /// Creates a delivery.
     public init(
         consumer: ConsumerID, firstNumber: UInt64, index: LogIndex, firstOrdinal: UInt16, count: UInt16,
         history: MessageHistory, isForLink: Bool = false
@@ -57,7 +56,7 @@ public struct Delivery: Hashable, Sendable {
         self.isForLink = isForLink
     }
 
-    /// The delivery number of the last.
+    /// The last message's delivery number.
     @inlinable public var lastNumber: UInt64 { firstNumber &+ UInt64(count) &- 1 }
     /// The ordinals within the entry.
     @inlinable public var ordinals: Range<Int> { Int(firstOrdinal)..<Int(firstOrdinal) + Int(count) }

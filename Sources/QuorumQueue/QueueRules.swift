@@ -1,89 +1,88 @@
 public import Primitives
 
-/// What happens to a message that a full queue is sent.
+/// How a full queue handles a published message.
 public enum OverflowRule: UInt8, Hashable, Sendable {
-    /// It is taken, and the oldest go.
+    /// The queue accepts the message, and drops or dead-letters messages from its head.
     case dropHead = 0
-    /// It is refused: a publisher that wants confirms gets a `basic.nack`.
+    /// The queue rejects the message. A publisher in confirm mode gets a `basic.nack`.
     case rejectPublish = 1
-    /// It is refused and becomes a dead letter.
+    /// The queue rejects and dead-letters the message.
     case rejectPublishDeadLetter = 2
 }
 
 /// Which returned messages wait before they are delivered again.
 public enum DelayedRetryRule: UInt8, Hashable, Sendable {
-    /// None does.
+    /// No message is delayed.
     case disabled = 0
-    /// All do.
+    /// Every returned message is delayed.
     case all = 1
-    /// Those whose delivery failed.
+    /// Messages whose delivery failed are delayed.
     case failed = 2
-    /// Those whose delivery did not.
+    /// Messages that were returned without a failure are delayed.
     case returned = 3
-    /// Those that a consumer refuses again and again: after `patience` failures they wait a second, and then twice as
-    /// long each time. So an outage of what the consumer needs neither spins nor uses up the delivery limit at once.
+    /// Refused messages back off after `patience` failures, starting at one second and doubling up to 512 seconds. An
+    /// outage of a consumer's dependency thus neither causes a busy loop nor quickly exhausts the delivery limit.
     case refused = 4
 
-    /// Failures that `refused` lets pass.
+    /// The number of failures that `refused` retries without a delay.
     static let patience: UInt32 = 10
     private static let longestDoubling: UInt32 = 9
 
-    /// How long a message refused so often waits, in milliseconds; nil for not at all.
+    /// Returns the back-off in milliseconds after this many failures, or nil for immediate redelivery.
     public static func delay(afterRefusals failures: UInt32) -> UInt64? {
         failures > patience ? 1_000 << UInt64(min(failures - patience - 1, longestDoubling)) : nil
     }
 }
 
-/// What a queue's arguments and policies ask of it. They come by a command of the leader, so that all replicas know
-/// them from the same entry on.
+/// The configuration from a queue's arguments and policies. The leader proposes it as a command, so that it takes
+/// effect at the same entry on all replicas.
 public struct QueueRules: Hashable, Sendable {
-    /// Milliseconds that a message lives.
+    /// The messages' time to live, in milliseconds.
     public var messageTTL: UInt64?
-    /// Most messages that wait, dead letters included.
+    /// The maximum number of ready messages. Waiting dead letters can count too, unless `overflow` is `dropHead`.
     public var maxLength: UInt64?
-    /// Most bytes of bodies that wait. Before version 5, messages that came before the limit do not count.
+    /// Like `maxLength`, in body bytes. Before version 5, messages enqueued before the limit was set do not count.
     public var maxLengthBytes: UInt64?
     /// What happens beyond these limits.
     public var overflow = OverflowRule.dropHead
-    /// How often a message may fail; nil for ever.
+    /// The number of failed deliveries allowed for a message; nil for no limit.
     public var deliveryLimit: UInt32? = 20
-    /// Whether dead letters are to be published elsewhere.
+    /// Whether dead letters are published to a dead-letter exchange.
     public var hasDeadLetterExchange = false
-    /// Whether a message that failed too often is dropped where there is no dead letter exchange. Otherwise it is kept
-    /// among the dead letters.
+    /// Whether a message over the delivery limit is dropped, instead of kept, if there is no dead-letter exchange.
     public var dropsFailed = false
-    /// Whether it is a classic queue: it has the priorities that it asks for, and its single active consumer gives way
-    /// to nobody.
+    /// Whether this is a classic queue. It has only the priorities that it declares, and a higher-priority consumer
+    /// does not displace its single active consumer.
     public var isClassic = false
-    /// The highest priority of a classic queue's messages, and those without one have 0; nil for a classic queue that
-    /// has no priorities, and where all count.
+    /// The highest message priority. If it is set, messages without a priority have priority 0. If it is nil, a classic
+    /// queue ignores priorities and a quorum queue uses its full range.
     public var maxPriority: UInt8?
     /// Whether only one consumer is served at a time.
     public var singleActiveConsumer = false
-    /// Which returned messages wait.
+    /// Which returned messages are delayed before redelivery.
     public var delayedRetry = DelayedRetryRule.refused
-    /// Milliseconds that they wait for each failure.
+    /// The retry delay in milliseconds, which is multiplied by the number of failures (at least 1).
     public var delayedRetryMin: UInt64 = 0
-    /// Most milliseconds that they wait; nil for `delayedRetryMin`.
+    /// The maximum retry delay in milliseconds; nil means `delayedRetryMin`.
     public var delayedRetryMax: UInt64?
 
-    /// Those of a queue without arguments and policies.
+    /// Creates the rules of a queue without arguments or policies.
     public init() {}
 
-    /// The priority among the messages of the queue that one with this priority, or none, has.
+    /// Returns the effective priority in this queue of a message that was published with `priority`.
     func rank(of priority: UInt8?) -> UInt8 {
         guard isClassic else {
             let usual = maxPriority == nil ? ReadySet.usualPriority : 0
             return min(priority ?? usual, maxPriority ?? .max, ReadySet.highestPriority)
         }
-        // Where all are alike they have the one that is kept in the least room.
+        // Without priorities, all messages get the default priority, which is the cheapest to store.
         return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.usualPriority
     }
 
     /// A message is a *suspect* once this many consumers were lost while they held it; nil without a delivery limit.
     ///
-    /// Suspects are delivered one at a time, which is slow, so that begins only after half of the limit. The other half
-    /// remains for finding out which message is to blame. A limit below 2 has no crash to spare.
+    /// Suspects are delivered one at a time, which is slow, so isolation starts only after half of the limit. The other
+    /// half is used to identify the poison message. A limit below 2 leaves no attempts for that.
     var suspectThreshold: UInt8? { deliveryLimit.map { UInt8(clamping: $0 / 2 + 1) } }
 
     func isSuspect(_ state: MessageState) -> Bool { suspectThreshold.map { state.losses >= $0 } ?? false }
@@ -92,12 +91,12 @@ public struct QueueRules: Hashable, Sendable {
     /// acknowledges in batches would wait for ever.
     package static let isolationTime: UInt64 = 60_000
 
-    /// Longest time that counts, in milliseconds, so that sums cannot overflow: some 2,000 years.
+    /// Durations are clamped to this many milliseconds (about 2,000 years), so that sums cannot overflow.
     static let longestTime: UInt64 = 1 << 46
 }
 
 extension QueueMachine {
-    /// What is later counts as this, so that sums cannot overflow.
+    /// Timestamps are clamped to this value, so that sums cannot overflow.
     static let latestTime = WallTime(milliseconds: 1 << 60)
 }
 

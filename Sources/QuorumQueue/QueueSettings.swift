@@ -1,18 +1,18 @@
-/// What a queue is created with; the same on every replica.
+/// The fixed parameters of a queue's state machine. They must be the same on every replica.
 public struct QueueSettings: Hashable, Sendable {
     /// The version of the machine's behaviour that the queue starts with.
     public var version: UInt32
-    /// Most sessions at a time.
+    /// The maximum number of open sessions.
     public var sessionLimit: Int
-    /// Most consumers at a time, detached ones that still hold messages included.
+    /// The maximum number of consumers, including detached ones that still hold messages.
     public var consumerLimit: Int
-    /// Most unsettled messages of a consumer that names no number itself.
+    /// The prefetch limit of a consumer that does not specify one.
     public var defaultPrefetch: UInt32
-    /// Most recorded outcomes of a session; beyond it the oldest eighth is forgotten. A gateway sends at most half as
-    /// many commands before they are answered.
+    /// The maximum number of recorded outcomes per session. Beyond it, the oldest eighth is discarded. A gateway has at
+    /// most half this many commands in flight.
     public var outcomeLimit: Int
 
-    /// Settings; one that is left out has its default.
+    /// Creates settings. The limits and the prefetch must be positive.
     public init(
         version: UInt32 = 1, sessionLimit: Int = 65_536, consumerLimit: Int = 65_536,
         defaultPrefetch: UInt32 = 2_000, outcomeLimit: Int = 65_536

@@ -1,11 +1,11 @@
 import Primitives
 
-// Single active consumer: one is served, the others wait for it to go.
+// Single active consumer: only one consumer receives messages, and the others are on standby.
 extension QueueMachine {
     mutating func serveActive(into effects: inout [QueueEffect]) {
         replaceSuspended()
         while hasMessage(), let slot = activate(), consumers[slot].credit > 0, !isOutranked(slot) {
-            // Such a queue is meant to keep its order, whatever the prefetch count.
+            // This kind of queue must preserve message order at any prefetch count, so a back-off stops delivery.
             guard delayed.backOffCount == 0 else { break }
             assign(to: slot, limit: consumers[slot].credit, into: &effects)
         }
@@ -16,8 +16,8 @@ extension QueueMachine {
         _ = activate()
     }
 
-    /// The node of the active consumer is not heard, and another consumer can take over: first what the old one holds
-    /// goes back, so that the order stays.
+    /// Deactivates a suspended active consumer if another one can take over. Its unsettled messages are requeued first,
+    /// to preserve message order.
     private mutating func replaceSuspended() {
         guard let slot = activeSlot, consumers[slot].isSuspended,
             service.levels.contains(where: { hasEligible($0) })
@@ -27,8 +27,8 @@ extension QueueMachine {
         putBackLeft()
     }
 
-    /// The consumer to serve: the one that is active, or the next in turn. In a quorum queue one of a higher priority
-    /// takes over as soon as the active one holds nothing.
+    /// Returns the active consumer's slot (nil while it is suspended), activating the next in the rotation if needed.
+    /// In a quorum queue, a higher-priority consumer takes over once the active one has no unsettled messages.
     private mutating func activate() -> Int? {
         if let slot = activeSlot {
             if consumers[slot].isSuspended { return nil }
@@ -45,7 +45,7 @@ extension QueueMachine {
         return nil
     }
 
-    /// The consumer that `activate` would choose. The choice is made only when there is a message.
+    /// The slot of the active consumer, or of the one that `activate` would choose for the next message.
     var nextActiveSlot: Int? {
         guard rules.singleActiveConsumer else { return nil }
         if let slot = activeSlot, consumers[slot].unsettled.count > 0 || !isOutranked(slot) { return slot }

@@ -1,7 +1,7 @@
 import Primitives
 
 extension QueueMachine {
-    /// Applies a new command of a living session that concerns consumers and their messages.
+    /// Applies an open session's command about consumers or messages. The caller has filtered out duplicates.
     mutating func apply(
         session command: Command, at place: Int, sequence: UInt64, into effects: inout [QueueEffect]
     ) {
@@ -84,7 +84,7 @@ extension QueueMachine {
         case .link(let round): publishers.links.begin(round, by: sessions[place].id, at: time)
         case .seal(let conditions): record(seal(conditions), at: place, sequence: sequence, into: &effects)
         default:
-            // A second open of a living session has nothing to do; the others never come here.
+            // A second `open` has no effect, `prepare` handles `serve`, and no other command reaches this function.
             break
         }
     }
@@ -103,7 +103,7 @@ extension QueueMachine {
 
     private func effective(_ prefetch: UInt32) -> UInt32 { prefetch == 0 ? settings.defaultPrefetch : prefetch }
 
-    // MARK: Coming and going
+    // MARK: Attaching and detaching
 
     private mutating func attach(
         _ number: UInt32, _ options: ConsumerOptions, at place: Int, into effects: inout [QueueEffect]
@@ -127,7 +127,7 @@ extension QueueMachine {
         return nil
     }
 
-    /// Counts a consumer that is attached now.
+    /// Updates the counters and the exclusive or dead-letter slot for a newly attached consumer.
     mutating func noteAttached(_ slot: Int) {
         if consumers[slot].options.takesDeadLetters {
             deadLetterSlot = slot
@@ -151,7 +151,7 @@ extension QueueMachine {
         return slot
     }
 
-    /// Ends a consumer's turn; it stays known as long as it holds messages.
+    /// Stops deliveries to a consumer. It keeps its slot as long as it has unsettled messages.
     mutating func detach(_ slot: Int) {
         withdraw(slot)
         if consumers[slot].isQueued { service.remove { $0 == UInt32(slot) } }
@@ -172,8 +172,8 @@ extension QueueMachine {
         if activeSlot == slot { activeSlot = nil }
     }
 
-    /// Frees a slot whose messages are gone; its turn in the service queue, if any, and its session's list are the
-    /// caller's.
+    /// Frees the slot of a consumer without unsettled messages. The caller must remove the consumer from the rotation
+    /// and from its session.
     mutating func free(_ slot: Int) {
         withdraw(slot)
         let id = consumers[slot].id
@@ -183,7 +183,7 @@ extension QueueMachine {
         freeSlots.append(UInt32(slot))
     }
 
-    /// Puts a consumer into its turn if it can be served.
+    /// Adds a consumer to the rotation if it can receive messages.
     mutating func enlist(_ slot: Int) {
         if consumers[slot].isQueued || !consumers[slot].isEligible || activeSlot == slot || deadLetterSlot == slot {
             return
@@ -192,7 +192,7 @@ extension QueueMachine {
         service.append(UInt32(slot), priority: consumers[slot].options.priority)
     }
 
-    /// After messages have left a consumer: it may be served again, or be forgotten.
+    /// Call after a consumer gives up messages. Returns it to the rotation, or frees it if it is detached and empty.
     private mutating func tidy(_ slot: Int) {
         if consumers[slot].suspect != 0 { consumers[slot].reviewSuspect() }
         enlist(slot)
@@ -225,7 +225,7 @@ extension QueueMachine {
         tidy(slot)
     }
 
-    /// Takes messages from a consumer for good; those that were alive become dead letters.
+    /// Rejects messages without requeueing: they are dead-lettered, or dropped if they already are dead letters.
     private mutating func discard(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         var rejected: [MessageRun] = []
         let before = consumers[slot].unsettled.count
@@ -237,14 +237,14 @@ extension QueueMachine {
         tidy(slot)
     }
 
-    /// Moves messages from a consumer to `scratch.returning`.
+    /// Moves messages from a consumer to `scratch.returning`. A link's messages are requeued directly.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason, isLost: Bool = false) {
         guard consumers[slot].options.link == 0 else { return takeBack(numbers, fromLink: slot) }
-        // A local array, since the closure may not reach into the machine while one of its consumers changes.
+        // Use a local array: exclusive access forbids the closure to use `self` while a consumer is mutated.
         var runs: [MessageRun] = []
         swap(&runs, &scratch.returning)
         var taken = 0
-        // What the broker itself tries again tells nothing of consumers.
+        // From version 4, the broker's own retries of dead letters do not count as deliveries.
         let countsLetters = version < 4
         let (notesLoss, threshold) = (isLost && version >= 6, isLost ? rules.suspectThreshold : nil)
         consumers[slot].unsettled.remove(numbers) { run in
@@ -268,7 +268,6 @@ extension QueueMachine {
         take(1...CommandLimits.number, from: slot, reason)
     }
 
-    /// Gives everything a consumer holds back to the queue.
     mutating func requeueAll(from slot: Int, _ reason: ReturnReason) {
         takeAll(from: slot, reason)
         putBack(reason)

@@ -18,7 +18,7 @@ extension QueueMachine {
         record(.drained(through: last, ready: UInt64(ready.count)), at: place, sequence: sequence, into: &effects)
     }
 
-    /// The single active consumer, if it has credit and is therefore told whether it is active.
+    /// The single active consumer, if it uses credit. Only such consumers are told whether they are active.
     var activeCreditConsumer: ConsumerID? {
         guard let slot = activeSlot, consumers[slot].options.usesCredit else { return nil }
         return consumers[slot].id

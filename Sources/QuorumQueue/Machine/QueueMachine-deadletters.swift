@@ -1,9 +1,9 @@
 import Primitives
 
-// Messages that the queue is done with, on their way to the dead letter exchange.
+// Dead letters, which stay in the queue until they have been published to the dead-letter exchange.
 extension QueueMachine {
-    /// The queue is done with these messages: they go, or become dead letters. What has failed too often is kept even
-    /// where nobody takes dead letters, so that an operator can look at it.
+    /// Makes messages dead letters, or drops them if there is no dead-letter exchange. Messages over the delivery limit
+    /// are kept even then, unless `dropsFailed` is set, so that an operator can inspect them.
     mutating func deadLetter(_ run: MessageRun, _ reason: DeathReason) {
         traffic.ended += UInt64(run.count)
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
@@ -17,21 +17,21 @@ extension QueueMachine {
         deadLetters.append(run)
     }
 
-    /// Dead letters.
+    /// The number of dead letters, excluding `deadLettersInFlight`.
     public var messagesDead: Int { deadLetters.count }
 
-    /// Dead letters that are being published elsewhere: part of `messagesUnacknowledged`.
+    /// The number of dead letters that dead-letter consumers hold. They count in `messagesUnacknowledged`.
     public var deadLettersInFlight: Int {
         consumers.reduce(0) { $1.options.takesDeadLetters ? $0 + $1.unsettled.count : $0 }
     }
 
-    /// Whether dead letters wait, and nobody is there to publish them elsewhere.
+    /// Whether dead letters are waiting to be published while the dead-letter consumer is missing or suspended.
     public var lacksDeadLetterConsumer: Bool {
         guard rules.hasDeadLetterExchange, deadLetters.count > 0 else { return false }
         return deadLetterSlot.map { consumers[$0].isSuspended } ?? true
     }
 
-    /// Makes way for another consumer of dead letters: true when there was none, or one whose node is not heard.
+    /// Detaches the dead-letter consumer if it is suspended. Returns whether a new one may attach.
     mutating func replaceDeadLetterConsumer() -> Bool {
         guard let slot = deadLetterSlot else { return true }
         guard consumers[slot].isSuspended else { return false }
@@ -57,10 +57,10 @@ extension QueueMachine {
         detach(slot)
     }
 
-    /// Dead letters wait for consumers again, as if they had never failed.
+    /// Requeues the waiting dead letters and resets their delivery and loss counts.
     mutating func reviveDeadLetters() {
         while var run = deadLetters.popFirst(limit: .max) {
-            // Somebody had it before he rejected it.
+            // A rejected message has already been delivered.
             if version >= 4, run.state.death == .rejected { run.state.redelivered = true }
             run.state.death = nil
             run.state.deliveryCount = 0

@@ -16,12 +16,12 @@ extension QueueMachine {
         case .sealUnused: if attachedConsumers == 0 { isSealed = true } else { effects.append(.stays) }
         case .leaderStream(let embedded): _ = apply(embedded, from: nil, of: entry)
         default:
-            // A tick brings time, which every entry brings.
+            // A tick only advances the time, which the entry's timestamp has already done.
             break
         }
     }
 
-    /// The places of a node's sessions.
+    /// The indices of a node's sessions in `sessions`.
     func places(of node: NodeID) -> Range<Int> {
         func first(_ node: UInt16, _ number: UInt64) -> Int {
             place(
@@ -29,7 +29,7 @@ extension QueueMachine {
                     gateway: GatewayID(node: NodeID(node), shard: number == 0 ? 0 : .max),
                     incarnation: Incarnation(number == 0 ? 0 : .max), number: number))
         }
-        // No session has the number .max, so this is the place behind the last.
+        // No session has the number `.max`, so that search finds the index after the node's last session.
         return first(node.rawValue, 0)..<first(node.rawValue, .max)
     }
 
@@ -50,7 +50,7 @@ extension QueueMachine {
         }
     }
 
-    /// Notes that a node is at `incarnation` and closes its sessions of older ones; false when a newer one is known.
+    /// Records a node's incarnation and closes its sessions of older ones. Returns false if a newer one is known.
     mutating func raiseIncarnation(
         of node: NodeID, to incarnation: Incarnation, into effects: inout [QueueEffect]
     ) -> Bool {
@@ -87,7 +87,7 @@ extension QueueMachine {
         sweep()
     }
 
-    /// Ends a consumer that its gateway does not know; what it holds nobody has seen, so it does not count as failed.
+    /// Detaches a consumer that its gateway does not know. No client saw its messages, so they do not count as failed.
     private mutating func detachUnknown(_ id: ConsumerID) {
         let place = place(of: id.session)
         guard place < sessions.count && sessions[place].id == id.session else { return }

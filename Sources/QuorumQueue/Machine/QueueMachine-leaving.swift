@@ -1,8 +1,8 @@
 import Primitives
 
-// What consumers that have ended leave behind, and who takes their places.
+// Requeueing the messages of lost consumers, and replacing suspended consumers.
 extension QueueMachine {
-    /// Takes the messages of a consumer that is lost; `putBackLeft` has to follow.
+    /// Removes the unsettled messages of a lost consumer. The caller must call `putBackLeft` afterwards.
     ///
     /// The loss counts as a failed delivery of its suspects or, if it has none, of its oldest message. Every message of
     /// a `basic.get` has failed, because the client asked for each one in order to work on it.
@@ -20,7 +20,7 @@ extension QueueMachine {
         take(numbers, from: slot, .unused, isLost: true)
     }
 
-    /// Puts back what was taken from one or more consumers.
+    /// Requeues the messages that one or more calls of `takeLeft` have collected.
     mutating func putBackLeft() {
         guard version >= 2 else { return putBack(.failed) }
         swap(&scratch.failing, &scratch.returning)
@@ -29,13 +29,13 @@ extension QueueMachine {
         putBack(.unused)
     }
 
-    /// Makes way for a consumer that has to be alone, or that finds one who has to be: those in the way go where their
-    /// nodes are not heard. Should these come back, they are told.
-    /// - Returns: whether nobody is in the way.
+    /// Resolves a conflict over exclusive access by detaching the existing consumers, if all of them are suspended.
+    /// Their gateways are notified if they return.
+    /// - Returns: whether the new consumer may attach.
     mutating func makeWay(for options: ConsumerOptions, into effects: inout [QueueEffect]) -> Bool {
         guard exclusiveSlot != nil || options.exclusive && attachedConsumers > 0 else { return true }
         guard version >= 2 else { return false }
-        // In an order that all replicas have, which that of the slots is not.
+        // Iterate by session, because the order of slots differs between replicas.
         let slots = sessions.flatMap { $0.consumers.map { Int($0.slot) } }.filter {
             consumers[$0].isAttached && !consumers[$0].options.takesDeadLetters
         }

@@ -20,7 +20,7 @@ extension QueueMachine {
         ready.forEachLevel { _, fresh in
             fresh.forEachRun { first, count, _ in entries.append(first.index...first.index + UInt64(count) - 1) }
         }
-        // Mostly the queue is in order: what was delivered first, then a backlog of one priority.
+        // Sorting is usually unnecessary: the delivered messages precede a backlog of a single priority.
         let isSorted =
             single == 0 || entries.count == single || entries[single - 1].lowerBound <= entries[single].lowerBound
         if !isSorted || !ready.others.isEmpty { entries.sort { $0.lowerBound < $1.lowerBound } }
@@ -28,8 +28,8 @@ extension QueueMachine {
         return live
     }
 
-    /// The positions of all messages but those that were never delivered: returned, held, delayed or dead; each stretch
-    /// within one entry; ascending.
+    /// The positions of all returned, unsettled, delayed and dead-lettered messages, in ascending order. Each range
+    /// lies within one entry.
     var singleStretches: [Range<UInt64>] {
         var stretches: [Range<UInt64>] = []
         func add(_ run: MessageRun) {

@@ -1,8 +1,8 @@
 import Primitives
 
-// Somebody looks at the messages that wait: no consumer misses them meanwhile, and their order stays.
+// Peeking at ready messages. They keep their order and remain available to consumers.
 extension QueueMachine {
-    /// The messages behind the first `skipped`, in the order in which consumers will get them.
+    /// Returns up to `count` ready messages after the first `skipped`, in delivery order.
     mutating func look(skipping skipped: Int, count: Int) -> [MessageRun] {
         var seen: [MessageRun] = []
         var shown: [MessageRun] = []
@@ -21,7 +21,7 @@ extension QueueMachine {
         return shown
     }
 
-    /// Delivers messages that stay in the queue.
+    /// Delivers copies of messages to the session's consumer 0. The messages stay in the queue.
     mutating func show(_ messages: [MessageRun], at place: Int, into effects: inout [QueueEffect]) {
         guard !messages.isEmpty else { return }
         let slot = sessions[place].slot(of: 0) ?? addGetter(at: place)

@@ -1,11 +1,11 @@
 import Primitives
 
-// Why a consumer with room may have to wait: a refused message backs off, or the consumer holds a suspect.
+// Delivery can pause despite free prefetch capacity: a refused message backs off, or the consumer holds a suspect.
 extension QueueMachine {
     /// How many more messages consumers may get while some messages back off; it may be negative.
     ///
-    /// Each of those takes up one place of the consumers' prefetch, as it would if it were redelivered at once. The
-    /// back-off therefore lets no message pass that could not have passed without it.
+    /// Each message in back-off counts against the consumers' prefetch, as it would if it were redelivered at once. It
+    /// is therefore overtaken only by messages that could have overtaken it without the back-off.
     var creditDuringBackOff: Int {
         consumers.reduce(-delayed.backOffCount) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 }
     }
@@ -28,7 +28,7 @@ extension QueueMachine {
         return first
     }
 
-    /// Ends the pauses whose time is over. It goes by session, because the order of slots differs between replicas.
+    /// Ends expired pauses. Iterates by session, because the order of slots differs between replicas.
     mutating func resumeConsumers() {
         service.nextResume = MessageState.never
         for slot in sessions.flatMap({ $0.consumers.map { Int($0.slot) } }) where consumers[slot].pausedUntil != 0 {

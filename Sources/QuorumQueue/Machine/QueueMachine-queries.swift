@@ -1,41 +1,41 @@
 public import Primitives
 
-/// What a message that the queue still needs waits for; for checkers.
+/// The state of a message that is still in the queue, for invariant checkers.
 package enum MessageWait: Hashable, Sendable {
-    /// A consumer.
+    /// Ready for delivery.
     case ready
-    /// A time.
+    /// Waiting for its due time.
     case delayed
-    /// Being published elsewhere, or an operator.
+    /// A dead letter that waits to be published, or for an operator.
     case dead(DeathReason)
-    /// The consumer that holds it.
+    /// Delivered to this consumer and not yet settled.
     case held(ConsumerID)
 }
 
-/// A consumer, for people to look at.
+/// A consumer's state, for monitoring.
 public struct ConsumerStatus: Hashable, Sendable {
     /// The consumer.
     public var id: ConsumerID
-    /// What it was attached with.
+    /// The options of its `attach` command.
     public var options: ConsumerOptions
-    /// The prefetch in force.
+    /// The effective prefetch limit.
     public var prefetch: UInt32
-    /// Messages it holds.
+    /// The number of unacknowledged messages.
     public var unacknowledged: Int
-    /// Whether it is served: attached, and its gateway is heard of.
+    /// False if the consumer is suspended, or if another one is the single active consumer.
     public var isActive: Bool
 }
 
 extension QueueMachine {
-    /// Messages that wait.
+    /// The number of messages that are ready for delivery.
     public var messagesReady: Int { ready.count }
-    /// Messages that consumers hold.
+    /// The number of messages that are delivered but not settled.
     public var messagesUnacknowledged: Int { unsettledCount }
-    /// Messages that wait for a time.
+    /// The number of messages that wait for their due time.
     public var messagesDelayed: Int { delayed.count }
-    /// No message waits for anything, and no consumer holds one.
+    /// Whether the queue has no ready, unsettled, delayed or dead-lettered messages.
     public var isEmpty: Bool { ready.isEmpty && unsettledCount == 0 && delayed.count == 0 && deadLetters.count == 0 }
-    /// Attached consumers.
+    /// The number of attached consumers, excluding the dead-letter consumer.
     public var consumerCount: Int { attachedConsumers }
     /// Open sessions, suspended ones included.
     public var sessionCount: Int { sessions.count }
@@ -52,8 +52,8 @@ extension QueueMachine {
         return found
     }
 
-    /// The nodes that have sessions, each with the newest incarnation heard of, ascending. A new leader compares them
-    /// with the nodes it hears.
+    /// The nodes that have sessions, in ascending order, each with its newest known incarnation. A new leader compares
+    /// them with the nodes that are reachable.
     public var gatewayNodes: [(node: NodeID, incarnation: Incarnation)] {
         nodes.compactMap { places(of: $0.id).isEmpty ? nil : ($0.id, $0.incarnation) }
     }
@@ -61,8 +61,8 @@ extension QueueMachine {
     /// The number of the session's last applied command; nil when there is no such session.
     public func lastApplied(_ session: SessionID) -> UInt64? { known(session).map { sessions[$0].lastApplied } }
 
-    /// What the session's gateway should know of: its consumers, detached ones that hold messages included; number 0
-    /// when it holds messages. Ascending.
+    /// The consumers that the session's gateway should know, in ascending order. Detached consumers and consumer 0 are
+    /// included only if they have unsettled messages.
     public func consumers(of session: SessionID) -> [ConsumerID] {
         guard let place = known(session) else { return [] }
         return sessions[place].consumers.compactMap {
@@ -71,7 +71,7 @@ extension QueueMachine {
         }
     }
 
-    /// Those consumers of a session, by their numbers, that are not attached. Some may be about to be.
+    /// Returns the nonzero `numbers` whose consumers are not attached, possibly because `attach` is still in flight.
     public func replacedConsumers(of session: SessionID, among numbers: [UInt32]) -> [UInt32] {
         guard version >= 2, let place = known(session) else { return [] }
         return numbers.filter { number in
@@ -80,7 +80,7 @@ extension QueueMachine {
         }
     }
 
-    /// What the consumer holds of deliveries above `number`, as first delivered.
+    /// Returns the consumer's unsettled deliveries numbered above `number`, as they were first sent.
     public func deliveries(to consumer: ConsumerID, after number: UInt64) -> [Delivery] {
         guard let place = known(consumer.session), let slot = sessions[place].slot(of: consumer.number) else {
             return []
@@ -111,8 +111,8 @@ extension QueueMachine {
         }
     }
 
-    /// Visits every message that the queue still needs, a stretch of one entry at a time: the ready ones in order, then
-    /// those that wait otherwise, then those held, by consumer.
+    /// Visits all messages in the queue, in ranges that each lie within one entry. The order is returned, fresh,
+    /// delayed, dead-lettered, and then unsettled messages by consumer.
     public func forEachLive(_ visit: (_ index: LogIndex, _ ordinals: Range<Int>) -> Void) {
         func visitRun(_ first: Position, _ count: Int) {
             visit(first.index, Int(first.ordinal)..<Int(first.ordinal) + count)
@@ -138,7 +138,7 @@ extension QueueMachine {
         return found.sorted()
     }
 
-    /// What each message waits for, in no order; for checkers.
+    /// Visits each message with its state, in no particular order. For invariant checkers.
     package func forEachWait(_ visit: (Position, MessageWait) -> Void) {
         func visitRun(_ first: Position, _ count: Int, _ wait: MessageWait) {
             for offset in 0..<count { visit(first.advanced(by: offset), wait) }

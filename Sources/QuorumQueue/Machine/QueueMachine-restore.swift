@@ -1,9 +1,9 @@
 public import Primitives
 
 extension QueueMachine {
-    /// The machine that `encodeSnapshot(into:)` was called on, to the last effect of every later entry. The bytes are
-    /// not trusted: what `apply(_:into:)` relies on is checked, and memory is taken only for what is there.
-    /// - Throws: when the bytes are not exactly one snapshot, or state what no machine can be in.
+    /// Restores a machine that behaves exactly like the one that wrote the snapshot. The input is untrusted: the
+    /// invariants of `apply(_:into:)` are checked, and counts are validated before memory is allocated.
+    /// - Throws: if the bytes are not exactly one snapshot, or describe an impossible state.
     public init(snapshot: Bytes, settings: QueueSettings) throws(DecodingFailure) {
         self.init(settings: settings)
         try snapshot.withUnsafeBytes { buffer throws(DecodingFailure) in
@@ -62,7 +62,7 @@ extension QueueMachine {
         if let last = sessions.last, last.id >= id { throw .invalid("order of sessions") }
         try checkOpened(id)
         var session = Session(id: id, lastApplied: try reader.readVarint())
-        // Twice the largest sequence number: no sum of it can overflow.
+        // The bound is twice the largest sequence number, and low enough that additions cannot overflow.
         guard session.lastApplied >= 1 && session.lastApplied < 1 << 63 else { throw .invalid("sequence") }
         session.lowWater = try reader.readVarint()
         guard session.lowWater <= session.lastApplied else { throw .invalid("low-water mark") }
@@ -86,7 +86,7 @@ extension QueueMachine {
         sessions.append(session)
     }
 
-    /// A session was opened by the gateway it names, in the incarnation that the node is at.
+    /// Checks that the session's gateway has opened it, in the node's current incarnation.
     private func checkOpened(_ id: SessionID) throws(DecodingFailure) {
         guard let node = nodes.first(where: { $0.id == id.gateway.node }), node.incarnation == id.incarnation,
             let gateway = gateways.first(where: { $0.id == id.gateway }), gateway.incarnation == id.incarnation,
@@ -117,7 +117,7 @@ extension QueueMachine {
             consumer.prefetch = try reader.readVarint32("prefetch")
             guard consumer.prefetch >= 1 else { throw .invalid("prefetch") }
             consumer.options.priority = try reader.read()
-            // A tag that was not UTF-8 had each of its bytes replaced by a character of three.
+            // Each invalid UTF-8 byte of the original tag may have become a three-byte replacement character.
             consumer.options.tag = try reader.readString(limit: CommandLimits.tag * 3)
             if flags & 32 != 0 { try consumer.options.readLink(from: &reader) }
             consumer.options.usesCredit = flags & 64 != 0
@@ -199,7 +199,7 @@ extension QueueMachine {
                 service.append(UInt32(slot), priority: priority)
             }
         }
-        // One that nobody enlists would never be served again.
+        // An eligible consumer that is missing from the rotation would never be served again.
         for (slot, consumer) in consumers.enumerated() where !consumer.isQueued && consumer.isEligible {
             guard slot == activeSlot || slot == deadLetterSlot else { throw .invalid("consumer out of turn") }
         }
@@ -207,7 +207,7 @@ extension QueueMachine {
 
     // MARK: Messages
 
-    /// The position of `count` messages of one entry that was applied.
+    /// Checks that `count` messages fit into one applied entry, and returns the position of the first.
     private func position(
         _ index: UInt64, _ ordinal: UInt64, count: UInt64
     ) throws(DecodingFailure) -> Position {
@@ -217,7 +217,7 @@ extension QueueMachine {
         return Position(index: LogIndex(index), ordinal: Int(ordinal))
     }
 
-    /// A run of messages that are in no order, each with its distance from the one before.
+    /// Reads a run whose log index is a zigzag-encoded difference from `index`, and updates `index`.
     private func restoreRun(behind index: inout UInt64, _ reader: inout ByteReader) throws(DecodingFailure)
         -> MessageRun
     {
@@ -229,7 +229,7 @@ extension QueueMachine {
         return MessageRun(first: first, count: UInt16(count), state: try MessageState(decoding: &reader))
     }
 
-    /// The least bytes of such a run.
+    /// The minimum size of an encoded run, in bytes.
     private static var runSize: Int { 4 }
 
     private mutating func restoreReady(_ reader: inout ByteReader) throws(DecodingFailure) {
@@ -270,7 +270,7 @@ extension QueueMachine {
             }
             index += UInt64(entries) - 1
             end = first.advanced(entries: entries - 1).advanced(by: Int(count))
-            // The sum of all is checked against the head, which is below 2⁶⁰; none of them may pass it.
+            // The total must match the snapshot's header, where it is below 2⁶⁰. Checking here prevents an overflow.
             guard fresh.count < 1 << 60 else { throw .invalid("total") }
             fresh.append(first, entries: entries, count: Int(count))
         }
@@ -333,7 +333,7 @@ extension QueueMachine {
         }
     }
 
-    /// A message is in one place.
+    /// Checks that no returned, unsettled, delayed or dead-lettered message occurs twice or is also fresh.
     private func checkPositions() throws(DecodingFailure) {
         var end: UInt64 = 0
         let stretches = singleStretches
@@ -345,7 +345,7 @@ extension QueueMachine {
         ready.forEachLevel { _, fresh in
             var at = 0
             fresh.forEachRun { first, entries, count in
-                // Stretches from this run's first entry to its last, each within one entry.
+                // Compare the run with each stretch between its first and last message. A stretch lies in one entry.
                 let last = first.advanced(entries: entries - 1).advanced(by: count).rawValue
                 while at < stretches.count && stretches[at].upperBound <= first.rawValue { at += 1 }
                 while at < stretches.count && stretches[at].lowerBound < last {
@@ -367,7 +367,7 @@ extension ByteReader {
         return flags
     }
 
-    /// An index that is stated by its distance from the one before.
+    /// Reads a log index that is encoded as its distance from `last`.
     fileprivate mutating func readIndex(from last: UInt64) throws(DecodingFailure) -> UInt64 {
         let step = try readVarint()
         guard step < Position.indexLimit else { throw .invalid("message's index") }

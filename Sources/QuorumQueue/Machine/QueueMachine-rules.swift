@@ -1,8 +1,8 @@
 public import Primitives
 
-// What arguments and policies ask for: lives and limits of messages.
+// The rules from queue arguments and policies: message TTL, length limits, delivery limit and delayed retry.
 extension QueueMachine {
-    /// A leader whose metadata are behind would have messages dropped by limits that were lifted.
+    /// Ignores rules from older metadata. Otherwise a lagging leader could restore a lifted limit and drop messages.
     mutating func configure(_ rules: QueueRules, asOf index: LogIndex) {
         guard index >= rulesIndex else { return }
         rulesIndex = index
@@ -12,11 +12,11 @@ extension QueueMachine {
         enlist(slot)
     }
 
-    // MARK: Coming in
+    // MARK: Enqueueing
 
-    /// Takes the last `count` messages of a run, the first of them at `first`; or refuses some of them, where the queue
-    /// is full and does not make room.
-    /// - Returns: whether it took all.
+    /// Enqueues the last `count` messages of a run, starting at position `first`. If the overflow rule rejects
+    /// publishes, the messages that do not fit are rejected.
+    /// - Returns: whether all messages were accepted.
     @discardableResult
     mutating func enqueue(
         _ run: EnqueueRun, _ first: Position, count: Int, in turn: Turn, at place: Int,
@@ -28,7 +28,7 @@ extension QueueMachine {
         var lifetime = rules.messageTTL
         if let own = options.expiration { lifetime = min(own, lifetime ?? own) }
         if let lifetime {
-            // It begins when the message can be delivered.
+            // The TTL starts when the publish delay ends.
             state.expiry = after(
                 min(options.delay ?? 0, QueueRules.longestTime) + min(lifetime, QueueRules.longestTime))
         }
@@ -54,7 +54,7 @@ extension QueueMachine {
             return true
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
-        // The sender has not heard yet that an earlier dead letter was refused, which these must not overtake.
+        // The sender does not yet know that an earlier dead letter was rejected, and these must not overtake it.
         if version >= 6, options.isDeadLetter, sessions[place].outcomes.last?.outcome == .rejected(.full) {
             for sequence in turn.sequence - UInt64(count)..<turn.sequence {
                 record(.rejected(.full), at: place, sequence: sequence, into: &effects)
@@ -64,7 +64,7 @@ extension QueueMachine {
         while rest.count > 0 {
             var fitting = room(for: state, isDeadLetter: options.isDeadLetter)
             if fitting == 0 {
-                // A message that a consumer can take at once needs none.
+                // Deliver first: messages that consumers can take now do not count against the limit.
                 serve(into: &effects)
                 fitting = room(for: state, isDeadLetter: options.isDeadLetter)
                 guard fitting > 0 else {
@@ -84,11 +84,11 @@ extension QueueMachine {
         time.milliseconds + min(milliseconds, QueueRules.longestTime)
     }
 
-    /// How many such messages fit into a queue that refuses what it has no room for.
+    /// Returns how many more messages with this state fit into a queue that rejects publishes when it is full.
     ///
-    /// The queue's own dead letters take room until they are stored elsewhere, unless nobody will ever publish them.
-    /// They take none from an incoming dead letter: two queues that dead-letter to each other would otherwise each wait
-    /// for the other for ever.
+    /// The queue's own dead letters count against the limits until they leave, unless there is no dead-letter exchange.
+    /// They do not count for an incoming dead letter, because two full queues that dead-letter to each other would
+    /// deadlock.
     private func room(for state: MessageState, isDeadLetter: Bool) -> Int {
         let areLeaving = (rules.hasDeadLetterExchange || version < 3) && !(isDeadLetter && version >= 5)
         let blocked = deadLetters.blocked.excess(over: deadLetterSlot.map { Int(consumers[$0].prefetch) } ?? 0)
@@ -116,7 +116,7 @@ extension QueueMachine {
 
     // MARK: Time
 
-    /// What the time of a new entry brings about.
+    /// Handles what is due at a new entry's time: ends pauses, releases delayed messages and expires messages.
     mutating func wake() {
         if time.milliseconds >= service.nextResume { resumeConsumers() }
         while let run = delayed.pop(due: time.milliseconds) { scratch.returning.append(run) }
@@ -126,13 +126,13 @@ extension QueueMachine {
 
     mutating func expire() { expire(before: time.milliseconds + 1) }
 
-    /// - Parameter time: while consumers are served, the present: who lives for no time at all is still given to a
-    ///   consumer that waits.
+    /// - Parameter time: an exclusive bound. During delivery it is the current time, so that a message with a TTL of 0
+    ///   still reaches a waiting consumer.
     mutating func expire(before time: UInt64) {
         while let run = ready.popExpired(before: time) { deadLetter(run, .expired) }
     }
 
-    /// When the queue has something to do although nobody says anything; the leader proposes a tick then.
+    /// When the next message expires, or a delay or pause ends. The leader of an idle queue proposes a tick then.
     public var nextTimeout: WallTime? {
         let next = min(ready.nextExpiry, delayed.nextDue, service.nextResume)
         return next == MessageState.never ? nil : WallTime(milliseconds: next)
@@ -140,7 +140,7 @@ extension QueueMachine {
 
     // MARK: Length
 
-    /// Drops the oldest messages of a queue that is over its limit and makes room.
+    /// Under `dropHead`, drops or dead-letters messages from the head until the queue is within its length limits.
     mutating func trim() {
         guard rules.overflow == .dropHead else { return }
         if let limit = rules.maxLength {
@@ -155,7 +155,7 @@ extension QueueMachine {
         }
     }
 
-    // MARK: Coming back
+    // MARK: Requeueing
 
     /// Puts the runs in `scratch.returning` back. Dead letters and messages that have failed too often go to the dead
     /// letters, and the others to their old positions, at once or after a delay.

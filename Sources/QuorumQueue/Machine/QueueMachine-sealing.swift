@@ -1,8 +1,8 @@
 import Primitives
 
-// A queue that is deleted only if nothing in it is needed: that it is so, and that it stays so, is decided in its log.
+// Conditional deletion. A command in the queue's log checks the conditions and seals the queue, so they remain true.
 extension QueueMachine {
-    /// Closes the queue for good if the conditions hold. It takes nothing from then on, and the metadata delete it.
+    /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
         let isFull = conditions.contains(.ifEmpty)
         let letters = conditions.contains(.ifDeadLettersForwarded) ? leavingLetters : 0
@@ -16,14 +16,14 @@ extension QueueMachine {
         return .sealed(ready: UInt64(ready.count))
     }
 
-    /// Dead letters that are to be published elsewhere and are not there yet.
+    /// The number of dead letters whose publication to the dead-letter exchange is not yet confirmed.
     public var leavingLetters: Int { rules.hasDeadLetterExchange ? deadLetters.count + deadLettersInFlight : 0 }
 
     /// Delayed messages and dead letters.
     private var unheldCount: Int { delayed.count + deadLetters.count + deadLettersInFlight }
 
-    /// Messages that wait for something else than a consumer, or that one has. What was given away with automatic
-    /// acknowledgement is on its way out, and would end with the queue; it does not count before version 4.
+    /// The number of delayed, dead-lettered and unsettled messages. From version 4 it includes those in flight to
+    /// auto-ack consumers, because deleting the queue would lose them.
     private var otherCount: Int {
         consumers.reduce(delayed.count + deadLetters.count) {
             $1.options.autoAck && version < 4 ? $0 : $0 + $1.unsettled.count

@@ -1,7 +1,7 @@
 import Primitives
 
 extension QueueMachine.Turn {
-    /// Applies a session command, repeats its answer, or refuses it.
+    /// Applies or refuses a session command. For a duplicate, it repeats the recorded outcome.
     ///
     /// - Parameter messages: for an enqueue, the ordinal of its first message and the end of its last body.
     mutating func apply(
@@ -13,7 +13,7 @@ extension QueueMachine.Turn {
             place = machine.revive(id, lastApplied: sequence - 1)
         }
         guard let place else {
-            // Whoever comes now hears of the deletion.
+            // A sealed queue does not reply. The sender is notified when the queue is deleted.
             guard !machine.isSealed else {
                 isRefused = true
                 return
@@ -72,14 +72,14 @@ extension QueueMachine.Turn {
         effects.append(.refused(id, refusal))
     }
 
-    /// Decides on `count` commands: how many of them, the last ones, are new. Those before have their outcomes
-    /// reported again.
+    /// Checks the sequence numbers of `count` commands, and returns how many at the end are new. The earlier ones are
+    /// duplicates, whose recorded outcomes are reported again.
     private mutating func admit(
         _ count: Int, at place: Int, of machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) -> Int {
         let expected = machine.sessions[place].lastApplied + 1
         let first = sequence
-        // A sealed queue repeats its answers, and the deletion answers the rest.
+        // A sealed queue replies only to duplicates. Senders of new commands are notified of the deletion instead.
         if machine.isSealed && first + UInt64(count) > expected {
             isRefused = true
             return 0
@@ -127,7 +127,7 @@ extension QueueMachine {
         }
     }
 
-    /// Opens a session; ids of a gateway only ever increase, so that a late copy of an open can never open it again.
+    /// Opens a session. A gateway's session IDs only increase, so a late duplicate cannot reopen a closed session.
     mutating func open(_ id: SessionID, turn: inout Turn, into effects: inout [QueueEffect]) -> SessionRefusal? {
         guard raiseIncarnation(of: id.gateway.node, to: id.incarnation, into: &effects) else { return .stale }
         guard raiseOpened(id) else { return .stale }
@@ -162,7 +162,7 @@ extension QueueMachine {
         if hadConsumers { sweep() }
     }
 
-    /// Returns what the session's consumers hold and frees their slots.
+    /// Collects the unsettled messages of the session's consumers and frees their slots. `sweep` must follow.
     mutating func release(at place: Int) {
         for consumer in sessions[place].consumers {
             takeLeft(from: Int(consumer.slot))
@@ -172,7 +172,7 @@ extension QueueMachine {
         endStreamSession(sessions[place].id)
     }
 
-    /// Completes one or more `release`: the messages and the consumers' turns.
+    /// Requeues the messages that calls of `release` have collected, and removes freed consumers from the rotation.
     mutating func sweep() {
         putBackLeft()
         let all = consumers

@@ -2,8 +2,8 @@ public import Primitives
 import StreamLog
 
 extension QueueMachine {
-    /// The versions of the behaviour that this code has. A queue's goes up with an entry that its leader proposes once
-    /// the cluster's feature level says that every node knows the version.
+    /// The supported machine versions. A queue's leader proposes an upgrade once the cluster's feature level shows that
+    /// every node supports the new version.
     public static let versions: ClosedRange<UInt32> = 1...6
 
     /// A digest of the whole state, the same on every replica that applied the same entries, whether from the log or
@@ -64,7 +64,7 @@ extension QueueMachine {
         for known in session.consumers { encode(consumers[Int(known.slot)], into: &writer) }
     }
 
-    /// Whether a consumer is suspended is its session's matter, and who has exclusive use follows from the options.
+    /// Omits derived state: suspension follows from the session, and exclusive access from the options.
     private func encode(_ consumer: Consumer, into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(consumer.id.number))
         if consumer.id.number != 0 {
@@ -89,12 +89,12 @@ extension QueueMachine {
         consumer.unsettled.forEach { run in
             writer.writeVarint(run.number - number)
             number = run.end
-            // Messages that came back may precede those before them: the difference has a sign, in zigzag.
+            // A redelivered message may have a lower log index than the previous run, so the difference is signed.
             run.messages.encode(behind: &index, into: &writer)
         }
     }
 
-    /// Slots are of this process and an empty level means nothing: consumers are named by their session's place.
+    /// Identifies consumers by session index and number, and omits empty levels: slots and those levels are local.
     private func encodeService(into writer: inout ByteWriter) {
         var count: UInt64 = 0
         for level in service.levels where !level.slots.isEmpty { count += 1 }
@@ -122,7 +122,7 @@ extension QueueMachine {
         deadLetters.forEach { $0.encode(behind: &index, into: &writer) }
     }
 
-    /// About how many bytes a snapshot has before it is compressed, within a factor of four: to decide when one pays.
+    /// The uncompressed snapshot size in bytes, within a factor of four, for deciding when a snapshot is worthwhile.
     /// Costs time in proportion to sessions and consumers.
     public var approximateSnapshotSize: Int {
         var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.records.count * 16
@@ -142,7 +142,7 @@ extension QueueMachine {
 }
 
 extension MessageRun {
-    /// Writes the distance from the index before, in zigzag as it has a sign, the ordinal, the count and the state.
+    /// Writes the zigzag-encoded difference from the previous log index, the ordinal, the count and the state.
     func encode(behind index: inout UInt64, into writer: inout ByteWriter) {
         let step = Int64(bitPattern: first.index.rawValue &- index)
         writer.writeVarint(UInt64(bitPattern: step << 1 ^ step >> 63))

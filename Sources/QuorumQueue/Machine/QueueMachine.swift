@@ -3,28 +3,28 @@ package import StreamLog
 
 /// The state machine of one queue: committed entries in, state and effects out.
 ///
-/// The same entries give the same state and effects on every replica: nothing here depends on time, chance, hashing or
-/// the machine. `apply` is total: what is malformed in an entry is ignored and counted, never a trap.
+/// The same entries produce the same state and effects on every replica: nothing depends on a clock, randomness, hash
+/// order or the host. `apply` never traps on a malformed entry; it ignores and counts the malformed parts.
 ///
-/// Invariants: a message waits, for a consumer, for its time or as a dead letter, or is held by exactly one consumer; a
-/// consumer holds at most its prefetch, besides blocked dead letters; a session's commands are applied once each and
-/// in order.
+/// Invariants: A message is ready, delayed, a waiting dead letter, or held by exactly one consumer. A consumer gets no
+/// messages beyond its prefetch limit, not counting blocked dead letters. A session's commands are applied exactly once
+/// and in order.
 public struct QueueMachine: Sendable {
     let settings: QueueSettings
-    /// The version of the behaviour in force.
+    /// The machine version in effect.
     public internal(set) var version: UInt32 { didSet { ready.delayedWait = version >= 3 } }
     /// The last entry applied.
     public internal(set) var appliedIndex = LogIndex.zero
-    /// The latest timestamp of an entry; never goes back.
+    /// The highest timestamp of any applied entry. It never decreases.
     public internal(set) var time = WallTime.zero
-    /// Parts of entries that were malformed; 0 unless somebody proposed what was not validated.
+    /// The number of malformed entry parts that were ignored. It is 0 unless an entry was proposed without validation.
     public internal(set) var ignoredCount: UInt64 = 0
 
-    /// Whether the queue takes nothing any more: the metadata are to delete it.
+    /// Whether the queue ignores new session commands and waits for the metadata group to delete it.
     public internal(set) var isSealed = false
-    /// What arguments and policies ask for.
+    /// The rules from the queue's arguments and policies.
     public internal(set) var rules = QueueRules()
-    /// The index of the metadata that asked for it.
+    /// The metadata log index from which `rules` were derived.
     var rulesIndex = LogIndex.zero
 
     var ready = ReadySet()
@@ -35,26 +35,24 @@ public struct QueueMachine: Sendable {
     var service = ServiceQueue()
     /// Ascending by id.
     var sessions: [Session] = []
-    /// By slot; a slot stays a consumer's as long as it is known. Slots are of this process only, not of the state.
+    /// Indexed by slot. A consumer keeps its slot until it is freed. Slot numbers are local, not replicated.
     var consumers: [Consumer] = []
     var freeSlots: [UInt32] = []
-    /// What was opened so far, ascending by gateway and by node.
+    /// Sorted by ID, as is `nodes`. Both are used to refuse stale `open` commands.
     var gateways: [GatewayRecord] = []
     var nodes: [NodeRecord] = []
     /// Messages held by consumers.
     var unsettledCount = 0
-    /// Consumers in slots, number 0 left out.
+    /// The number of occupied slots, excluding each session's consumer 0.
     var knownConsumers = 0
     var attachedConsumers = 0
-    /// Consumers that were attached in this process; no part of the state.
+    /// How many consumers have attached since this instance was created. Not replicated.
     public internal(set) var attachments: UInt64 = 0
-    /// What came and went in this process; no part of the state.
+    /// Message counters since this instance was created. Not replicated.
     public internal(set) var traffic = QueueTraffic()
-    /// The slot of the consumer with exclusive use.
     var exclusiveSlot: Int?
-    /// The slot of the consumer that takes dead letters.
     var deadLetterSlot: Int?
-    /// The slot of the one consumer that is served, where only one is.
+    /// The slot of the single active consumer.
     var activeSlot: Int?
 
     var scratch = Scratch()
@@ -63,13 +61,13 @@ public struct QueueMachine: Sendable {
     /// The simulator's deliberate bugs; not part of the replicated state. `planted(…)` is always false in a server.
     package var planted = BugSwitch<QueueBug>()
 
-    /// Memory that is reused, and no part of the state.
+    /// Reusable buffers, which are not part of the replicated state.
     struct Scratch: Sendable {
         /// Sessions that the current entry touched, in order of first touch; empty between entries.
         var touched: [(session: SessionID, through: UInt64)] = []
         /// Runs that go back to the queue; empty between commands.
         var returning: [MessageRun] = []
-        /// Those among them whose consumers have failed; empty between commands.
+        /// Runs of lost consumers that go back to the queue as failed deliveries; empty between commands.
         var failing: [MessageRun] = []
     }
 
@@ -80,20 +78,20 @@ public struct QueueMachine: Sendable {
         var number: UInt64
     }
 
-    /// The newest incarnation of a node that the queue has heard of.
+    /// The newest known incarnation of a node.
     struct NodeRecord: Sendable {
         let id: NodeID
         var incarnation: Incarnation
     }
 
-    /// The commands behind one session header.
+    /// The context for applying the commands that follow one session header.
     struct Turn {
         let id: SessionID
-        /// Its place in `sessions`; nil until it is opened.
+        /// The session's index in `sessions`; nil unless it is open.
         var place: Int?
         /// The number of the next command.
         var sequence: UInt64
-        /// Whether the rest is to be ignored.
+        /// Whether the remaining commands under this header are ignored.
         var isRefused = false
         /// The mean length of the bodies in the entry; nil unless they are similar.
         var meanLength: UInt32?
@@ -106,11 +104,11 @@ public struct QueueMachine: Sendable {
         ready.delayedWait = version >= 3
     }
 
-    /// Applies a committed entry; appends what the leader has to do. Entries come in order of their indices.
+    /// Applies a committed entry and appends the effects for the leader to perform. Entries must arrive in log order.
     ///
-    /// Consumers are served at the end of the entry; what has expired by then and what is over the length limit goes
-    /// after them, as if each message had come by itself. From version 2 on that is done before each command, too, that
-    /// would find it undone.
+    /// At the end of the entry, the machine delivers messages and only then enforces TTLs and length limits, so that
+    /// batching drops no message that a consumer could take. From version 2 it also does this before each command whose
+    /// result depends on it.
     public mutating func apply(_ entry: Entry, into effects: inout [QueueEffect]) {
         guard entry.index > appliedIndex && entry.index.rawValue < Position.indexLimit else {
             ignoredCount += 1
@@ -130,14 +128,14 @@ public struct QueueMachine: Sendable {
         reportActivity(formerly: formerlyActive, into: &effects)
     }
 
-    /// What has come is delivered, expires or is dropped.
+    /// Delivers ready messages, then enforces TTLs and length limits.
     private mutating func settleArrivals(into effects: inout [QueueEffect]) {
         serve(into: &effects)
         expire()
         trim()
     }
 
-    /// Lets a command find the queue as if those before it had been an entry of their own.
+    /// Runs `settleArrivals` before a command that must see the consequences of earlier commands in the same entry.
     mutating func prepare(for command: Command, into effects: inout [QueueEffect]) {
         guard version >= 2 else { return }
         switch command {
@@ -207,13 +205,13 @@ public struct QueueMachine: Sendable {
         return Turn(id: id, place: isKnown ? place : nil, sequence: first)
     }
 
-    /// The place of a session, or where it belongs.
+    /// Returns the session's index in `sessions`, or its insertion point.
     func place(of id: SessionID) -> Int {
         sessions.indices.partitioningIndex { sessions[$0].id >= id }
     }
 
-    /// Gives messages to consumers, as long as there are both. One that is alone in its priority gets whole runs,
-    /// several get one message each in turn.
+    /// Delivers ready messages to eligible consumers. The only consumer at a priority gets whole runs. Several
+    /// consumers at the same priority get one message each, round-robin.
     mutating func serve(into effects: inout [QueueEffect]) {
         if rules.singleActiveConsumer { return serveActive(into: &effects) }
         let mostUnsettled = delayed.backOffCount == 0 ? Int.max : unsettledCount + creditDuringBackOff
@@ -233,7 +231,7 @@ public struct QueueMachine: Sendable {
         }
     }
 
-    /// Whether a message waits that a consumer can have: what has expired before now goes first.
+    /// Removes the messages that expired before the current time, then returns whether any message is ready.
     mutating func hasMessage() -> Bool {
         if ready.mortalCount > 0 { expire(before: time.milliseconds) }
         return !ready.isEmpty

@@ -1,10 +1,10 @@
 import HeapModule
 import Primitives
 
-/// Messages that the queue is done with, in the order of their deaths, until they were published elsewhere.
+/// The dead letters that wait to be published, in the order in which they were dead-lettered.
 struct DeadLetters: Sendable {
     private var runs = Ring<MessageRun>()
-    /// Messages.
+    /// The number of messages.
     private(set) var count = 0
     /// Bytes that count towards a limit.
     private(set) var bytes = 0
@@ -16,7 +16,6 @@ struct DeadLetters: Sendable {
         bytes += run.bytes * change
     }
 
-    /// Adds messages behind all others.
     mutating func append(_ run: MessageRun) {
         note(run, 1)
         if let last = runs.last, last.isContinued(by: run) {
@@ -26,7 +25,7 @@ struct DeadLetters: Sendable {
         }
     }
 
-    /// Puts runs back in front that were taken, in their order.
+    /// Puts returned runs back at the front, preserving their order.
     mutating func prepend(_ returned: [MessageRun]) {
         for var run in returned.reversed() {
             note(run, 1)
@@ -51,7 +50,6 @@ struct DeadLetters: Sendable {
         return run
     }
 
-    /// Runs of messages.
     var runCount: Int { runs.count }
 
     func forEach(_ visit: (MessageRun) -> Void) {
@@ -59,14 +57,13 @@ struct DeadLetters: Sendable {
     }
 }
 
-/// Messages that wait for a time: those that came back and are to be tried again later, and those published with a
-/// delay.
+/// Messages that wait for a due time, because of a delayed retry or because they were published with a delay.
 struct DelayedMessages: Sendable {
     struct Waiting: Comparable, Sendable {
         /// Wall time in milliseconds.
         var due: UInt64
         var run: MessageRun
-        /// The delay is the default one after repeated refusals, which nobody has asked for.
+        /// Whether the delay is the default back-off after repeated refusals, as opposed to a requested delay.
         var isBackOff: Bool
 
         static func < (a: Waiting, b: Waiting) -> Bool { (a.due, a.run.first) < (b.due, b.run.first) }
@@ -74,7 +71,7 @@ struct DelayedMessages: Sendable {
     }
 
     private var heap = Heap<Waiting>()
-    /// Messages.
+    /// The number of messages.
     private(set) var count = 0
     /// The messages whose delay is a back-off.
     private(set) var backOffCount = 0
@@ -85,7 +82,7 @@ struct DelayedMessages: Sendable {
         heap.insert(Waiting(due: due, run: run, isBackOff: isBackOff))
     }
 
-    /// Takes the earliest if its time has come.
+    /// Removes and returns the earliest run if it is due.
     mutating func pop(due time: UInt64) -> MessageRun? {
         guard let first = heap.min, first.due <= time else { return nil }
         count -= Int(first.run.count)
@@ -93,12 +90,9 @@ struct DelayedMessages: Sendable {
         return heap.removeMin().run
     }
 
-    /// When the next one is due.
     var nextDue: UInt64 { heap.min?.due ?? MessageState.never }
     /// In the order in which they are due.
     var sorted: [Waiting] { heap.unordered.sorted() }
-    /// In no order.
     var unordered: [Waiting] { heap.unordered }
-    /// Runs of messages.
     var runCount: Int { heap.count }
 }

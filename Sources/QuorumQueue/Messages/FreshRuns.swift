@@ -1,7 +1,7 @@
 import Primitives
 
-/// Messages that were never delivered, in log order: 16 bytes for each stretch of consecutive entries of equal shape,
-/// and 32 for each run of messages of which more is known than their place.
+/// Messages that were never delivered, in log order. A *stretch* of consecutive entries with the same ordinals takes 16
+/// bytes. Unless all states are `plain`, each run of messages with the same state takes another 32 bytes.
 struct FreshRuns: Sendable {
     /// `entries` consecutive entries with `count` messages each, the first of each at the ordinal of `first`.
     private struct Run {
@@ -13,10 +13,10 @@ struct FreshRuns: Sendable {
     /// Ascending; never an empty run; a run of one entry ends at or before the entry's end.
     private var runs = Ring<Run>()
     private(set) var states = StateRuns()
-    /// Messages.
+    /// The number of messages.
     private(set) var count = 0
 
-    /// Adds messages of one entry, behind all that were ever added.
+    /// Appends messages of one entry. They must follow all previously added messages in log order.
     mutating func append(_ first: Position, count added: Int, state: MessageState = .plain) {
         states.append(state, count: added, behind: count)
         count += added
@@ -34,7 +34,7 @@ struct FreshRuns: Sendable {
     /// See `StateRuns.averageLengths`.
     mutating func averageLengths() -> Int { states.averageLengths() }
 
-    /// Appends a run of one entry, to the last run if it continues its shape.
+    /// Appends a run of one entry. It extends the last run if it has the same ordinals in the next entry.
     private mutating func join(_ run: Run) {
         if var last = runs.last, last.count == run.count, last.entries < .max,
             last.first.advanced(entries: last.entries) == run.first
@@ -65,25 +65,23 @@ struct FreshRuns: Sendable {
         return MessageRun(first: run.first, count: UInt16(taken), state: state)
     }
 
-    /// Adds a stretch of consecutive entries, behind all that were ever added; as `forEachRun` shows it. What is known
-    /// of them comes later, by `restore`.
+    /// Appends a stretch from a snapshot, in the order of `forEachRun`. `restore` sets the states afterwards.
     mutating func append(_ first: Position, entries: UInt32, count added: Int) {
         count += Int(entries) * added
         runs.append(Run(first: first, entries: entries, count: UInt16(added)))
     }
 
-    /// Says what is known of all messages; nothing was before.
+    /// Sets the states of all messages from a snapshot. No states may have been recorded before.
     mutating func restore(_ states: StateRuns) { self.states = states }
 
     /// The oldest message.
     var first: Position? { runs.first?.first }
-    /// What is known of it.
     var firstState: MessageState { states.first.state }
-    /// Stretches in memory; at least as many as `forEachRun` shows.
+    /// The number of stored stretches, which is at least the number that `forEachRun` visits.
     var storedRunCount: Int { runs.count }
 
-    /// Visits the messages as the fewest stretches of consecutive entries of equal shape, in order: the same stretches
-    /// for the same messages, however they came about.
+    /// Visits the stretches in order, merging adjacent ones. The same messages therefore yield the same stretches,
+    /// however they are stored.
     func forEachRun(_ visit: (_ first: Position, _ entries: UInt32, _ count: Int) -> Void) {
         guard var run = runs.first else { return }
         for number in 1..<runs.count {

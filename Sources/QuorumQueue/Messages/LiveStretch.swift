@@ -4,14 +4,14 @@ public import Primitives
 public struct LiveStretch: Hashable, Sendable {
     /// The entry that enqueued them.
     public let index: LogIndex
-    /// The first one's number among the enqueues of the entry.
+    /// The first message's ordinal within the entry.
     public let firstOrdinal: UInt16
     /// At least 1.
     public let count: UInt16
-    /// Before this, in wall time, they are delivered to nobody; zero for those that wait for no time.
+    /// The earliest time at which the messages may be delivered; zero if they are not delayed.
     public let due: WallTime
 
-    /// The messages' numbers among the enqueues of the entry.
+    /// The messages' ordinals within the entry.
     public var ordinals: Range<Int> { Int(firstOrdinal)..<Int(firstOrdinal) + Int(count) }
 }
 

@@ -51,10 +51,10 @@ extension [Annotation] {
 package struct MessageAnnotations: Sendable {
     /// The most bytes of annotations in one queue. Beyond it, messages keep the annotations that they have.
     static let sizeLimit = 64 << 20
-    /// Starts their part of a snapshot.
+    /// The first byte of the annotations section of a snapshot.
     private static let marker: UInt8 = 0x41
 
-    /// It is iterated only in sorted order.
+    /// Iterate only in sorted order, because dictionary order differs between replicas.
     private var byMessage: [Position: [Annotation]] = [:]
     private var size = 0
     private var count = 0

@@ -1,14 +1,14 @@
 public import Primitives
 
-/// What became of a message before it is delivered.
+/// The record of a message's earlier deliveries.
 public struct MessageHistory: Hashable, Sendable {
-    /// How often it was given back as failed.
+    /// The number of failed deliveries.
     public var deliveryCount: UInt32
-    /// How often it was given back at all.
+    /// The number of times that the message was requeued, with or without a failure.
     public var acquiredCount: UInt32
     /// Whether it was delivered before.
     public var redelivered: Bool
-    /// Why it is a dead letter; nil while it is alive.
+    /// The dead-letter reason; nil unless the message is a dead letter.
     public var death: DeathReason?
     /// How many consumers were lost while they held it. Only queues of machine version 6 count that.
     public var losses: UInt8 = 0
@@ -17,7 +17,7 @@ public struct MessageHistory: Hashable, Sendable {
     /// only some of a consumer's messages, but the consumer may have processed any of them.
     public var unsuccessfulCount: UInt32 { max(deliveryCount, UInt32(losses)) }
 
-    /// A history; that of a new message unless said.
+    /// Creates a history. The defaults describe a message that was never delivered.
     @inlinable public init(
         deliveryCount: UInt32 = 0, acquiredCount: UInt32 = 0, redelivered: Bool = false, death: DeathReason? = nil
     ) {
@@ -29,8 +29,8 @@ public struct MessageHistory: Hashable, Sendable {
 }
 
 extension MessageHistory {
-    /// Writes flags (u8: 1 redelivered, 2 counts, 128 losses; the reason of death from 4 on) and what they announce:
-    /// the losses as a u8, and both counts as varints.
+    /// Writes flags (u8: 1 redelivered, 2 counts, 128 losses; bits 2 to 6 hold the dead-letter reason), then the
+    /// flagged fields: the losses as a u8, and both counts as varints.
     public func encode(into writer: inout ByteWriter) {
         let hasCounts = deliveryCount != 0 || acquiredCount != 0
         let flags: UInt8 = (redelivered ? 1 : 0) | (hasCounts ? 2 : 0)

@@ -1,6 +1,6 @@
 public import Primitives
 
-/// A message's place in its queue's log, which is also its place in the queue.
+/// A message's position in its queue's log, which also orders the messages of one priority.
 public struct MessageID: Hashable, Comparable, Sendable {
     /// The entry that enqueued it.
     public var index: LogIndex
@@ -32,12 +32,12 @@ package struct Position: Hashable, Comparable, Sendable {
     package var index: LogIndex { LogIndex(rawValue >> 12) }
     package var ordinal: UInt16 { UInt16(truncatingIfNeeded: rawValue & 0xfff) }
     package var messageID: MessageID { MessageID(index: index, ordinal: ordinal) }
-    /// The position `count` messages behind this one; for a step within the entry, or to one past its end.
+    /// The position `count` messages later. It must lie within the entry, or one past its end.
     package func advanced(by count: Int) -> Position { Position(rawValue: rawValue &+ UInt64(count)) }
     /// The position of the same ordinal `count` entries later.
     package func advanced(entries count: UInt32) -> Position { Position(rawValue: rawValue &+ UInt64(count) << 12) }
 
-    /// Positions below this are representable.
+    /// The exclusive upper bound of the log indices that a position can represent.
     package static let indexLimit: UInt64 = 1 << 52
 }
 

@@ -2,7 +2,7 @@ import Primitives
 
 /// Why a message became a dead letter; the raw value is part of the formats.
 public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
-    /// A consumer rejected it for good.
+    /// A consumer rejected it without requeueing.
     case rejected = 1
     /// Its time to live was over.
     case expired = 2
@@ -12,19 +12,18 @@ public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
     case deliveryLimit = 4
 }
 
-/// What a queue knows of a message beside its place; the same for all of a run.
+/// A message's state apart from its position. All messages of a run share it.
 struct MessageState: Hashable, Sendable {
     /// Wall time in milliseconds at which it expires.
     var expiry = MessageState.never
-    /// Bytes that count towards a limit of bytes. It may be a mean for a message that came while the queue had none.
+    /// The bytes that count towards the byte limit. It may be a mean if the queue had no such limit at enqueue time.
     var length: UInt32 = 0
-    /// How often it was given back as failed.
+    /// The number of failed deliveries.
     var deliveryCount: UInt32 = 0
-    /// How often it was given back at all.
+    /// The number of times that the message was requeued, with or without a failure.
     var acquiredCount: UInt32 = 0
-    /// Whether a consumer had it before.
     var redelivered = false
-    /// Known of what has left its place among the new messages, which stand by priority.
+    /// Valid only outside `FreshRuns`. Fresh messages are grouped by priority, so they do not store it.
     var priority = ReadySet.usualPriority
     /// Set as soon as it is a dead letter.
     var death: DeathReason?
@@ -32,10 +31,10 @@ struct MessageState: Hashable, Sendable {
     var losses: UInt8 = 0
 
     static let never = UInt64.max
-    /// Nothing is known of most messages.
+    /// The default state, which `StateRuns` need not store.
     static let plain = MessageState()
 
-    /// Records that the message's consumer was lost. A suspect is now charged for the losses that made it one.
+    /// Records that the message's consumer was lost. The losses that made a message a suspect now count as failures.
     mutating func noteLoss(threshold: UInt8?) {
         if let threshold, losses >= threshold { deliveryCount = max(deliveryCount, UInt32(threshold)) }
         if losses < .max { losses += 1 }
@@ -50,8 +49,8 @@ struct MessageState: Hashable, Sendable {
 }
 
 extension MessageState {
-    /// Writes flags (u8: 1 redelivered, 2 expiry, 4 length, 8 counts, 16 death, 32 priority, 64 losses) and what they
-    /// announce: varints, the last three u8.
+    /// Writes flags (u8: 1 redelivered, 2 expiry, 4 length, 8 counts, 16 death, 32 priority, 64 losses), then the
+    /// flagged fields. The last three are u8 values, and the others are varints.
     func encode(into writer: inout ByteWriter) {
         let hasCounts = deliveryCount != 0 || acquiredCount != 0
         var flags: UInt8 = redelivered ? 1 : 0
@@ -104,17 +103,17 @@ struct MessageRun: Hashable, Sendable {
         self.count = count
     }
 
-    /// Whether `next` goes on where this run ends, in the same entry and with the same state.
+    /// Whether `next` starts where this run ends, in the same entry and with the same state.
     func isContinued(by next: MessageRun) -> Bool {
         first.index == next.first.index && first.advanced(by: Int(count)) == next.first && state == next.state
     }
 
-    /// Whether it comes before `other` among messages that came back: by priority, then by age.
+    /// Whether this run is redelivered before `other`: by descending priority, then in log order.
     func precedes(_ other: MessageRun) -> Bool {
         state.priority == other.state.priority ? first < other.first : state.priority > other.state.priority
     }
 
-    /// Takes `limit` messages (fewer than there are) off the front.
+    /// Removes and returns the first `limit` messages. `limit` must not exceed `count`.
     mutating func split(at limit: Int) -> MessageRun {
         let front = MessageRun(first: first, count: UInt16(limit), state: state)
         first = first.advanced(by: limit)
@@ -126,7 +125,7 @@ struct MessageRun: Hashable, Sendable {
     var bytes: Int { Int(count) * Int(state.length) }
 }
 
-/// The states of messages in a row, by runs of equal ones; takes no memory while all are plain.
+/// The run-length encoded states of a sequence of messages. Nothing is stored while all states are `plain`.
 struct StateRuns: Sendable {
     private struct Run {
         var state: MessageState
@@ -162,7 +161,7 @@ struct StateRuns: Sendable {
         return change
     }
 
-    /// Adds messages behind `before` others.
+    /// Appends `count` messages to a sequence that already has `before` messages.
     mutating func append(_ state: MessageState, count: Int, behind before: Int) {
         if runs.isEmpty {
             if state == .plain { return }
@@ -175,10 +174,10 @@ struct StateRuns: Sendable {
         }
     }
 
-    /// The first message's state and how many messages from it on have it; without bound when all are plain.
+    /// The state and length of the first run. The length is `Int.max` if all messages are plain.
     var first: (state: MessageState, count: Int) { runs.first.map { ($0.state, $0.count) } ?? (.plain, .max) }
 
-    /// Drops messages of the first state.
+    /// Removes `count` messages, which must all belong to the first run.
     mutating func removeFirst(_ count: Int) {
         guard let first = runs.first else { return }
         if first.count > count {
@@ -191,7 +190,7 @@ struct StateRuns: Sendable {
 
     mutating func removeAll() { runs.removeAll() }
 
-    /// Runs; 0 when all messages are plain.
+    /// The number of runs; 0 if all messages are plain.
     var runCount: Int { runs.count }
 
     func forEach(_ visit: (MessageState, Int) -> Void) {

@@ -1,8 +1,8 @@
 public import Primitives
 
-/// Where the messages of one entry lie; built once per entry that is read, from its headers.
+/// Locates the message bodies within one entry. It is built from the command headers, once per entry that is read.
 public struct MessageTable: Sendable {
-    /// A message's body.
+    /// The location and attributes of one message body.
     public struct Location: Hashable, Sendable {
         /// Bytes from the start of the entry's bodies.
         public var offset: Int
@@ -10,7 +10,7 @@ public struct MessageTable: Sendable {
         public var length: Int
         /// CRC32C of the body.
         public var checksum: UInt32
-        /// What its publisher asked for.
+        /// The options with which the message was published.
         public var options: PublishOptions
 
         /// The bytes within the entry's bodies.
@@ -29,8 +29,8 @@ public struct MessageTable: Sendable {
     /// Messages in the entry.
     public private(set) var count = 0
 
-    /// Reads the headers of an entry, as far as they are well-formed and their bodies lie within `bodiesLength`; the
-    /// machine goes exactly as far.
+    /// Parses an entry's headers. Like the state machine, it stops at the first header that is malformed or whose
+    /// bodies extend beyond `bodiesLength`.
     public init(headers: Bytes, bodiesLength: Int) {
         self.headers = headers
         var runs: [Run] = []
@@ -58,7 +58,7 @@ public struct MessageTable: Sendable {
         self.init(headers: isBatch ? entry.headers : Bytes(), bodiesLength: entry.header.bodiesLength)
     }
 
-    /// The message with this number among the enqueues of the entry; nil when there is none.
+    /// The location of the message with this ordinal; nil if there is none.
     public subscript(ordinal: Int) -> Location? {
         guard ordinal >= 0 && ordinal < count else { return nil }
         let run = runs[runs.partitioningIndex { $0.firstOrdinal > ordinal } - 1]

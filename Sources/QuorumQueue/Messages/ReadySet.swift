@@ -1,34 +1,34 @@
 import Primitives
 
-/// The messages that wait for a consumer: by priority, then by age. Those that come back are older than all that never
-/// left, but for delayed ones.
+/// The messages that are ready for delivery, by priority and then in log order. Within a priority, returned messages
+/// are older than all fresh (never delivered) ones, unless they were published with a delay.
 struct ReadySet: Sendable {
-    /// Messages of one priority that is not the usual one.
+    /// The fresh messages of one priority other than the default.
     struct Level: Sendable {
         let priority: UInt8
         var fresh = FreshRuns()
     }
 
-    /// Highest priority in a quorum queue; what is above counts as this.
+    /// The highest priority in a quorum queue. Higher values are clamped to it.
     static let highestPriority: UInt8 = 31
-    /// Of messages that name none.
+    /// The default priority, for messages that are published without one.
     static let usualPriority: UInt8 = 4
 
     private(set) var returned = ReturnedRuns()
-    /// Of the usual priority.
+    /// The fresh messages of the default priority.
     private(set) var usual = FreshRuns()
-    /// Of other priorities, highest first; none is empty.
+    /// The fresh messages of other priorities, highest first. No level is empty.
     private(set) var others: [Level] = []
     private var otherCount = 0
     /// Bytes that count towards a limit.
     private(set) var bytes = 0
-    /// Messages that may expire.
+    /// The number of messages with an expiry time.
     private(set) var mortalCount = 0
-    /// Whether a delayed message waits its turn among those of its priority; otherwise it goes before all that never
-    /// left, as before version 3 of the machine.
+    /// Whether a delayed message that is due is delivered in log order within its priority. Before machine version 3,
+    /// it precedes all fresh messages of that priority.
     var delayedWait = false
 
-    /// Messages.
+    /// The number of messages.
     var count: Int { returned.count + usual.count + otherCount }
     var isEmpty: Bool { count == 0 }
 
@@ -37,7 +37,7 @@ struct ReadySet: Sendable {
         if state.expiry != MessageState.never { mortalCount += change }
     }
 
-    /// Adds new messages of one entry, behind all that were ever added.
+    /// Appends fresh messages of one entry. They must follow all previously added messages in log order.
     mutating func append(
         _ first: Position, count: Int, state: MessageState = .plain, priority: UInt8 = usualPriority
     ) {
@@ -56,7 +56,7 @@ struct ReadySet: Sendable {
         }
     }
 
-    /// The place of a priority's level, made if need be.
+    /// Returns the index in `others` of a priority's level, creating the level if needed.
     private mutating func level(of priority: UInt8) -> Int {
         var at = 0
         while at < others.count && others[at].priority > priority { at += 1 }
@@ -64,7 +64,7 @@ struct ReadySet: Sendable {
         return at
     }
 
-    /// Puts messages back at their places. Leaves `runs` empty.
+    /// Requeues messages at their original positions. Leaves `runs` empty.
     mutating func insert(_ runs: inout [MessageRun]) {
         for run in runs where run.state != .plain { note(run.state, Int(run.count)) }
         returned.insert(&runs)
@@ -77,7 +77,7 @@ struct ReadySet: Sendable {
         return run
     }
 
-    /// Whether a message that came back, or was delayed, is next.
+    /// Whether the next message to deliver is in `returned`, which includes delayed messages that are due.
     private var isReturnedDue: Bool {
         guard let run = returned.first else { return false }
         return precedes(run, usual, ReadySet.usualPriority)
@@ -104,7 +104,7 @@ struct ReadySet: Sendable {
         return run
     }
 
-    /// Takes messages that have expired from the fronts, where alone they are looked for, as RabbitMQ does it.
+    /// Removes an expired run from the head of `returned` or of a priority. As in RabbitMQ, only heads are checked.
     mutating func popExpired(before time: UInt64) -> MessageRun? {
         guard mortalCount > 0 else { return nil }
         var run: MessageRun?
@@ -119,7 +119,7 @@ struct ReadySet: Sendable {
         return run
     }
 
-    /// When the next message expires.
+    /// The earliest expiry time among the heads that `popExpired` checks.
     var nextExpiry: UInt64 {
         guard mortalCount > 0 else { return MessageState.never }
         var next = returned.first?.state.expiry ?? MessageState.never
@@ -128,7 +128,7 @@ struct ReadySet: Sendable {
         return next
     }
 
-    /// Puts back the returned messages of a snapshot, in order.
+    /// Restores the returned messages from a snapshot.
     mutating func restore(returned runs: [MessageRun]) {
         for run in runs {
             note(run.state, Int(run.count))
@@ -136,7 +136,7 @@ struct ReadySet: Sendable {
         }
     }
 
-    /// Puts back a priority's messages of a snapshot, behind those of higher ones.
+    /// Restores one priority's fresh messages from a snapshot. Call it in descending order of priority.
     mutating func restore(_ fresh: FreshRuns, priority: UInt8) {
         fresh.states.forEach { note($0, $1) }
         if priority == ReadySet.usualPriority {
@@ -160,7 +160,7 @@ struct ReadySet: Sendable {
         if isUsualDue { visit(ReadySet.usualPriority, usual) }
     }
 
-    /// Drops everything.
+    /// Removes all messages, but keeps `delayedWait`.
     mutating func removeAll() {
         let delayedWait = delayedWait
         self = ReadySet()

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Messages that came back, by priority and age.
+/// Requeued messages and delayed messages that are due, by priority and then in log order.
 ///
 /// Adjacent runs may be stored apart, depending on the order in which they returned. They are always joined when they
 /// are read, so that deliveries and snapshots are the same on every replica.

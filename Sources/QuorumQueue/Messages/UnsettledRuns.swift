@@ -2,15 +2,15 @@ import Primitives
 
 /// Consecutive messages of one entry and one state, delivered under consecutive numbers.
 struct UnsettledRun: Sendable {
-    /// The delivery number of the first.
+    /// The first message's delivery number.
     var number: UInt64
-    /// No messages mark a hole: the run was settled, its place is kept until the next compaction.
+    /// A count of 0 marks a *hole*: a removed run that stays in the array until the next compaction.
     var messages: MessageRun
 
     var count: UInt16 { messages.count }
     var end: UInt64 { number + UInt64(messages.count) }
 
-    /// Whether `next` goes on where this run ends, in number, place and state.
+    /// Whether `next` directly follows this run in delivery number and log position, and has the same state.
     func isContinued(by next: UnsettledRun) -> Bool {
         end == next.number && count > 0 && messages.isContinued(by: next.messages)
     }
@@ -27,13 +27,13 @@ struct UnsettledRun: Sendable {
 
 /// The messages that a consumer holds, by delivery number: 48 bytes a run, found by binary search.
 struct UnsettledRuns: Sendable {
-    /// Ascending by number from `head` on; holes keep their number, so that the order holds.
+    /// Sorted by delivery number from `head` on. Holes keep their numbers, so that binary search still works.
     private var runs: [UnsettledRun] = []
-    /// Runs before it are gone.
+    /// The index of the first run that is still in use.
     private var head = 0
     /// Holes from `head` on.
     private var holes = 0
-    /// Messages.
+    /// The number of messages.
     private(set) var count = 0
 
     /// Runs, without the holes.
@@ -52,7 +52,7 @@ struct UnsettledRuns: Sendable {
         }
     }
 
-    /// Takes out the messages with these delivery numbers, as far as they are here, and shows each stretch to `visit`.
+    /// Removes the messages with these delivery numbers and passes each run to `visit`. Ignores unknown numbers.
     mutating func remove(_ numbers: ClosedRange<UInt64>, _ visit: (UnsettledRun) -> Void) {
         var at = lastRun(upTo: numbers.lowerBound)
         let end = numbers.upperBound + 1
@@ -70,7 +70,7 @@ struct UnsettledRuns: Sendable {
         tidy()
     }
 
-    /// Returns the messages with these delivery numbers, as far as they are here.
+    /// Returns the messages with these delivery numbers. Ignores unknown numbers.
     func runs(in numbers: ClosedRange<UInt64>) -> [MessageRun] { parts(in: numbers).map(\.messages) }
 
     /// As `runs(in:)`, with the delivery numbers.
@@ -81,7 +81,7 @@ struct UnsettledRuns: Sendable {
             .map { $0.part(max($0.number, numbers.lowerBound)..<min($0.end, end)) }
     }
 
-    /// Cuts `taken` out of the run at `at`; the next place to look at.
+    /// Cuts `taken` out of the run at `at`, and returns the next index to examine.
     private mutating func cut(_ taken: UnsettledRun, from at: Int) -> Int {
         let run = runs[at]
         let before = taken.number > run.number
@@ -102,14 +102,14 @@ struct UnsettledRuns: Sendable {
         return at + 1
     }
 
-    /// Passes the holes at the front, and closes the gaps when they are more than the rest.
+    /// Advances `head` past leading holes, and compacts the array when more than half of it is unused.
     private mutating func tidy() {
         while head < runs.count && runs[head].count == 0 {
             head += 1
             holes -= 1
         }
         if count == 0 {
-            // One burst must not keep its memory for ever.
+            // Release a large buffer, so that one burst does not hold memory permanently.
             runs.removeAll(keepingCapacity: runs.capacity <= 64)
             head = 0
             holes = 0
@@ -125,7 +125,7 @@ struct UnsettledRuns: Sendable {
         }
     }
 
-    /// The last run that begins at or below `number`, or the first of all; it may be a hole, or end below.
+    /// The index of the last run that starts at or below `number`, or else `head`. It may be a hole or end earlier.
     private func lastRun(upTo number: UInt64) -> Int {
         let found = (head..<runs.count).partitioningIndex { runs[$0].number > number }
         return max(found - 1, head)
@@ -136,7 +136,7 @@ struct UnsettledRuns: Sendable {
         for at in head..<runs.count where runs[at].count > 0 { visit(runs[at]) }
     }
 
-    /// Visits what has a higher number than `number`, in order.
+    /// Visits the messages with delivery numbers above `number`, in order.
     func forEach(after number: UInt64, _ visit: (UnsettledRun) -> Void) {
         for at in lastRun(upTo: number)..<runs.count where runs[at].count > 0 && runs[at].end > number + 1 {
             let run = runs[at]

@@ -1,29 +1,29 @@
 import Primitives
 
-/// What the machine keeps of a consumer, or of what a session took with `get` (number 0).
+/// The state of a consumer. Consumer 0 of a session holds the messages that the session fetched with `get`.
 struct Consumer: Sendable {
     let id: ConsumerID
     var options: ConsumerOptions
-    /// Most messages held at a time; at least 1.
+    /// The effective prefetch limit; at least 1.
     var prefetch: UInt32
-    /// The number of the next delivery; never goes back.
+    /// The next delivery number. It never decreases.
     var nextNumber: UInt64 = 1
     /// The highest delivery number that it may get, if `options.usesCredit` is set.
     var creditLimit: UInt64 = 0
-    /// Never more than the prefetch was when they were delivered; of number 0 without bound.
+    /// Bounded by the prefetch limit at the time of delivery, except for consumer 0 and blocked dead letters.
     var unsettled = UnsettledRuns()
     /// The delivery number of the suspect for which it was paused, as long as it holds that message; otherwise 0.
     var suspect: UInt64 = 0
     /// It gets no messages before this wall time in milliseconds; 0 unless it is paused.
     var pausedUntil: UInt64 = 0
-    /// False once detached; number 0 never is.
+    /// False after a detach, and always false for consumer 0.
     var isAttached: Bool
     var isSuspended = false
-    /// Whether it stands in the service queue.
+    /// Whether the consumer is in the rotation (`ServiceQueue`).
     var isQueued = false
     /// Whether the slot is free.
     var isGone = false
-    /// Messages of `get` that the gateway will settle by itself. It is for statistics, and no part of the state.
+    /// The number of auto-ack gets that the gateway has yet to settle. For statistics only, and not replicated.
     var autoAckGets: UInt32 = 0
 
     init(id: ConsumerID, options: ConsumerOptions, prefetch: UInt32, isAttached: Bool) {
@@ -33,7 +33,7 @@ struct Consumer: Sendable {
         self.isAttached = isAttached
     }
 
-    /// Messages it may still be given.
+    /// How many more messages the consumer may receive.
     var credit: Int { pausedUntil == 0 ? credit(exempting: 0) : 0 }
 
     /// - Parameter exempt: how many of its messages do not count against the prefetch.
@@ -54,7 +54,7 @@ struct Consumer: Sendable {
         pausedUntil = 0
     }
 
-    /// Deliveries of held messages to the session's consumer 0, in which `first` stands for the first of `numbers`.
+    /// Returns copies of unsettled deliveries for the session's consumer 0, with `numbers` shifted to start at `first`.
     func copies(of numbers: ClosedRange<UInt64>, numberedFrom first: UInt64) -> [Delivery] {
         unsettled.parts(in: numbers).map { run in
             var copy = delivery(of: run)

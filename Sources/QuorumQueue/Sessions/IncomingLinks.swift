@@ -2,7 +2,6 @@ import Primitives
 
 /// What a queue remembers of one link that publishes to it, so that it stores each message once and in order.
 struct IncomingLink: Sendable {
-    /// What becomes of a message.
     enum Verdict { case store, drop, refuse }
 
     /// How long after the start of a round a message of the previous one is still recognized by its content. A source
@@ -47,12 +46,12 @@ struct IncomingLink: Sendable {
         } else if !next.matchesContent {
             previous = Array((previous.filter { $0 != 0 } + recent).suffix(2 * window))
         } else if cursor > 0 {
-            // The link was interrupted while it repeated the previous round, whose rest is still to come.
+            // The link was interrupted while resending the previous round, so the rest of that round will follow.
             previous = Array((recent + previous[cursor...]).suffix(window))
         } else if !recent.isEmpty || isStale(at: time) {
             previous = recent
         }
-        // Out of order, a message could match an identical one that was acknowledged long ago. The last never is.
+        // A shared source may redeliver out of order. Only the last hash cannot be of a long-acknowledged message.
         if next.matchesContent && (round.sharesSource || next.sharesSource) { previous = previous.suffix(1) }
     }
 
@@ -75,8 +74,8 @@ struct IncomingLink: Sendable {
         previous[cursor...].firstIndex(of: fingerprint) ?? previous[..<cursor].firstIndex(of: fingerprint)
     }
 
-    /// Redeliveries repeat the end of the previous round, and at least its last message, which the link has not
-    /// acknowledged. Where identical messages make it ambiguous where the repetition begins, only that one is sure.
+    /// Redeliveries repeat a suffix of the previous round: at least its last message, which the link has not
+    /// acknowledged. If identical messages make the start of that suffix ambiguous, only the last message can match.
     private mutating func matchContent(_ fingerprint: UInt64, at time: WallTime) -> Int? {
         if cursor == 0 && !isStale(at: time) {
             guard let last = previous.lastIndex(of: fingerprint) else { return nil }

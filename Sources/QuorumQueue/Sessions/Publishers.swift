@@ -1,17 +1,17 @@
 import Primitives
 
-/// How far those publishers have come that number their messages, so that what is sent again is not stored again.
+/// The deduplication state of publishers that number their messages, so that a resent message is stored only once.
 struct Publishers: Sendable {
     struct Record: Sendable {
         let publisher: UInt64
-        /// Nothing is known of the numbers below: better a message twice than none.
+        /// The lowest tracked number. Lower numbers are accepted, because a duplicate is better than a lost message.
         var first: UInt64
-        /// The highest number of its messages.
+        /// The highest number received from the publisher.
         var last: UInt64
-        /// Lower ones that the queue does not have, ascending, with others between them: it had no room, or has never
-        /// seen them, since somebody on their way returned or refused them. They may come again.
+        /// The numbers in `first...last` that were not stored and may be resent, as ascending, non-adjacent ranges.
+        /// Either the queue was full, or the message was returned or rejected before it reached the queue.
         var missing: [ClosedRange<UInt64>] = []
-        /// When it last sent something new.
+        /// The log index of the publisher's last message that was not a duplicate.
         var used: LogIndex
 
         func isMissing(_ number: UInt64) -> Bool {
@@ -19,10 +19,10 @@ struct Publishers: Sendable {
             return at < missing.count && missing[at].contains(number)
         }
 
-        /// The first range that ends at a number or behind it.
+        /// Returns the index of the first missing range that ends at or above `number`.
         private func place(of number: UInt64) -> Int { missing.partitioningIndex { $0.upperBound >= number } }
 
-        /// Notes the numbers between a lower one and the lowest so far.
+        /// Lowers `first` to `number`, and marks the numbers in between as missing.
         mutating func reachBack(to number: UInt64) {
             guard number < first else { return }
             if first - number > 1 {
@@ -36,7 +36,7 @@ struct Publishers: Sendable {
             first = number
         }
 
-        /// Notes the numbers between the highest so far and a higher one.
+        /// Marks the numbers between `last` and `number` as missing.
         mutating func skip(to number: UInt64) {
             guard number > last, number - last > 1 else { return }
             restore(missing: last + 1...number - 1)
@@ -55,7 +55,7 @@ struct Publishers: Sendable {
             }
         }
 
-        /// Puts back the next range of a snapshot.
+        /// Appends a missing range, merging it with the last one if they are adjacent.
         mutating func restore(missing range: ClosedRange<UInt64>) {
             guard let last = missing.last, last.upperBound &+ 1 == range.lowerBound else {
                 return missing.append(range)
@@ -63,7 +63,7 @@ struct Publishers: Sendable {
             missing[missing.count - 1] = last.lowerBound...range.upperBound
         }
 
-        /// A number that was missing is taken.
+        /// Removes an accepted number from `missing`.
         mutating func take(_ number: UInt64) {
             let at = place(of: number)
             guard at < missing.count, missing[at].contains(number) else { return }
@@ -72,8 +72,8 @@ struct Publishers: Sendable {
             if number > range.lowerBound { missing.insert(range.lowerBound...number - 1, at: at) }
         }
 
-        /// Forgets the lowest missing numbers, and with them all below.
-        /// The limit is one of numbers, not of ranges, before version 2 of the machine.
+        /// Enforces the size limit of `missing` by raising `first` past its lowest ranges. In machine version 1, the
+        /// limit counts numbers instead of ranges.
         mutating func forgetLowest(version: UInt32) {
             let areRanges = version >= 2
             func excess() -> Bool {
@@ -88,12 +88,12 @@ struct Publishers: Sendable {
         }
     }
 
-    /// Publishers that a queue remembers; beyond it, who was silent longest is forgotten.
+    /// The maximum number of tracked publishers. Beyond it, the least recently active one is evicted.
     static let limit = 4_096
-    /// Ranges of missing messages that it remembers of one; beyond it, the lowest are forgotten. Whoever spreads his
-    /// numbers over several queues leaves gaps in each.
+    /// The maximum number of missing ranges per publisher. Beyond it, the lowest are discarded. A publisher that
+    /// spreads its numbers over several queues leaves gaps in each.
     static let missingLimit = 4_096
-    /// The same before version 3 of the machine, when gaps were none, and in version 1 of messages, not of ranges.
+    /// The limit before machine version 3, where only rejected numbers are missing. Version 1 counts single numbers.
     static let refusedLimit = 256
 
     /// The shovels and federation links, whose messages have fingerprints instead of numbers.
@@ -101,7 +101,7 @@ struct Publishers: Sendable {
     /// Ascending by publisher.
     private(set) var records: [Record] = []
 
-    /// The place of a publisher, or where it belongs.
+    /// Returns the publisher's index in `records`, or its insertion point.
     private func place(of publisher: UInt64) -> Int { records.partitioningIndex { $0.publisher >= publisher } }
 
     private func find(_ publisher: UInt64) -> Int? {
@@ -109,15 +109,14 @@ struct Publishers: Sendable {
         return place < records.count && records[place].publisher == publisher ? place : nil
     }
 
-    /// Whether the queue has taken this message before.
+    /// Whether the message is a known duplicate of one that the queue has accepted.
     func know(_ message: PublishingID) -> Bool {
         guard let place = find(message.publisher) else { return false }
         return (records[place].first...records[place].last).contains(message.number)
             && !records[place].isMissing(message.number)
     }
 
-    /// The queue has taken a message that it did not know.
-    /// - Parameter version: of the machine.
+    /// Records that the queue accepted a new message. `version` is the machine version.
     mutating func taken(_ message: PublishingID, at index: LogIndex, version: UInt32) {
         let place = makePlace(for: message)
         if version >= 3 { records[place].skip(to: message.number) }
@@ -128,8 +127,7 @@ struct Publishers: Sendable {
         records[place].used = index
     }
 
-    /// The queue had no room for a message that it did not know.
-    /// - Parameter version: of the machine.
+    /// Records that the queue was full and rejected a new message. `version` is the machine version.
     mutating func refused(_ message: PublishingID, at index: LogIndex, version: UInt32) {
         let place = makePlace(for: message)
         if version >= 3 { records[place].skip(to: message.number) }

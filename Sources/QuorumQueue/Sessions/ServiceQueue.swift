@@ -1,16 +1,16 @@
 import Primitives
 
-/// The consumers in their turn: a ring for each priority, the highest first.
+/// The round-robin rotation of consumers: one ring for each priority, highest first.
 ///
-/// A consumer that lost its credit or was suspended may still stand here; it is passed over when its turn comes.
+/// A consumer that has lost its credit or is suspended may remain in its ring. It is skipped when it reaches the front.
 struct ServiceQueue: Sendable {
     struct Level: Sendable {
         var priority: Int32
-        /// Slots of consumers; each stands here once at most.
+        /// Consumer slots, without duplicates.
         var slots = Ring<UInt32>()
     }
 
-    /// Descending by priority. An empty one stays while its consumers may come back to it.
+    /// Sorted by descending priority. An empty level is kept for reuse until the next `remove(where:)`.
     private(set) var levels: [Level] = []
     /// No consumer's pause ends before this time. It is derived, and not part of the state.
     var nextResume = MessageState.never
@@ -28,7 +28,7 @@ struct ServiceQueue: Sendable {
         levels[at].slots.append(slot)
     }
 
-    /// Takes the next in turn. `isAlone`: no other of this priority stands here.
+    /// Removes and returns the next consumer. `isAlone` is true if the rotation has no other of the same priority.
     mutating func popFirst() -> (slot: UInt32, isAlone: Bool)? {
         for at in levels.indices {
             if let slot = levels[at].slots.popFirst() { return (slot, levels[at].slots.isEmpty) }
@@ -59,7 +59,7 @@ struct ServiceQueue: Sendable {
         }
     #endif
 
-    /// Removes the consumers that `isGone` names, and every level that is empty then.
+    /// Removes the consumers for which `isGone` returns true, and then all empty levels.
     mutating func remove(where isGone: (UInt32) -> Bool) {
         for at in levels.indices {
             var kept = Ring<UInt32>()

@@ -1,6 +1,5 @@
 import Primitives
 
-/// What the machine keeps of a session.
 struct Session: Sendable {
     /// A consumer of the session and its slot.
     struct Consumer: Sendable {
@@ -8,28 +7,28 @@ struct Session: Sendable {
         var slot: UInt32
     }
 
-    /// The result of a command that may be asked for again.
+    /// A command's result, kept in case the command is resent.
     struct RecordedOutcome: Sendable {
         var sequence: UInt64
         var outcome: Outcome
     }
 
     let id: SessionID
-    /// Every command up to it is applied, none beyond it. At least 1, the open.
+    /// The sequence number of the last applied command. It is at least 1, the number of `open`.
     var lastApplied: UInt64
-    /// The client has received every outcome up to it.
+    /// The client has received every outcome up to this sequence number.
     var lowWater: UInt64 = 0
     /// Ascending by sequence, all above `lowWater`.
     var outcomes: [RecordedOutcome] = []
-    /// Ascending by number; number 0 from the first successful get on.
+    /// Sorted by number. Consumer 0 is added by the first `get` or `look` that finds a message.
     var consumers: [Consumer] = []
-    /// Whether the gateway's node is not heard of.
+    /// Whether the gateway's node is unreachable.
     var isSuspended = false
-    /// The entry that touched the session last, and the session's place among those that it touched.
+    /// The last entry with a command of this session. `touchedPlace` is the session's index in `scratch.touched`.
     var touchedBy = LogIndex.zero
     var touchedPlace = 0
 
-    /// The place of the consumer `number`, or where it belongs.
+    /// Returns the consumer's index in `consumers`, or its insertion point.
     private func place(of number: UInt32) -> Int {
         consumers.indices.partitioningIndex { consumers[$0].number >= number }
     }
@@ -49,7 +48,7 @@ struct Session: Sendable {
         if place < consumers.count && consumers[place].number == number { consumers.remove(at: place) }
     }
 
-    /// Keeps an outcome, for at most `limit` commands.
+    /// Records an outcome. If there are already `limit` outcomes, the oldest eighth is discarded.
     mutating func record(_ outcome: Outcome, sequence: UInt64, limit: Int) {
         if outcomes.count >= limit { outcomes.removeFirst(max(1, limit / 8)) }
         outcomes.append(RecordedOutcome(sequence: sequence, outcome: outcome))
@@ -65,7 +64,7 @@ struct Session: Sendable {
         if outcomes.isEmpty { outcomes = [] }
     }
 
-    /// The place of the first outcome above `sequence`.
+    /// Returns the index of the first outcome above `sequence`.
     func firstOutcome(after sequence: UInt64) -> Int {
         outcomes.indices.partitioningIndex { outcomes[$0].sequence > sequence }
     }

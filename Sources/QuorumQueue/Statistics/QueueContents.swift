@@ -1,14 +1,14 @@
 import Primitives
 
-/// What monitors want to know about a queue's messages and consumers, besides their numbers.
+/// Monitoring details about a queue's messages and consumers, other than their counts.
 public struct QueueContents: Sendable {
     /// Bytes of the bodies of ready messages.
     public var readyBytes: Int
     /// Bytes of the bodies of messages that consumers hold.
     public var unacknowledgedBytes = 0
-    /// The oldest of the messages that are next in the queue or at a consumer.
+    /// The oldest message among the heads of the ready messages and of each consumer's unsettled messages.
     public var head: MessageID?
-    /// The consumer that is served, or will be with the next message, if only one is served at a time.
+    /// The single active consumer, or the consumer that the next message will activate.
     public var active: (id: ConsumerID, tag: String)?
     /// The tag of the consumer that has exclusive use.
     public var exclusiveTag: String?

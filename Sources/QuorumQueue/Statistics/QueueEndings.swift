@@ -1,13 +1,13 @@
-/// Messages that left a queue other than by an acknowledgement, as far as applied here and since this node started.
+/// Counts the messages that left a queue without an acknowledgement, as applied on this node since it started.
 public struct QueueEndings: Hashable, Sendable {
-    /// Counts for each way to die.
+    /// A counter for each dead-letter reason.
     public struct Deaths: Hashable, Sendable {
         private var rejected: UInt64 = 0
         private var expired: UInt64 = 0
         private var maxlen: UInt64 = 0
         private var deliveryLimit: UInt64 = 0
 
-        /// The count of messages that died so.
+        /// The number of messages removed for this reason.
         public subscript(reason: DeathReason) -> UInt64 {
             get {
                 switch reason {
@@ -28,21 +28,21 @@ public struct QueueEndings: Hashable, Sendable {
         }
     }
 
-    /// They are gone, as the queue has no dead letter exchange.
+    /// Messages dropped because the queue has no dead-letter exchange.
     public var dropped = Deaths()
-    /// They became dead letters, or are set aside.
+    /// Messages that became dead letters, including those kept without a dead-letter exchange.
     public var deadLettered = Deaths()
-    /// Somebody emptied the queue.
+    /// Messages removed by a purge.
     public var purged: UInt64 = 0
-    /// They went with their queue.
+    /// Messages deleted with their queue.
     public var deleted: UInt64 = 0
 
-    /// Nothing yet.
+    /// Creates zeroed counters.
     public init() {}
 
-    /// Adds what has come to `earlier` since.
+    /// Adds each counter's increase from `earlier` to `later`.
     public mutating func add(_ later: QueueEndings, since earlier: QueueEndings) {
-        // A queue that came anew by a snapshot counts from 0.
+        // Counters restart at 0 when a queue is restored from a snapshot.
         func more(_ later: UInt64, _ earlier: UInt64) -> UInt64 { later - min(later, earlier) }
         for reason in DeathReason.allCases {
             dropped[reason] += more(later.dropped[reason], earlier.dropped[reason])

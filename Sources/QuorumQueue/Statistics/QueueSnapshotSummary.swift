@@ -1,15 +1,14 @@
 public import Primitives
 
-/// What a snapshot of a queue holds, for people and for checks. It is the head of the snapshot, so that reading it
-/// builds nothing.
+/// The header of a queue's snapshot, for display and validation. It can be read without restoring the machine.
 public struct QueueSnapshotSummary: Hashable, Sendable {
-    /// The version of the machine's behaviour in force.
+    /// The machine version in effect.
     public var version: UInt32
     /// The last entry applied.
     public var appliedIndex: LogIndex
     /// The latest timestamp of an entry.
     public var time: WallTime
-    /// Messages that wait.
+    /// The number of messages that are ready for delivery.
     public var messagesReady: Int
     /// Messages that consumers hold.
     public var messagesUnacknowledged: Int
@@ -23,8 +22,8 @@ extension QueueSnapshotSummary {
     /// The version of the format that is written and read.
     static let formatVersion: UInt8 = 2
 
-    /// Reads the head of a snapshot; what follows it is not looked at.
-    /// - Throws: when the bytes end early, or format or machine are of an unknown version.
+    /// Reads a snapshot's header and ignores the rest.
+    /// - Throws: if the header is truncated or invalid, or has an unknown format or machine version.
     public init(snapshot: Bytes) throws(DecodingFailure) {
         self = try snapshot.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
@@ -61,14 +60,14 @@ extension QueueSnapshotSummary {
 }
 
 extension ByteReader {
-    /// A varint that counts what is not in memory for it; below 2⁶⁰, so that sums cannot overflow.
+    /// Reads a varint total that does not size an allocation. It must be below 2⁶⁰, so that sums cannot overflow.
     mutating func readTotal() throws(DecodingFailure) -> Int {
         let total = try readVarint()
         guard total < 1 << 60 else { throw .invalid("total") }
         return Int(total)
     }
 
-    /// A varint that counts items of at least `size` bytes each, which must all be there.
+    /// Reads a varint count, and checks that the remaining input can hold that many items of at least `size` bytes.
     mutating func readCount(ofSize size: Int) throws(DecodingFailure) -> Int {
         let count = try readVarint()
         guard count <= UInt64(remaining / size) else { throw .truncated }
@@ -77,7 +76,7 @@ extension ByteReader {
 }
 
 extension QueueMachine {
-    /// What a snapshot taken now holds.
+    /// The header that a snapshot of the current state would have.
     public var summary: QueueSnapshotSummary {
         QueueSnapshotSummary(
             version: version, appliedIndex: appliedIndex, time: time, messagesReady: messagesReady,

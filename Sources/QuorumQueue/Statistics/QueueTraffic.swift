@@ -1,31 +1,31 @@
-/// Messages that a queue's machine has seen come and go since this process has it: for rates, and no part of the state.
+/// A queue's message counters since this process created or restored its machine. Used for rates, and not replicated.
 public struct QueueTraffic: Hashable, Sendable {
-    /// Published to the queue, those included that it refused.
+    /// Messages published to the queue, including those that it rejected.
     public var published: UInt64 = 0
-    /// Given to consumers and to `basic.get`.
+    /// Messages delivered to consumers or by `basic.get`.
     public var delivered: UInt64 = 0
-    /// Given out again, of those.
+    /// The part of `delivered` that was redelivered.
     public var redelivered: UInt64 = 0
-    /// Of the delivered ones, those that went to consumers that do not acknowledge.
+    /// The part of `delivered` that went to auto-ack consumers.
     public var toAutoAckConsumers: UInt64 = 0
-    /// Those that were taken by `basic.get` with acknowledgement.
+    /// Messages fetched by `basic.get` with manual acknowledgement.
     public var gets: UInt64 = 0
-    /// Those that were taken by `basic.get` without.
+    /// Messages fetched by `basic.get` with automatic acknowledgement.
     public var autoAckGets: UInt64 = 0
     /// Requests of `basic.get` that found no message.
     public var emptyGets: UInt64 = 0
     /// Acknowledged, by a client or automatically.
     public var acknowledged: UInt64 = 0
-    /// Of those, by a client.
+    /// The part of `acknowledged` that clients acknowledged explicitly.
     public var manuallyAcknowledged: UInt64 = 0
-    /// Gone in other ways; `endings` has them by kind.
+    /// Messages that were dropped, dead-lettered or purged.
     public var ended: UInt64 = 0
-    /// What became of those.
+    /// The breakdown of `ended` by cause.
     public var endings = QueueEndings()
 
-    /// Given to consumers that acknowledge.
+    /// Messages delivered to consumers with manual acknowledgement.
     public var toConsumers: UInt64 { delivered &- toAutoAckConsumers &- gets &- autoAckGets }
 
-    /// Nothing yet.
+    /// Creates zeroed counters.
     public init() {}
 }
