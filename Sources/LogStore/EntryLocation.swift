@@ -1,23 +1,18 @@
 package import Primitives
 
-/// Where one entry stands in the node log: 40 bytes that suffice to read and verify it.
+/// The location of an entry in the node log: 40 bytes that suffice to read and verify the entry.
 package struct EntryLocation: Hashable, Sendable {
-    /// Whose entry it is.
     package var group: GroupID
-    /// Its place in the group's log.
     package var index: LogIndex
-    /// The term in which a leader made it.
     package var term: Term
-    /// The segment's number.
     package var segment: UInt32
-    /// Bytes from the beginning of the segment's file; 0 when the place is not known (the entry is damaged).
+    /// The byte offset in the segment file; 0 if it is unknown because the entry is damaged.
     package var offset: UInt32
-    /// Bytes of the encoded entry.
+    /// The size of the encoded entry in bytes.
     package var length: UInt32
     /// CRC32C of the whole encoded entry, bodies included.
     package var checksum: UInt32
 
-    /// Names a place.
     package init(
         group: GroupID, index: LogIndex, term: Term, segment: UInt32, offset: UInt32, length: UInt32, checksum: UInt32
     ) {
@@ -35,10 +30,9 @@ package struct EntryLocation: Hashable, Sendable {
 package struct LogCompletion: Sendable {
     /// The number that the caller gave with the submission.
     package var ticket: UInt64
-    /// Where the submission's entries stand, in the order in which they were submitted.
+    /// The locations of the submission's entries, in submission order.
     package var locations: [EntryLocation]
 
-    /// Names what became durable.
     package init(ticket: UInt64, locations: [EntryLocation]) {
         self.ticket = ticket
         self.locations = locations

@@ -4,42 +4,39 @@ package import Primitives
 package enum EntryReadFailure: Error, Hashable, Sendable {
     /// The segment's file cannot be opened.
     case disk(DiskFailure)
-    /// The segment's file is not there, the device does not give the bytes, or they are not the entry: its checksum, or
-    /// what it says of itself, differs from the location. A peer has it.
+    /// The segment file is missing, the bytes are unreadable, or the entry's checksum, group, index or term does not
+    /// match the location. The entry must be fetched from a peer.
     case damaged(EntryLocation)
 }
 
-/// Reads entries from their locations, neighbours with one call. Used by one thread at a time.
+/// Reads entries by location, combining adjacent entries into one read. Not thread-safe.
 ///
-/// Of a segment that was retired meanwhile nothing is read: its file is gone, or its descriptor, still open, gives
-/// bytes that are not the entry. The entry is at the place that its relocation named.
+/// A read from a retired segment may fail, because the file was deleted or an open descriptor refers to a recycled
+/// file. The caller must then use the location from the entry's ``Relocation``.
 package struct EntryReader<D: ReadableDisk>: Sendable {
     private let disk: D
-    /// Files held open, the least recently used first. Few: reads go forward through the log.
+    /// The open files, least recently used first. A few are enough, because reads move forward through the log.
     private var open: [(segment: UInt32, file: D.File)] = []
 
-    /// Files held open at most.
     package static var openFileLimit: Int { 16 }
-    /// Bytes read with one call at most, one larger entry excepted.
+    /// The maximum size of one read in bytes, unless a single entry is larger.
     package static var readLimit: Int { 1 << 20 }
-    /// Bytes between two entries up to which both are read with one call.
+    /// The largest gap in bytes between two entries that are combined into one read.
     package static var gapLimit: Int { 16 << 10 }
 
-    /// A reader over the log's files.
     package init(disk: D) { self.disk = disk }
 
-    /// Reads one entry.
     package mutating func read(_ location: EntryLocation) throws(EntryReadFailure) -> Entry {
         let file = try openFile(for: location)
         guard isInside(file, location) else { throw .damaged(location) }
-        // What the device refuses for good is as lost as what it gives back changed.
+        // A persistent read error is treated like corruption.
         guard
             let bytes = disk.readPatiently(file, at: Int(location.offset), count: Int(location.length))
         else { throw .damaged(location) }
         return try location.verify(bytes)
     }
 
-    /// Reads many; neighbours that follow each other in the argument are read together and share memory.
+    /// Reads several entries. Consecutive locations that are close on disk share one read and one buffer.
     package mutating func read(_ locations: [EntryLocation]) -> [Result<Entry, EntryReadFailure>] {
         var results: [Result<Entry, EntryReadFailure>] = []
         results.reserveCapacity(locations.count)
@@ -64,7 +61,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         disk.close(open.remove(at: index).file)
     }
 
-    /// Nothing is allocated for a length that a damaged directory made up.
+    /// Checks a large entry against the file size, so that a corrupt length cannot cause a huge allocation.
     private func isInside(_ file: D.File, _ location: EntryLocation) -> Bool {
         guard Int(location.length) > EntryReader.readLimit else { return true }
         guard let length = try? disk.length(of: file) else { return false }
@@ -110,7 +107,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         do throws(DiskFailure) {
             bytes = try disk.read(file, at: base, count: Int(last.offset) + Int(last.length) - base)
         } catch {
-            // A sector that cannot be read costs the entries in it, not their neighbours.
+            // Read the entries individually, so that a bad sector fails only the entries in it.
             for location in run {
                 do throws(EntryReadFailure) {
                     results.append(.success(try read(location)))
@@ -135,7 +132,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         }
     }
 
-    /// A file that is gone has taken the entry with it, unless it was retired: then nobody needs the place any more.
+    /// Reports a missing file as a damaged entry. If the segment was retired, the location is merely stale.
     private mutating func openFile(for location: EntryLocation) throws(EntryReadFailure) -> D.File {
         do throws(DiskFailure) {
             return try file(of: location.segment)

@@ -1,32 +1,30 @@
 package import Primitives
 
-/// The sizes of a node log. They may differ from start to start.
+/// The size settings of a node log. They may change across restarts.
 package struct LogConfiguration: Hashable, Sendable {
-    /// Bytes of a segment that is filled with zeros beforehand; a multiple of 4,096, at least 16 KiB.
+    /// The size of a prepared segment in bytes. It is rounded up to a multiple of 4,096 and to at least 16 KiB.
     package var segmentSize = 64 << 20
-    /// Bytes of a new store's first segment, which is filled while the caller waits.
+    /// The size of a new data directory's first segment, which is zero-filled synchronously.
     package var firstSegmentSize = 4 << 20
-    /// Segments kept ready.
+    /// The number of segments to prepare in advance.
     package var readySegments = 2
-    /// Bytes at which a frame is closed. A submission is never divided, so one frame may be larger.
+    /// The maximum bytes of submissions in a frame. A larger submission is not split and exceeds the limit.
     package var frameLimit = 1 << 20
-    /// Bytes at which a segment stops growing although no other was ready.
+    /// The size up to which the active segment may grow while no other segment is ready.
     package var growthLimit = 1 << 30
 
-    /// Production's sizes.
     package init() {}
 
-    /// Production's sizes, except for those given.
     package init(segmentSize: Int, firstSegmentSize: Int, readySegments: Int = 2) {
         self.segmentSize = segmentSize
         self.firstSegmentSize = firstSegmentSize
         self.readySegments = readySegments
     }
 
-    /// After so much idleness a bare frame attests that the last one was synced.
+    /// The idle time after which an empty frame is written to attest that the last frame was synced.
     package static let attestationDelay = Interval.milliseconds(10)
-    /// A read that the device refuses is tried so many times in all.
+    /// The total number of attempts for a read that fails.
     static let readAttempts = 3
-    /// Most bytes in one submission.
+    /// The maximum size of a submission in bytes.
     package static let submissionLimit = 1 << 30
 }

@@ -1,10 +1,10 @@
 package import Primitives
 
-/// Why a store cannot be opened or written. Apart from a lack of space none is retried: after a failed sync, or a write
-/// that failed otherwise, nothing is known of the disk.
+/// An error in opening or writing a data directory. The log retries a frame only if its write lacked space. After any
+/// other write error or a failed sync, the state of the disk is unknown.
 package enum LogStoreFailure: Error, Hashable, Sendable {
     case disk(DiskFailure)
-    /// There are segments, but the file that names the store is gone.
+    /// Segments exist, but the identity file is missing.
     case identityMissing
     /// Neither copy of the store's identity is intact.
     case identityDamaged
@@ -12,10 +12,9 @@ package enum LogStoreFailure: Error, Hashable, Sendable {
     case foreignSegment(String)
     /// Written by a newer version of the product.
     case unsupportedVersion(file: String, version: Int)
-    /// What the data directory holds is to be set aside, and fetched from others again: the disk has no room for both.
-    /// In bytes.
+    /// The disk cannot hold both the data to be set aside and a new copy from the peers. Sizes are in bytes.
     case noRoomToSetAside(needed: Int, free: Int)
-    /// The data directory is to be used as it is, and a part of it is in this subdirectory.
+    /// The data directory cannot be used as it is, because part of it was already moved to this subdirectory.
     case partlyAside(String)
 
     /// Whether the same call may succeed once there is space.

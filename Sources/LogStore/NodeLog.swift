@@ -1,26 +1,23 @@
 package import Primitives
 
-/// The one log of a node, shared by all of its groups: takes records, makes frames of them and says where entries
-/// stand.
+/// The write-ahead log that a node's Raft groups share. It packs records into frames and reports entry locations.
 ///
 /// The core decides and the caller writes: stage records, take a `FrameWrite`, write and sync it, report it durable.
 /// Only one write is under way at a time, so that every frame attests that the one before was synced.
 package struct NodeLog<D: Disk>: Sendable {
-    /// Where the log is.
     package let disk: D
-    /// The sizes of this start.
     package let configuration: LogConfiguration
     /// The identity of the data directory.
     package let storeID: StoreID
     /// The number of this start.
     package let incarnation: Incarnation
 
-    /// The segment that takes frames. Its frames are numbered without gaps up to `chain.number`.
+    /// The segment to which frames are appended. Its frames are numbered consecutively up to `chain.number`.
     private(set) var active: ActiveSegment<D.File>
     /// Segments that follow `active`, ascending by number.
     private(set) var ready: [PreparedSegment<D.File>]
     private var isPreparing = false
-    /// Emptied files that become the next segments; listed as retired.
+    /// The files of retired segments that are kept for recycling.
     var spares: [SpareSegment] = []
     private var nextSegment: UInt32
     private var salts: SeededRandom
@@ -35,24 +32,24 @@ package struct NodeLog<D: Disk>: Sendable {
     private var inFlight: InFlight?
     private var attestation: Attestation
 
-    /// As it stands in the file `store`.
+    /// The contents of the identity file `store`.
     var identity: StoreIdentity
     var accounts: SegmentAccounts
     var ledger: ControlLedger
     var reclaimer: SegmentReclaimer
     var scrub = ScrubCursor()
-    /// Set while the disk has no room for another segment: nothing dead is tolerated that could become one.
+    /// Set while the disk has no space for another segment. Reclamation's tolerance for dead bytes is then zero.
     package var isShortOfSpace = false
     /// Set while the node has a disk alarm. The log then returns to the file system what it does not need.
     package var hasDiskAlarm = false
-    /// Copies that wait for a frame.
+    /// Relocated records that are waiting for a frame.
     var stagedCopies: RelocationBatch?
-    /// Copies that became durable and were not yet taken.
+    /// Durable copies that `takeRelocations()` has not returned yet.
     var durableCopies: [Relocation] = []
     var retiredSegments: [UInt32] = []
     /// Copies are in a frame that is not durable yet.
     var isCopyUnderWay: Bool { draft?.copies.isEmpty == false || inFlight?.draft?.copies.isEmpty == false }
-    /// Submissions staged and submissions durable, in all.
+    /// The numbers of submissions staged and made durable since the log was opened.
     private(set) var stagedCount: UInt64 = 0
     private(set) var durableCount: UInt64 = 0
 
@@ -66,7 +63,7 @@ package struct NodeLog<D: Disk>: Sendable {
     private enum Attestation: Sendable {
         /// The last frame holds no records, or there is none.
         case notNeeded
-        /// Nothing on the disk says yet that the last frame was synced.
+        /// Nothing on disk attests yet that the last frame was synced.
         case wanted
         case requested
         case cleanStop
@@ -95,7 +92,7 @@ package struct NodeLog<D: Disk>: Sendable {
         !staged.isEmpty || draft != nil || stagedCopies != nil || attestation == .requested || attestation == .cleanStop
     }
 
-    /// Whether the last durable frame wants its attestation after `LogConfiguration.attestationDelay` of idleness.
+    /// Whether the log is idle and its last frame is not attested; see `LogConfiguration.attestationDelay`.
     package var needsAttestation: Bool { attestation == .wanted && !hasWork && inFlight == nil }
 
     /// Whether the log may not grow further until `prepared(_:)` is called.
@@ -103,21 +100,19 @@ package struct NodeLog<D: Disk>: Sendable {
         isPreparing && ready.isEmpty && active.position >= configuration.growthLimit
     }
 
-    /// Whether `beginPreparation` has something to make ready.
+    /// Whether `beginPreparation` would start preparing a segment.
     var lacksReadySegment: Bool { !isPreparing && ready.count < configuration.readySegments }
 
-    /// The last frame that is durable. The number never falls, from start to start, unless the directory is put back.
+    /// The last durable frame's number. It never decreases across restarts, unless the data directory is rolled back.
     package var lastFrame: UInt64 { chain.number }
-    /// The number of the segment that takes frames.
     package var activeSegment: UInt32 { active.header.segment }
-    /// Segments that are ready to follow.
     package var readySegmentCount: Int { ready.count }
     /// Whether the file will soon grow because no segment is ready.
     package var isShortOfSegments: Bool { ready.isEmpty && active.position * 2 > active.fileLength }
 
-    /// Queues records. Those of one call stay together in one frame: after a crash all of them are there, or none.
-    /// - Parameter ticket: comes back in the completion. No records make a ticket that completes after everything
-    ///   before.
+    /// Queues records. The records of one call go into one frame, so a crash preserves either all of them or none.
+    /// - Parameter ticket: returned in the completion. An empty submission is a barrier: it completes after all earlier
+    ///   submissions.
     package mutating func stage(_ records: [LogRecord], ticket: UInt64) {
         stage(Submission(ticket: ticket, records: records))
     }
@@ -128,7 +123,7 @@ package struct NodeLog<D: Disk>: Sendable {
         staged.append(submission)
     }
 
-    /// Asks for a bare frame that attests the last one; after `cleanStop` nothing may be staged any more.
+    /// Requests an empty frame that attests the last one. Nothing may be staged after a call with `cleanStop`.
     package mutating func stageAttestation(cleanStop: Bool = false) {
         if cleanStop {
             attestation = .cleanStop
@@ -140,15 +135,14 @@ package struct NodeLog<D: Disk>: Sendable {
     /// The next write, or nil when there is nothing to write (or `isWaitingForSegment`). Call it again after
     /// `frameDurable`: a full segment is sealed with a write of its own first.
     ///
-    /// A full disk loses nothing. When this throws a failure that `isOutOfSpace`, call it again later; when
-    /// `disk.write` does, write the same `FrameWrite` again later. A failed sync is final, whatever its reason, and so
-    /// is any other failure.
+    /// A full disk is recoverable. If this method throws a failure that `isOutOfSpace`, call it again later. If
+    /// `disk.write` does, retry the same `FrameWrite` later. Any other failure is fatal, and so is every failed sync.
     package mutating func prepareFrame() throws(LogStoreFailure) -> FrameWrite<D.File>? {
         precondition(inFlight == nil, "one write at a time")
         if draft == nil { draft = makeDraft() }
         guard let draft else { return nil }
         let head = FrameHeader.size + chain.directory.count + draft.directory.count
-        // A page that the device loses, or gives back as it was before, must not take frames and their proof with it.
+        // An attestation starts a new page, so that one lost or stale page cannot erase both it and the last frame.
         let gap = draft.onlyAttests ? active.pageRest : 0
         let frameLength = gap + align(head + draft.recordsLength, to: SegmentHeader.alignment)
         if !active.hasRoom(for: frameLength, directoryLength: draft.directory.count) {
@@ -164,7 +158,7 @@ package struct NodeLog<D: Disk>: Sendable {
         return place(draft)
     }
 
-    /// Takes note that a write was synced. Returns what it completed, in the order of staging.
+    /// Records that a write was synced. Returns the completed submissions in staging order.
     package mutating func frameDurable(_ write: FrameWrite<D.File>) -> [LogCompletion] {
         guard let done = inFlight, done.write.offset == write.offset, done.write.segment == write.segment else {
             preconditionFailure("not the write under way")
@@ -189,8 +183,8 @@ package struct NodeLog<D: Disk>: Sendable {
         return draft.completions
     }
 
-    /// Lets the file grow before anything is placed in it: should the disk be full, the frame waits, and finds the next
-    /// segment as soon as one is ready. A footer never needs space of its own.
+    /// Grows the file before the frame is assigned an offset, so that on a full disk the frame can still go to the next
+    /// segment once one is ready. `length` includes the footer, so sealing never needs more space.
     private mutating func extend(to length: Int) throws(LogStoreFailure) {
         let end = align(length, to: SegmentHeader.alignment)
         guard length > active.fileLength else { return }
@@ -202,7 +196,7 @@ package struct NodeLog<D: Disk>: Sendable {
                 position += count
             }
         } catch {
-            // As much as there was space for: the footer, which ends the file, belongs behind that.
+            // The file may have grown partly. Record its new length, because the footer must end the file.
             if let grown = try? disk.length(of: active.file) {
                 active.extended(to: align(grown, to: SegmentHeader.alignment))
             }
@@ -221,7 +215,7 @@ package struct NodeLog<D: Disk>: Sendable {
             staged.popFirst()
         }
         stagedBytes -= bytes
-        // Nothing is copied any more while the log is stopped.
+        // Pending relocations are dropped during shutdown.
         let copies = attestation == .cleanStop ? nil : stagedCopies
         stagedCopies = nil
         if batch.isEmpty && copies == nil {
@@ -249,7 +243,7 @@ package struct NodeLog<D: Disk>: Sendable {
         parts.append(writer.take())
         parts.append(contentsOf: draft.payloads)
         var padding = ByteWriter()
-        // Whole pages: one that is not in memory would have to be read before a part of it can be written.
+        // Pad to a page boundary, because a partial write to an uncached page makes the kernel read it first.
         let end = min(align(header.end, to: SegmentHeader.pageSize), max(header.end, active.fileLength))
         padding.writeZeros(end - header.offset - header.length)
         parts.append(padding.take())
@@ -290,7 +284,7 @@ package struct NodeLog<D: Disk>: Sendable {
         active = ActiveSegment(ready.removeFirst())
     }
 
-    /// The next segment to make ready, if there are too few; hand the result to `prepared(_:)`. One is made at a time.
+    /// Starts preparing a segment if too few are ready and none is in preparation. Pass the segment to `prepared(_:)`.
     package mutating func beginPreparation() -> SegmentPreparation<D>? {
         lacksReadySegment ? startPreparation() : nil
     }
@@ -305,15 +299,15 @@ package struct NodeLog<D: Disk>: Sendable {
         return SegmentPreparation(disk: disk, header: header, size: configuration.segmentSize, spare: spare)
     }
 
-    /// Takes over a segment made ready.
+    /// Adds a prepared segment to the ready list.
     package mutating func prepared(_ segment: PreparedSegment<D.File>) {
         precondition(isPreparing && segment.header.segment == nextSegment - 1, "not the segment being prepared")
         isPreparing = false
         ready.append(segment)
     }
 
-    /// The segment begun last could not be made ready; its number is used again.
-    /// - Parameter spare: what `SegmentPreparation.abandon` gave back.
+    /// Records that the current preparation failed. Its segment number is reused.
+    /// - Parameter spare: the result of `SegmentPreparation.abandon`.
     package mutating func preparationFailed(_ spare: SpareSegment?) {
         precondition(isPreparing, "no segment is being prepared")
         isPreparing = false
@@ -321,7 +315,7 @@ package struct NodeLog<D: Disk>: Sendable {
         if let spare { spares.append(spare) }
     }
 
-    /// Makes all segments ready that are wanted, here and now: for the simulator and for tests.
+    /// Prepares the configured number of segments synchronously, for the simulator and tests.
     package mutating func prepareSegments() throws(LogStoreFailure) {
         try prepareSegments(atLeast: configuration.readySegments)
     }

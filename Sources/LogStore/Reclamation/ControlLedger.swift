@@ -1,6 +1,6 @@
 import Primitives
 
-/// A record other than an entry, as reclamation needs to know it.
+/// The metadata that reclamation keeps for a record other than an entry.
 struct ControlRecord: Sendable {
     var kind: RecordKind
     var sequence: UInt64
@@ -8,9 +8,9 @@ struct ControlRecord: Sendable {
     var index: UInt64
     var term: Term
     var length: Int
-    /// Of a snapshot chunk: where its bytes begin in the snapshot.
+    /// For a snapshot chunk, its byte offset in the snapshot.
     var chunkOffset = 0
-    /// Where its newest copy stands; 0 while it is not durable.
+    /// The segment that holds the newest copy; 0 until the record is durable.
     var segment: UInt32 = 0
 
     init(_ kind: RecordKind, _ sequence: UInt64, _ group: GroupID, index: UInt64 = 0, term: Term = .zero) {
@@ -23,25 +23,28 @@ struct ControlRecord: Sendable {
     }
 }
 
-/// Knows which records other than entries are still needed, and where they stand.
+/// Tracks which control records are live and which segments hold them.
 ///
-/// Of each group the newest hard state, configuration and creation count, and the current snapshot with its chunks.
-/// A truncation or removal *suppresses* older records: it is needed as long as a segment exists that may hold such a
-/// record, that is one with a number up to the *bound*. The bound is the segment in which the record was first written,
-/// or, should a copy have been under way then, the one that took the copy. After a start it is the highest segment that
-/// holds the record itself or an older one of the group. A removal also says that the group was here, for as long as a
-/// start replays the command that created it: until a snapshot of the cluster's metadata follows. A snapshot's mark
-/// suppresses, too; the next one does the same for it, because the live entries of a snapshot only become fewer.
+/// Each group's newest hard state, configuration and creation record are live, as is its current snapshot.
+///
+/// A truncation or removal *suppresses* older records. It stays live while any segment up to its *bound* exists,
+/// because such a segment may hold a suppressed record. The bound is the segment to which the suppressor was first
+/// written or, if a relocation was in progress, the segment that received the copies. After recovery, it is the highest
+/// segment that holds the suppressor or an older record of its group.
+///
+/// A removal also stays live until a metadata snapshot covers it, because until then a restart replays the command that
+/// created the group. A snapshot mark suppresses records too, but the next mark supersedes it, because a dead entry
+/// never becomes live again.
 struct ControlLedger: Sendable {
     fileprivate struct Group: Sendable {
         var hardState: ControlRecord?
         var configuration: ControlRecord?
         var created: ControlRecord?
         var mark: ControlRecord?
-        /// Of the current snapshot.
+        /// The chunks of the current snapshot.
         var chunks: [ControlRecord] = []
-        /// Of snapshots that are not complete: chunks without a mark yet, in the order of their sequence numbers, and
-        /// the mark of a snapshot that was found damaged.
+        /// The records of incomplete snapshots: chunks that have no mark yet, in sequence number order, and the mark of
+        /// a damaged snapshot.
         var pending: [ControlRecord] = []
     }
 
@@ -60,8 +63,8 @@ struct ControlLedger: Sendable {
     /// The groups of `suppressors`.
     private var suppressed: Set<GroupID> = []
 
-    /// Takes note of a durable record; those that it makes dead go out of `accounts`, itself comes in.
-    /// - Parameter bound: of a suppressor, where it is not the record's own segment.
+    /// Adds a durable record to `accounts` and releases the records that it supersedes.
+    /// - Parameter bound: a suppressor's bound, if it differs from the record's own segment.
     mutating func add(_ record: ControlRecord, bound: UInt32? = nil, accounts: inout SegmentAccounts) {
         switch record.kind {
         case .entries: return
@@ -94,7 +97,7 @@ struct ControlLedger: Sendable {
     private mutating func addChunk(_ record: ControlRecord, _ accounts: inout SegmentAccounts) {
         var group = groups[record.group] ?? Group()
         if record.chunkOffset == 0 {
-            // The snapshot is begun anew.
+            // A chunk at offset 0 restarts the snapshot.
             for chunk in group.pending where chunk.isSameSnapshot(as: record) { drop(chunk, &accounts) }
             group.pending.removeAll { $0.isSameSnapshot(as: record) }
         }
@@ -102,8 +105,7 @@ struct ControlLedger: Sendable {
         groups[record.group] = group
     }
 
-    /// Keeps the mark of a damaged snapshot until there is another: without it the group would seem to have lost
-    /// nothing.
+    /// Keeps the mark of a damaged snapshot until a new mark replaces it. Recovery needs it to detect the loss.
     mutating func keep(_ mark: ControlRecord, accounts: inout SegmentAccounts) {
         groups[mark.group, default: Group()].pending.append(mark)
         accounts.add(mark.segment, bytes: mark.length)
@@ -112,7 +114,7 @@ struct ControlLedger: Sendable {
     private mutating func addMark(_ record: ControlRecord, _ accounts: inout SegmentAccounts) {
         var group = groups[record.group] ?? Group()
         drop(group.mark, &accounts)
-        // The same snapshot made current once more keeps the chunks, unless they were staged again.
+        // A repeated mark for the same snapshot keeps the existing chunks, unless they were staged again.
         let isRepeated = group.mark?.isSameSnapshot(as: record) == true
         let new = group.pending.filter { $0.kind == .snapshotChunk && $0.isSameSnapshot(as: record) }
         if !isRepeated || !new.isEmpty {
@@ -135,7 +137,7 @@ struct ControlLedger: Sendable {
         if let group = groups.removeValue(forKey: id) {
             for record in group.all { drop(record, &accounts) }
         }
-        // Of a hundred thousand groups that go, hardly one has to be looked for.
+        // Few groups have suppressors. Skipping the linear search keeps the removal of many groups fast.
         guard suppressed.contains(id) else { return }
         for suppressor in suppressors where suppressor.record.group == id { drop(suppressor.record, &accounts) }
         suppressors.removeAll { $0.record.group == id }
@@ -148,7 +150,7 @@ struct ControlLedger: Sendable {
 
     // MARK: Reclamation
 
-    /// Whether the record is needed although `segment` goes. It must stand there.
+    /// Whether the record's live copy is in `segment` and is still needed once that segment is retired.
     func isNeeded(_ item: PlacedRecord, in segment: UInt32, lowestOther: UInt32?) -> Bool {
         if item.kind.isSuppressor {
             guard let position = suppressor(item.sequence), suppressors[position].record.segment == segment else {
@@ -159,7 +161,7 @@ struct ControlLedger: Sendable {
         return find(item)?.segment == segment
     }
 
-    /// A copy in `segment` is durable and takes the record's place, if the record still counts.
+    /// Moves the record to its durable copy in `segment`, if the record is still live.
     mutating func relocated(_ item: PlacedRecord, to segment: UInt32, accounts: inout SegmentAccounts) {
         if item.kind.isSuppressor {
             guard let position = suppressor(item.sequence) else { return }
@@ -182,8 +184,8 @@ struct ControlLedger: Sendable {
         groups[item.group] = group
     }
 
-    /// Copies of records that were asked for when `asked` was the active segment are durable in `segment`: what was
-    /// written meanwhile may have to suppress them.
+    /// Extends suppressor bounds to `segment`, in which copies became durable. Their liveness was checked while `asked`
+    /// was the active segment, so any suppressor written since then may apply to them.
     mutating func copiesArrived(in segment: UInt32, asked: UInt32) {
         guard segment > asked else { return }
         for position in suppressors.indices where suppressors[position].bound >= asked {

@@ -4,25 +4,25 @@ import Primitives
 package enum ReclaimProgress: Hashable, Sendable {
     /// There is nothing worth reclaiming.
     case idle
-    /// It waits until what is staged is written.
+    /// Reclamation is waiting for staged records to become durable.
     case waiting
     /// One step is done.
     case stepped
-    /// The segment's file is gone, or kept to become another segment.
+    /// The segment's file was deleted or kept for recycling.
     case retired(UInt32)
 }
 
-// Reclamation. All that is live in a segment is copied to the head of the log, then its file goes.
+// Reclamation copies a segment's live records to the head of the log and then retires the segment.
 extension NodeLog {
-    /// What every segment that holds frames is worth, ascending by number; the last one takes frames.
+    /// The accounts of the segments in use, ascending by number. The last one is the active segment.
     package var segmentAccounts: [SegmentAccount] { accounts.accounts }
 
-    /// Whether space is taken up much faster than it is given back: copies need no limit on their rate.
+    /// Whether dead data exceeds both the tolerance and twice the live data. Copying is then not rate-limited.
     package var isReclamationUrgent: Bool {
         accounts.sealedDeadBytes > max(reclamationTolerance, 2 * accounts.sealedPackedBytes)
     }
 
-    /// Bytes that may be dead in sealed segments whatever is live.
+    /// The dead bytes that are tolerated in sealed segments, however little data is live.
     private var reclamationTolerance: Int { isShortOfSpace || hasDiskAlarm ? 0 : configuration.segmentSize }
 
     /// The most bytes that one frame copies, unless a single record is larger. Small batches cannot keep up with a log
@@ -35,27 +35,27 @@ extension NodeLog {
     /// The most emptied files to keep. During a disk alarm, they only replace missing ready segments.
     private var spareLimit: Int { max(0, configuration.readySegments - (hasDiskAlarm ? ready.count : 0)) }
 
-    /// Takes note of entries that are not needed any more, at the places where they stand: truncated, dropped by a
-    /// snapshot, of a group that was removed, or repaired elsewhere. Stage the record that says so first.
+    /// Marks entries as dead in their segments after a truncation, a snapshot, a group's removal or a repair. The
+    /// record that makes them dead must be staged first.
     package mutating func release(_ releases: [SegmentRelease]) {
         for release in releases { accounts.release(release) }
     }
 
-    /// The copies that became durable since the last call. Whoever knows an entry at `from` knows it at `to` from now
-    /// on; an entry that is not needed any more is released at `to`.
+    /// Returns the copies that became durable since the last call. The caller must update each entry's location from
+    /// `from` to `to`, or release `to` if the entry is no longer live.
     package mutating func takeRelocations() -> [Relocation] {
         defer { durableCopies = [] }
         return durableCopies
     }
 
-    /// The segments whose files went since the last call: descriptors of them are of no use.
+    /// Returns the segments retired since the last call. Readers should close their descriptors for them.
     package mutating func takeRetiredSegments() -> [UInt32] {
         defer { retiredSegments = [] }
         return retiredSegments
     }
 
-    /// Does one step of reclamation, here and now: for the simulator and for tests. Take the relocations after each
-    /// frame, before the next step.
+    /// Runs one step of reclamation synchronously, for the simulator and tests. Call `takeRelocations()` after each
+    /// frame and before the next step.
     /// - Parameter isLive: see `ReclaimJob.ask`.
     package mutating func reclaimStep(
         isLive: ([EntryLocation]) -> [Bool]
@@ -73,7 +73,7 @@ extension NodeLog {
         return .stepped
     }
 
-    /// The next job; nil when there is none now: one is under way, copies wait to be durable, or nothing is worth it.
+    /// Returns nil if a job is in progress, staged records are not durable yet, or no segment is worth reclaiming.
     package mutating func nextReclaimJob() -> ReclaimJob<D>? {
         while true {
             switch reclaimer.phase {
@@ -124,7 +124,7 @@ extension NodeLog {
         }
     }
 
-    /// Takes what became of a job.
+    /// Handles the outcome of the job in progress.
     package mutating func reclaimed(_ outcome: ReclaimOutcome) {
         switch (reclaimer.phase, outcome.kind) {
         case (.surveying(let segment), .surveyed(let contents)):
@@ -138,7 +138,7 @@ extension NodeLog {
             reclaimer.loaded()
             if !records.isEmpty { stagedCopies = RelocationBatch(records: records, asked: reclaimer.asked) }
         case (.askingAgain, .answers(let answers)):
-            // What could not be read is live still: the segment stays until it is repaired.
+            // An entry that is still live was unreadable. Keep the segment until the entry is repaired.
             if answers.contains(true) { giveUp() } else { reclaimer.goOnConfirming() }
         case (.retiring, .retired(let identity, let spare)):
             retired(identity, spare)
@@ -202,7 +202,7 @@ extension NodeLog {
 
     // MARK: Accounts
 
-    /// Counts a durable frame.
+    /// Adds the records of a durable frame to the segment accounts and the ledger.
     mutating func account(for draft: FrameDraft, in segment: UInt32, recordsOffset: Int) {
         var bytes = 0
         var count = 0

@@ -2,19 +2,18 @@ import Primitives
 
 /// The copy of an entry that reclamation made.
 package struct Relocation: Hashable, Sendable {
-    /// The place that is given up.
+    /// The old location, in the segment being reclaimed.
     package var from: EntryLocation
     /// The durable copy.
     package var to: EntryLocation
 
-    /// Names a copy.
     package init(from: EntryLocation, to: EntryLocation) {
         self.from = from
         self.to = to
     }
 }
 
-/// One record and its place, as a segment's directories have it.
+/// A record and its location, as listed in a segment's frame directories.
 struct PlacedRecord: Sendable {
     var kind: RecordKind
     /// See `SnapshotMark.replacesLog`.
@@ -24,12 +23,12 @@ struct PlacedRecord: Sendable {
     var index: UInt64
     var term: Term
     var segment: UInt32
-    /// In the file; 0 when the place is not known.
+    /// The byte offset in the segment file; 0 if unknown.
     var offset: Int
     var length: UInt32
     var checksum: UInt32
 
-    /// The place of an entry.
+    /// Meaningful only if the record is an entry.
     var location: EntryLocation {
         EntryLocation(
             group: group, index: LogIndex(index), term: term, segment: segment, offset: UInt32(clamping: offset),
@@ -37,21 +36,21 @@ struct PlacedRecord: Sendable {
     }
 }
 
-/// A record that is written again at the head of the log, with its sequence number.
+/// A record that is copied to the head of the log. It keeps its sequence number.
 struct RelocatedRecord: Sendable {
     var record: PlacedRecord
     var payload: Bytes
 }
 
-/// Records for one frame, at most.
+/// Relocated records that are written in one frame.
 struct RelocationBatch: Sendable {
     var records: [RelocatedRecord]
-    /// The active segment when it was asked which of them are live.
+    /// The segment that was active when the records' liveness was checked.
     var asked: UInt32
 }
 
 extension RecoveredItem {
-    /// The record at `position` of a run, which begins `start` bytes behind the run's first record.
+    /// Returns the item's record at `position`, which begins `start` bytes after the item's first record.
     func placed(_ position: Int, start: Int) -> PlacedRecord {
         let record = item.records[position]
         let step = UInt64(position)
@@ -61,7 +60,6 @@ extension RecoveredItem {
             offset: offset == 0 ? 0 : offset + start, length: record.length, checksum: record.checksum)
     }
 
-    /// Those records whose bytes are damaged.
     var damagedRecords: [PlacedRecord] {
         guard let last = damaged.last else { return [] }
         var starts: [Int] = []

@@ -1,16 +1,16 @@
 package import Primitives
 
-/// What reclamation wants to be done next.
+/// The next action that reclamation needs from its caller.
 package enum ReclaimJob<D: Disk>: Sendable {
-    /// To be told which of these entries are needed, in their order. Answer true for an entry that the group's log, or
-    /// a transfer under way, has at exactly this place, or whose place it does not know yet; and answer only after the
-    /// records that made the others dead were staged.
+    /// Asks which of these entries are live. Answer in the same order, with true if the group's log or a snapshot
+    /// transfer in progress has the entry at exactly this location or does not know its location yet. Answer only after
+    /// staging the records that made the other entries dead.
     case ask([EntryLocation])
-    /// To have `work.run()` called, on any thread, though not on the log writer's: it reads, and at the end removes.
+    /// Call `work.run()` on any thread except the log writer's, because it blocks while reading or deleting files.
     case work(ReclaimWork<D>)
 }
 
-/// What became of a job; for `NodeLog.reclaimed`.
+/// The result of a job, to be passed to `NodeLog.reclaimed`.
 package struct ReclaimOutcome: Sendable {
     enum Kind: Sendable {
         case answers([Bool])
@@ -25,22 +25,22 @@ package struct ReclaimOutcome: Sendable {
 
     let kind: Kind
 
-    /// The answers to a question, one for each entry.
+    /// The reply to `ReclaimJob.ask`, with one value for each entry.
     package static func answers(_ answers: [Bool]) -> ReclaimOutcome { ReclaimOutcome(kind: .answers(answers)) }
 
-    /// Why the work failed, if it did. It is tried again; meanwhile nothing is lost.
+    /// The error, if the work failed. A failure loses no data.
     package var failure: LogStoreFailure? { if case .failed(let failure) = kind { failure } else { nil } }
 }
 
-/// A bounded piece of reclamation that waits for the disk.
+/// A bounded step of reclamation that blocks on disk I/O.
 package struct ReclaimWork<D: Disk>: Sendable {
     enum Kind: Sendable {
         /// Read the segment's footer.
         case survey(UInt32)
         /// Read and verify records.
         case load([PlacedRecord])
-        /// Write the identity, which lists the segment as retired, then give its file up or, if the device
-        /// gives all of it, keep it.
+        /// Write the identity file, which lists the segment as retired. Then delete the segment file, unless `keep` is
+        /// set and the whole file is readable.
         case retire(StoreIdentity, SpareSegment, keep: Bool)
         /// Delete a file that was kept for recycling.
         case discard(SpareSegment)
@@ -49,13 +49,12 @@ package struct ReclaimWork<D: Disk>: Sendable {
     let disk: D
     let kind: Kind
 
-    /// Bytes that the work will add to the log, for a limit on their rate.
+    /// The bytes that the work will add to the log, for rate limiting.
     package var relocatedBytes: Int {
         guard case .load(let records) = kind else { return 0 }
         return records.reduce(0) { $0 + Int($1.length) + SegmentAccount.directoryShare }
     }
 
-    /// Does the work.
     package func run() -> ReclaimOutcome {
         do throws(LogStoreFailure) {
             switch kind {
@@ -76,13 +75,13 @@ package struct ReclaimWork<D: Disk>: Sendable {
         }
     }
 
-    /// Those records that are intact.
+    /// Reads the records and returns those that are intact.
     private func load(_ records: [PlacedRecord]) throws(LogStoreFailure) -> [RelocatedRecord] {
         guard let segment = records.first?.segment else { return [] }
         let name = SegmentName.name(of: segment)
         let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
-        // One read for neighbours; the window is as long as a batch and more.
+        // The window fetches adjacent records with a single read.
         var window = ScanWindow(disk: disk, file: file, fileLength: length)
         var loaded: [RelocatedRecord] = []
         loaded.reserveCapacity(records.count)
@@ -117,8 +116,8 @@ package struct ReclaimWork<D: Disk>: Sendable {
         }
     }
 
-    /// A recycled file keeps an unreadable sector until a frame is written over it, and a start that finds the log's
-    /// end before one has to take records for lost. Nobody need have met it, as what is dead is not read.
+    /// Reads the whole file, because a bad sector under dead records can go unnoticed. In a recycled file it would
+    /// remain until overwritten, and if the log ended just before it, recovery would report lost records.
     private func isReadable(_ spare: SpareSegment) -> Bool {
         guard let file = try? disk.open(SegmentName.name(of: spare.segment)) else { return false }
         defer { disk.close(file) }

@@ -1,7 +1,6 @@
 import Primitives
 
-/// Segments that reclamation has emptied: a run of numbers that follow each other in the chain of frames. What is not
-/// listed and not there was lost.
+/// A run of consecutive segments that reclamation has retired. A missing segment that no range lists was lost.
 struct RetiredRange: Hashable, Sendable {
     /// The lowest and highest segment numbers.
     var first: UInt32
@@ -11,7 +10,7 @@ struct RetiredRange: Hashable, Sendable {
     var lastFrame: UInt64
     /// The last frame header's checksum.
     var lastChecksum: UInt32
-    /// The segment in which the log went on.
+    /// The segment in which the log continues.
     var next: UInt32
 
     static let encodedSize = 32
@@ -49,15 +48,15 @@ extension [RetiredRange] {
         return found < count && self[found].first <= segment ? self[found] : nil
     }
 
-    /// The first segment at or behind `segment` in the chain that is not retired.
+    /// Returns the first segment at or after `segment` that is not retired.
     func existing(from segment: UInt32) -> UInt32 {
         var segment = segment
         while let range = range(of: segment) { segment = range.next }
         return segment
     }
 
-    /// The lowest segment that is missing below one that is there: numbers follow each other, but for those retired,
-    /// whose files may still lie there. It may be the one that took frames, which no footer names.
+    /// Returns the lowest segment that is missing below an existing one, ignoring retired segments, whose files may
+    /// still exist. The missing segment may be the active one, even if no footer names it.
     func gap(in numbers: [UInt32]) -> UInt32? {
         var expected = existing(from: 1)
         for number in numbers where range(of: number) == nil {
@@ -67,7 +66,7 @@ extension [RetiredRange] {
         return nil
     }
 
-    /// Adds a range that none holds, joined to its neighbours.
+    /// Inserts a range that overlaps no other, and merges it with adjacent ranges.
     mutating func insert(_ range: RetiredRange) {
         var position = firstIndex { $0.first > range.first } ?? count
         var range = range

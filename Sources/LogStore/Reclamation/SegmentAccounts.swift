@@ -2,14 +2,12 @@ import Primitives
 
 /// Records of a segment that are not needed any more.
 package struct SegmentRelease: Hashable, Sendable {
-    /// The segment's number. One that is gone is ignored.
+    /// A release for a retired segment is ignored.
     package var segment: UInt32
     /// Bytes of the records themselves, as in `EntryLocation.length`.
     package var bytes: Int
-    /// Count of the records.
     package var count: Int
 
-    /// A release of `count` records of `bytes` in total.
     package init(segment: UInt32, bytes: Int, count: Int) {
         self.segment = segment
         self.bytes = bytes
@@ -22,38 +20,35 @@ package struct SegmentRelease: Hashable, Sendable {
     }
 }
 
-/// What a segment holds of use.
+/// The amount of live data in a segment.
 package struct SegmentAccount: Sendable {
-    /// The segment's number.
     package let segment: UInt32
-    /// Bytes of its file.
+    /// The file size in bytes.
     package internal(set) var size: Int
-    /// Whether it takes no more frames.
     package internal(set) var isSealed: Bool
-    /// Live records in it.
     package internal(set) var liveRecords = 0
-    /// Bytes of these records, without their directory items.
+    /// The size of the live records, excluding their directory items.
     package internal(set) var liveRecordBytes = 0
-    /// Reclamation could not copy everything; it waits until fewer records are live.
+    /// The value of `liveRecords` when reclamation gave up on the segment. It retries once fewer records are live.
     var blockedAt: Int?
-    /// The file is damaged: what is live goes elsewhere, however much it is.
+    /// The file is damaged, so the segment is reclaimed however much of it is live.
     var isCondemned = false
-    /// The scrub met damage in it, if only of records: the file does not become another segment.
+    /// The scrub found damage, possibly only in records, so the file must not be recycled.
     var isSuspect = false
-    /// The numbers of its first and last frame; zero as long as they are not known.
+    /// The numbers of the first and last frames; zero while unknown.
     var firstFrame: UInt64 = 0
     var lastFrame: UInt64 = 0
 
     var hasFrames: Bool { firstFrame > 0 && firstFrame <= lastFrame }
 
-    /// Bytes of a record's share in the directory.
+    /// The bytes of frame directory that are charged to each record.
     package static let directoryShare = 48
-    /// Bytes a record takes at most beside itself: the directory is in its frame, in the next one and in the footer.
+    /// The maximum overhead of a record: its directory item is stored in its frame, the next frame and the footer.
     static let packedShare = 3 * directoryShare
 
     /// Bytes of the live records with their share of the directory.
     package var liveBytes: Int { liveRecordBytes + SegmentAccount.directoryShare * liveRecords }
-    /// Bytes that the live records take when they are copied, at most; copying more often would gain nothing.
+    /// An upper bound on the size of the live records after relocation. Only the rest counts as reclaimable.
     var packedBytes: Int { min(size, liveRecordBytes + SegmentAccount.packedShare * liveRecords) }
     var deadBytes: Int { size - packedBytes }
 }
@@ -62,19 +57,19 @@ package struct SegmentAccount: Sendable {
 struct SegmentAccounts: Sendable {
     /// Ascending by number; the last one is the active segment.
     private(set) var accounts: [SegmentAccount] = []
-    /// Sums over the sealed ones.
+    /// Totals over the sealed segments.
     private(set) var sealedPackedBytes = 0
     private(set) var sealedDeadBytes = 0
     private(set) var emptySealed = 0
     private var condemned = 0
 
-    /// The lowest number of a segment that holds frames, apart from one.
+    /// Returns the lowest segment number in use, other than `segment`.
     func lowest(except segment: UInt32?) -> UInt32? {
         guard let first = accounts.first else { return nil }
         return first.segment == segment ? accounts.dropFirst().first?.segment : first.segment
     }
 
-    /// The next segment is in use.
+    /// Adds the account of the new active segment.
     mutating func open(_ segment: UInt32, size: Int, firstFrame: UInt64) {
         precondition(accounts.last.map { $0.segment < segment } ?? true, "segments open in order")
         var account = SegmentAccount(segment: segment, size: size, isSealed: false)
@@ -104,10 +99,10 @@ struct SegmentAccounts: Sendable {
         }
     }
 
-    /// Leaves the segment alone until something in it dies.
+    /// Excludes the segment from reclamation until it has fewer live records.
     mutating func block(_ segment: UInt32) { change(segment) { $0.blockedAt = $0.liveRecords } }
 
-    /// Everything live is to leave the segment, of which more is known now than when it was left alone.
+    /// Forces reclamation of a damaged segment. Also unblocks it, because the scrub's findings may let a retry succeed.
     mutating func condemn(_ segment: UInt32) {
         change(segment) {
             $0.isCondemned = true
@@ -117,12 +112,11 @@ struct SegmentAccounts: Sendable {
 
     mutating func suspect(_ segment: UInt32) { change(segment) { $0.isSuspect = true } }
 
-    /// What kept segments from being emptied may have passed.
+    /// Makes blocked segments eligible again, because the cause may have been temporary.
     mutating func unblock() {
         for position in accounts.indices { accounts[position].blockedAt = nil }
     }
 
-    /// The segment is gone.
     mutating func remove(_ segment: UInt32) {
         guard let position = position(of: segment) else { return }
         count(accounts[position], -1)

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a sealed segment holds, by its footer.
+/// The contents of a sealed segment, as listed in its footer.
 struct SegmentContents: Sendable {
     var segment: UInt32
     var generation: UInt32
@@ -8,10 +8,10 @@ struct SegmentContents: Sendable {
     var frames: [FrameSummary]
     /// The last frame header's checksum.
     var lastChecksum: UInt32
-    /// The segment in which the log goes on.
+    /// The segment in which the log continues.
     var next: UInt32
 
-    /// The entry for the list of retired segments; nil when there is no frame, so that nothing is known of the chain.
+    /// The range that lists this segment as retired; nil if it has no frames or no valid successor.
     var retirement: RetiredRange? {
         guard let first = frames.first, let last = frames.last, next > segment else { return nil }
         return RetiredRange(
@@ -19,7 +19,7 @@ struct SegmentContents: Sendable {
             lastChecksum: lastChecksum, next: next)
     }
 
-    /// The directories' items with their places.
+    /// Returns the items of all frame directories, with their locations.
     func items() throws(LogStoreFailure) -> [RecoveredItem] {
         var items: [RecoveredItem] = []
         for frame in frames {
@@ -53,7 +53,7 @@ struct SegmentContents: Sendable {
 }
 
 extension SegmentFooter {
-    /// The frames of a footer that agrees with its trailer.
+    /// Decodes a footer's frames. Returns nil if the footer is invalid or disagrees with its trailer.
     static func frames(of footer: Bytes, place: Place) -> [FrameSummary]? {
         do throws(DecodingFailure) {
             let frames = try decodeFrames(footer)

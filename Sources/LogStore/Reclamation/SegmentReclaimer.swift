@@ -1,7 +1,7 @@
 import Primitives
 
-/// The steps of emptying one segment after the other. It decides only: `NodeLog` knows what is live, and whoever drives
-/// it reads, asks and waits.
+/// The state machine that empties one segment, the *victim*, at a time. `NodeLog` drives it, and the log's caller
+/// performs the I/O and the liveness checks. A *group* here is a batch of records, not a Raft group.
 ///
 ///     idle ─▶ surveying ─▶ examining ⇄ asking
 ///                              │ ▲
@@ -17,16 +17,16 @@ struct SegmentReclaimer: Sendable {
         case surveying(UInt32)
         /// The next records of the victim are to be examined.
         case examining
-        /// It was asked which entries of these records are live.
+        /// Waiting to learn which of the entries among these records are live.
         case asking([PlacedRecord])
-        /// These are live and not copied yet.
+        /// The group's live records are being copied.
         case copying
-        /// Some of them are being read.
+        /// A batch of live records is being read.
         case loading
-        /// All are copied; the records are examined once more from the start.
+        /// Copying is done. A second pass confirms that no record is still live.
         case confirming
         case askingAgain
-        /// Nothing is live. It waits until what was staged until then is durable: the reasons for it.
+        /// Waiting until this many submissions are durable. They include those that made the victim's records dead.
         case settling(UInt64)
         case retiring
     }
@@ -38,20 +38,20 @@ struct SegmentReclaimer: Sendable {
     private var item = 0
     private var position = 0
     private var start = 0
-    /// Live records, from `copied` on not yet staged.
+    /// The current group's live records. Those from index `copied` on are not in a batch yet.
     private var live: [PlacedRecord] = []
     private var copied = 0
-    /// The active segment when the last question was asked.
+    /// The segment that was active when the current group's liveness was checked.
     private(set) var asked: UInt32 = 0
-    /// Of sealed segments whose footers are damaged; few.
+    /// The scanned contents of the few sealed segments whose footers are damaged.
     private var known: [SegmentContents]
 
-    /// Records examined with one question.
+    /// The maximum number of records in one liveness check.
     static var groupLimit: Int { 4_096 }
 
     init(contents: [SegmentContents]) { known = contents }
 
-    /// Takes the contents of a segment whose footer was found damaged.
+    /// Stores the scanned contents of a segment whose footer is damaged.
     mutating func learn(_ contents: SegmentContents) {
         known.removeAll { $0.segment == contents.segment }
         known.append(contents)
@@ -61,14 +61,14 @@ struct SegmentReclaimer: Sendable {
 
     // MARK: Steps
 
-    /// Begins with a segment. Returns false when its footer must be read first.
+    /// Starts reclaiming a segment. Returns false if its footer must be read first.
     mutating func begin(_ segment: UInt32) -> Bool {
         phase = .surveying(segment)
         guard let contents = known.first(where: { $0.segment == segment }) else { return false }
         return surveyed(contents)
     }
 
-    /// Takes the victim's contents; false when they cannot be used.
+    /// Sets the victim's contents. Returns false if they are unusable.
     mutating func surveyed(_ contents: SegmentContents) -> Bool {
         guard contents.retirement != nil else { return false }
         do throws(LogStoreFailure) {
@@ -82,7 +82,7 @@ struct SegmentReclaimer: Sendable {
         return true
     }
 
-    /// The next records of the victim, none at the end.
+    /// Returns the victim's next records, or an empty array at the end.
     mutating func nextGroup() -> [PlacedRecord] {
         var group: [PlacedRecord] = []
         while group.count < SegmentReclaimer.groupLimit && item < items.count {
@@ -110,7 +110,7 @@ struct SegmentReclaimer: Sendable {
         phase = .copying
     }
 
-    /// The next records to read, of at most `limit` bytes, one larger excepted; none when the group is done.
+    /// Returns the next records to read: up to `limit` bytes, or one larger record. Empty when the group is done.
     mutating func nextBatch(limit: Int) -> [PlacedRecord] {
         var batch: [PlacedRecord] = []
         var bytes = 0
@@ -137,7 +137,7 @@ struct SegmentReclaimer: Sendable {
     mutating func settle(until count: UInt64) { phase = .settling(count) }
     mutating func retire() { phase = .retiring }
 
-    /// Ends the work on the victim, for better or worse.
+    /// Returns to the idle phase, whether or not the victim was retired.
     mutating func end(isRetired: Bool) {
         if isRetired, let victim { known.removeAll { $0.segment == victim.segment } }
         victim = nil

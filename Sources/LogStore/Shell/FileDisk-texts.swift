@@ -2,7 +2,7 @@ package import Primitives
 
 // Small text files beside the log, which operators can read.
 extension FileDisk {
-    /// The first `limit` bytes of a text file; nil where there is none.
+    /// Returns the first `limit` bytes of a text file, or nil if the file does not exist.
     package func text(of name: String, limit: Int) throws(DiskFailure) -> String? {
         guard try list().contains(name) else { return nil }
         let file = try open(name)
@@ -10,9 +10,9 @@ extension FileDisk {
         return String(decoding: try readReadable(file, limit: limit).toArray(), as: UTF8.self)
     }
 
-    /// Puts a text file in the place of the one before, all or nothing: a file system may have the new name on its disk
-    /// before what the file holds.
-    /// - Parameter isDurable: it is there after a power failure, too; otherwise the one before may be.
+    /// Replaces a text file atomically. The new file is always synced before the rename, because a file system may
+    /// persist the name before the contents.
+    /// - Parameter isDurable: also sync the directory. Otherwise a power failure may bring back the old file.
     package func replace(_ name: String, with text: String, isDurable: Bool) throws(DiskFailure) {
         try replace(name, isDurable: isDurable) { _ in text }
     }

@@ -4,18 +4,17 @@ package import Primitives
 
 /// A directory of POSIX files, locked for this process as long as the value or a copy lives.
 package struct FileDisk: Disk {
-    /// An open file; `close(_:)` ends it.
+    /// An open file, which must be closed with `close(_:)`.
     package struct File: Sendable {
         let descriptor: Int32
         let name: String
     }
 
-    /// The file that carries the lock.
     package static let lockName = "lock"
 
     final class Directory: Sendable {
         let descriptor: Int32
-        /// -1 for a reader where no node ever ran.
+        /// The lock file's descriptor; -1 if a ``ReadOnlyDisk`` found no lock file.
         let lock: Int32
 
         init(descriptor: Int32, lock: Int32) {
@@ -30,11 +29,10 @@ package struct FileDisk: Disk {
     }
 
     let directory: Directory
-    /// Where the files are.
     package let path: String
 
-    /// Opens the directory at `path`, makes it when its parent exists, and locks it.
-    /// - Throws: `DiskFailure.system` with `EWOULDBLOCK` and the operation `lock` when another process works on it.
+    /// Opens and locks the directory at `path`, creating it if necessary. Its parent must exist.
+    /// - Throws: `DiskFailure.system` with `EWOULDBLOCK` and the operation `lock` if another process holds the lock.
     package init(path: String) throws(DiskFailure) {
         self.path = path
         if mkdir(path, 0o750) == 0 { try FileDisk.syncParent(of: path) }
@@ -83,7 +81,6 @@ package struct FileDisk: Disk {
         return File(descriptor: descriptor, name: name)
     }
 
-    /// Bytes of the file.
     package func length(of file: File) throws(DiskFailure) -> Int {
         var length: UInt64 = 0
         try FileDisk.check(warren_file_length(file.descriptor, &length), "length", file.name)
@@ -106,7 +103,7 @@ package struct FileDisk: Disk {
         _ = warren_will_need(file.descriptor, UInt64(offset), UInt64(count))
     }
 
-    /// Allocates the space, where the file system can.
+    /// Preallocates `count` bytes. Returns false if the file system does not support preallocation.
     package func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
         let result = warren_allocate(file.descriptor, UInt64(count))
         if result == EOPNOTSUPP { return false }
@@ -114,7 +111,7 @@ package struct FileDisk: Disk {
         return true
     }
 
-    /// Drops that range's pages from the page cache, as far as they are written.
+    /// Drops the range's clean pages from the page cache.
     package func evict(_ file: File, at offset: Int, count: Int) {
         _ = warren_wont_need(file.descriptor, UInt64(offset), UInt64(count))
     }
@@ -139,12 +136,12 @@ package struct FileDisk: Disk {
         try FileDisk.check(result, "write", file.name)
     }
 
-    /// fdatasync. An error is final: the pages may count as clean afterwards.
+    /// Calls `fdatasync`. Never retry a failure: the kernel may have marked the unwritten pages as clean.
     package func sync(_ file: File) throws(DiskFailure) {
         try FileDisk.check(warren_fdatasync(file.descriptor), "fdatasync", file.name)
     }
 
-    /// Gives the descriptor back; the file must not be used afterwards.
+    /// Closes the descriptor. The file must not be used afterwards.
     package func close(_ file: File) { Glibc.close(file.descriptor) }
 
     /// Replaces `newName` if it exists.
@@ -153,14 +150,13 @@ package struct FileDisk: Disk {
         try FileDisk.check(result == 0 ? 0 : errno, "rename", name)
     }
 
-    /// Exchanges two names in one step, or replaces `other` where the file system cannot.
+    /// Swaps two names atomically. If the file system does not support that, renames `name` over `other`.
     package func exchange(_ name: String, _ other: String) throws(DiskFailure) {
         let result = warren_exchange_at(directory.descriptor, name, other)
         if result == EOPNOTSUPP { return try rename(name, to: other) }
         try FileDisk.check(result, "exchange", name)
     }
 
-    /// Removes the name.
     package func remove(_ name: String) throws(DiskFailure) {
         let result = unlinkat(directory.descriptor, name, 0)
         try FileDisk.check(result == 0 ? 0 : errno, "remove", name)
@@ -171,14 +167,14 @@ package struct FileDisk: Disk {
         try FileDisk.check(warren_fsync(directory.descriptor), "fsync", path)
     }
 
-    /// Bytes that a process without privileges can still take.
+    /// Returns the free space available to an unprivileged process.
     func freeBytes() throws(DiskFailure) -> Int {
         var free: UInt64 = 0
         try FileDisk.check(warren_free_bytes(directory.descriptor, &free), "statvfs", path)
         return Int(clamping: free)
     }
 
-    /// Makes a subdirectory, if it is not there.
+    /// Creates a subdirectory unless it exists.
     func makeDirectory(_ name: String) throws(DiskFailure) {
         let result = mkdirat(directory.descriptor, name, 0o750) == 0 ? 0 : errno
         if result != EEXIST { try FileDisk.check(result, "create", name) }

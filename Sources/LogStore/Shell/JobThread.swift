@@ -1,6 +1,6 @@
 import Primitives
 
-/// A thread that is handed one job after the other, beside the log writer, which waits for none of them.
+/// A background thread that runs one job at a time, so that the log writer does not block on the work.
 final class JobThread<Job: Sendable>: @unchecked Sendable {
     private struct Pending: Sendable {
         var job: Job
@@ -25,7 +25,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Hands a job over; the one before has begun.
+    /// Schedules a job. The previous job must have started, or it is replaced.
     func hand(_ job: Job, notBefore: Instant = .zero) {
         monitor.withLock {
             pending = Pending(job: job, notBefore: notBefore)
@@ -33,7 +33,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Whether the pauses before and within jobs are left out.
+    /// Sets whether the pauses before and within jobs are skipped.
     func hurry(_ urgent: Bool) {
         monitor.withLock {
             guard urgent != isUrgent else { return }
@@ -42,11 +42,10 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Whether they are left out now.
     var isHurried: Bool { monitor.withLock { isUrgent } }
 
-    /// Waits in the middle of a job, on the thread itself.
-    /// - Returns: false when the job is to be given up, because the thread is to end.
+    /// Pauses the current job. Call it only on this thread.
+    /// - Returns: false if the thread is stopping and the job must be abandoned.
     func pause(until deadline: Instant) -> Bool {
         monitor.withLock {
             while !isStopping && !isUrgent && Instant.now < deadline { monitor.wait(until: deadline) }
@@ -54,7 +53,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Ends the thread behind the job under way, or in its next pause. Blocks.
+    /// Stops the thread after the current job or at its next pause, and blocks until the thread has exited.
     func stop() {
         monitor.withLock {
             isStopping = true

@@ -2,7 +2,7 @@ package import Primitives
 
 /// Reads entries on a thread of its own, so that no event loop waits for a device.
 package final class LogReader: @unchecked Sendable {
-    /// What a request became: one result for each location, in its order.
+    /// Receives one result for each requested location, in the same order.
     package typealias Completion = @Sendable ([Result<Entry, EntryReadFailure>]) -> Void
 
     private let disk: FileDisk
@@ -18,7 +18,7 @@ package final class LogReader: @unchecked Sendable {
         var completion: Completion
     }
 
-    /// Bytes behind the last entry of a request that the kernel is asked to read ahead.
+    /// The number of bytes after a request's last entry that the kernel is asked to read ahead.
     package static let readAhead = 256 << 10
 
     /// Starts the thread.
@@ -36,8 +36,8 @@ package final class LogReader: @unchecked Sendable {
         }
     }
 
-    /// Gives up the descriptors of segments that were retired, from any thread: they would keep the space of files that
-    /// are gone, and of a recycled one they show another segment.
+    /// Closes the descriptors of retired segments. An open descriptor would pin a deleted file's space, or read another
+    /// segment's data from a recycled file. Thread-safe.
     package func forget(_ segments: [UInt32]) {
         monitor.withLock {
             guard !isStopping else { return }
@@ -46,7 +46,7 @@ package final class LogReader: @unchecked Sendable {
         }
     }
 
-    /// Finishes the read under way, drops the rest, and ends the thread. Blocks; not from a completion.
+    /// Finishes the current read, drops queued requests and joins the thread. Do not call it from a completion.
     package func shutdown() {
         monitor.withLock {
             isStopping = true
@@ -75,7 +75,7 @@ package final class LogReader: @unchecked Sendable {
             let file = try reader.file(of: location.segment)
             disk.willNeed(file, at: Int(location.offset) + Int(location.length), count: LogReader.readAhead)
         } catch {
-            // The read itself has reported it.
+            // The read has already reported this error.
         }
     }
 

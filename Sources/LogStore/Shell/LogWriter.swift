@@ -1,18 +1,18 @@
 package import Primitives
 import Synchronization
 
-/// The writer over files.
+/// The log writer for real files.
 package typealias LogWriter = DiskLogWriter<FileDisk>
 
-/// The thread that writes the node log: takes everything that is queued, makes one write and one fdatasync of it, and
-/// reports once.
+/// The thread that writes the node log. It batches queued submissions into frames (group commit), with one write, one
+/// `fdatasync` and one completion callback for each frame.
 package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let monitor = Monitor()
     // Guarded by the monitor.
     private var queue: [Submission] = []
     private var queuedBytes = 0
     private var oldestQueued = Instant.zero
-    /// The writer sleeps and wants to be woken at so many queued bytes.
+    /// The value of `queuedBytes` at which the sleeping writer must be woken.
     private var wakeBytes = Int.max
     private var outcome: SegmentPreparer<D>.Outcome?
     private var reclaimInput = ReclaimInput()
@@ -20,16 +20,16 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private var isStopping = false
     private var hasEnded = false
 
-    // The writer thread's own.
+    // Accessed only by the writer thread.
     private var log: NodeLog<D>
     private var pacer = SyncPacer()
     private var lastWrite = Instant.zero
     private var nextPreparation = Instant.zero
-    /// The write that met a full disk: nothing was acknowledged, so it is made again, at the same place.
+    /// A write that failed on a full disk. None of it was acknowledged, so it is retried at the same offset.
     private var blocked: FrameWrite<D.File>?
-    /// When the log, which waits for space, is tried again; nil when it does not wait.
+    /// When to retry writing; nil unless the log is waiting for disk space.
     private var retryAt: Instant?
-    /// The last attempt to make a segment ready met a full disk.
+    /// Whether the last segment preparation failed on a full disk.
     private var lacksSegments = false
     private var space = LogSpace.sufficient
     private let onCompletion: @Sendable ([LogCompletion]) -> Void
@@ -37,12 +37,12 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let onSpaceChange: @Sendable (LogSpace) -> Void
 
     private let preparer = SegmentPreparer<D>()
-    /// Reads for reclamation, and removes what it has emptied.
+    /// Reads records and deletes files for reclamation.
     private let reclaimWorker = JobThread<ReclaimWork<D>>(name: "log reclaimer")
-    /// The writer thread's own; nil when nobody says what is live, and so nothing is reclaimed.
+    /// Accessed only by the writer thread. Nil if no `isLive` callback was given, which disables reclamation.
     private var reclaim: ReclaimPump<D>?
     private let scrubThread = JobThread<ScrubJob?>(name: "log scrubber")
-    /// The writer thread's own; nil when nothing is scrubbed.
+    /// Accessed only by the writer thread. Nil if scrubbing is disabled.
     private var scrub: ScrubPump<D>?
     private var thread: WorkerThread?
     /// When the write under way began, in monotonic nanoseconds; 0 when there is none.
@@ -52,31 +52,26 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let syncTimes = Mutex(BucketHistogram.times)
     private let scrubbed = Mutex(ScrubTotals())
 
-    /// After a segment could not be prepared, it is tried again after this.
+    /// The delay before a failed segment preparation is retried.
     private static var preparationRetry: Interval { .seconds(1) }
-    /// A write that met a full disk is made again after this.
+    /// The delay before a write that failed on a full disk is retried.
     private static var spaceRetry: Interval { .milliseconds(20) }
 
-    /// Starts the thread.
+    /// Starts the writer thread. All callbacks run on that thread, in the order of the events that they report.
     /// - Parameters:
-    ///   - onCompletion: called on the writer thread, once for each sync, with all submissions that it made durable.
-    ///   - onFailure: called on the writer thread, once: a write or sync failed, nothing more will be written, and what
-    ///     was submitted and not completed may or may not be on the disk. The node must end. A full disk is no failure:
-    ///     the writer waits.
-    ///   - isLive: called on the writer thread, behind the completions so far, one call at a time: which of these
-    ///     entries are needed at these places? The answer may be given later, from any thread, but not before the
-    ///     records that made the others dead were submitted; see `ReclaimJob.ask`. Without it nothing is reclaimed.
-    ///   - onRelocation: called on the writer thread: these copies are durable. An entry that is known at `from` is at
-    ///     `to` from now on; one that is not needed any more is to be released at `to`. Whoever is asked `isLive`
-    ///     afterwards has taken note.
-    ///   - onRetirement: called on the writer thread: the files of these segments are gone; for `LogReader.forget`.
-    ///   - onSpaceChange: called on the writer thread when the log begins or ceases to lack space. While it waits for
-    ///     some, `oldestUnfinishedSync` grows.
-    ///   - relocationRate: bytes a second that reclamation copies, unless space runs away.
-    ///   - scrub: how cold segments are read in the background.
-    ///   - onScrub: called on the writer thread, behind the completions so far, for each segment in which the scrub
-    ///     found
-    ///     something wrong.
+    ///   - onCompletion: receives all submissions that one sync made durable.
+    ///   - onFailure: called once if a write or sync fails. The writer stops, uncompleted submissions may or may not be
+    ///     on disk, and the node must exit. If a write finds the disk full, the writer waits instead.
+    ///   - isLive: asks which of the entries are live at these locations, one request at a time. The reply may come
+    ///     later, from any thread, but only after the records that made the other entries dead were submitted; see
+    ///     `ReclaimJob.ask`. Nil disables reclamation.
+    ///   - onRelocation: reports durable copies. Before answering the next `isLive`, the receiver must update each
+    ///     entry's location from `from` to `to`, or release `to` if the entry is no longer live.
+    ///   - onRetirement: reports retired segments, for `LogReader.forget`.
+    ///   - onSpaceChange: reports changes of ``LogSpace``. While a write waits for space, `oldestUnfinishedSync` grows.
+    ///   - relocationRate: the limit on copying, in bytes per second, unless `NodeLog.isReclamationUrgent`.
+    ///   - scrub: configures the background verification of sealed segments.
+    ///   - onScrub: called for each segment in which the scrub found a problem.
     package init(
         log: NodeLog<D>, onCompletion: @escaping @Sendable ([LogCompletion]) -> Void,
         onFailure: @escaping @Sendable (LogStoreFailure) -> Void,
@@ -104,7 +99,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
             }
         }
         thread = WorkerThread(name: "log writer") { [self] in
-            // The compiler makes code for files only where it is told that they are files.
+            // The cast lets the compiler specialize `run()` for `FileDisk`.
             if let writer = self as? LogWriter { writer.run() } else { run() }
         }
     }
@@ -112,7 +107,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     /// Queues records, from any thread; see `NodeLog.stage`. After a failure or `shutdown` they are dropped without a
     /// completion.
     ///
-    /// - Parameter computesChecksums: the caller's thread does this work, which relieves a writer that serves many.
+    /// - Parameter computesChecksums: compute entry checksums on the calling thread, to offload a shared writer.
     package func submit(_ records: [LogRecord], ticket: UInt64, computesChecksums: Bool = false) {
         var submission = Submission(ticket: ticket, records: records)
         if computesChecksums { submission.computeChecksums() }
@@ -125,11 +120,11 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
             wakeBytes = .max
             return true
         }
-        // Behind the lock, which the writer would only wait for.
+        // Signal after unlocking, so that the woken writer does not block on the lock.
         if isEnough { monitor.signal() }
     }
 
-    /// Takes note, from any thread, of entries that are not needed any more; see `NodeLog.release`.
+    /// Marks entries as dead; see `NodeLog.release`. Thread-safe.
     package func release(_ releases: [SegmentRelease]) {
         guard !releases.isEmpty else { return }
         monitor.withLock {
@@ -164,8 +159,8 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     /// What the scrub has done so far; for metrics.
     package var scrubTotals: ScrubTotals { scrubbed.withLock { $0 } }
 
-    /// Writes what is queued and the mark of an orderly stop, then ends the threads. What waits for space is tried once
-    /// more and then dropped. Blocks; not from a callback.
+    /// Writes the queued submissions and a clean-shutdown frame, then joins the threads. A write that is waiting for
+    /// disk space is retried once and then dropped. Do not call it from a callback.
     package func shutdown() {
         monitor.withLock {
             isStopping = true
@@ -242,7 +237,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         for submission in round.submissions { log.stage(submission) }
         log.release(round.reclaimInput.releases)
         if let isRaised = round.reclaimInput.hasDiskAlarm { log.hasDiskAlarm = isRaised }
-        // Behind the submissions: what made an entry dead was submitted before the answer that it is.
+        // Submissions must be staged first: they may hold the records that made the entries in this outcome dead.
         if let outcome = round.reclaimInput.outcome { reclaim?.finished(outcome, &log) }
         if let turn = round.scrubTurn { take(turn) }
         switch round.outcome {
@@ -326,12 +321,12 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         onSpaceChange(found)
     }
 
-    /// Whether there is something to do now. While the log waits for space, submissions wait with it.
+    /// Whether the writer has work now. Queued submissions do not count while the log is waiting for disk space.
     private var isRoundDue: Bool {
         (!queue.isEmpty && retryAt == nil) || outcome != nil || reclaimInput.isDue || scrubTurn != nil || isStopping
     }
 
-    /// When there is something to do although nothing arrives.
+    /// The time of the next retry, attestation or segment preparation.
     private var nextDeadline: Instant? {
         var deadline = min(retryAt ?? .distantFuture, reclaim?.retryAt ?? .distantFuture)
         if log.needsAttestation { deadline = min(deadline, lastWrite + LogConfiguration.attestationDelay) }
@@ -339,7 +334,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         return deadline < .distantFuture ? deadline : nil
     }
 
-    /// Sleeps until there is something to do, and takes all of it.
+    /// Sleeps until there is work, then takes all pending input.
     private func nextRound() -> Round {
         monitor.lock()
         defer { monitor.unlock() }

@@ -45,7 +45,7 @@ final class Monitor: @unchecked Sendable {
     /// Waits for a signal; the caller holds the lock and checks its condition again.
     func wait() { pthread_cond_wait(condition, mutex) }
 
-    /// The same, until `deadline` at the latest.
+    /// Like `wait()`, but returns at `deadline` at the latest.
     func wait(until deadline: Instant) {
         var time = timespec(
             tv_sec: Int(deadline.nanoseconds / 1_000_000_000), tv_nsec: Int(deadline.nanoseconds % 1_000_000_000))
@@ -56,7 +56,7 @@ final class Monitor: @unchecked Sendable {
     func signal() { pthread_cond_signal(condition) }
 }
 
-/// A thread of its own that runs `body` once.
+/// A POSIX thread that runs `body` once.
 final class WorkerThread: @unchecked Sendable {
     private var thread = pthread_t()
 
@@ -78,7 +78,7 @@ final class WorkerThread: @unchecked Sendable {
                 guard let argument else { return nil }
                 let start = Unmanaged<Start>.fromOpaque(argument).takeRetainedValue()
                 warren_set_thread_name(start.name)
-                // Waits of a few hundred microseconds must not end 50 µs late.
+                // The default timer slack of 50 µs is too coarse for waits of a few hundred microseconds.
                 warren_set_timer_slack(1_000)
                 start.body()
                 return nil
@@ -86,7 +86,7 @@ final class WorkerThread: @unchecked Sendable {
         precondition(result == 0, "no thread")
     }
 
-    /// Waits until the thread has ended; once, and from another thread.
+    /// Waits for the thread to exit. Call it once, from another thread.
     func join() { pthread_join(thread, nil) }
 }
 

@@ -1,9 +1,9 @@
 import Primitives
 
-// What is set aside stays on the disk while the node gets the same again from the others.
+// Data that is set aside stays on disk while the node copies the current data from its peers.
 extension NextStart {
-    /// Checks that there is room for a second copy of the log and the streams. A disk that filled up on the way would
-    /// block the publishers of all nodes.
+    /// Checks that there is space for a second copy of the log and the streams. If the disk filled up during the copy,
+    /// publishers would be blocked on all nodes.
     /// - Throws: `LogStoreFailure.noRoomToSetAside`.
     static func lookForRoom(for files: [String], on disk: FileDisk) throws(LogStoreFailure) {
         let retired = (try? StoreIdentity.read(from: disk))?.retired ?? []
@@ -15,7 +15,7 @@ extension NextStart {
                 needed += try disk.length(of: file)
             }
             for name in files {
-                // Files that are being prepared or were emptied hold nothing.
+                // Segments that are retired or still being prepared hold no live data.
                 guard let number = SegmentName.number(in: name), !retired.contains(where: { $0.contains(number) })
                 else { continue }
                 needed += try bytesHeld(by: name, on: disk)
@@ -25,11 +25,11 @@ extension NextStart {
         guard free >= needed else { throw .noRoomToSetAside(needed: needed, free: free) }
     }
 
-    /// The length of a segment; zero when it was only made ready for later.
+    /// Returns the length of a segment file, or zero if the segment is prepared but unused.
     private static func bytesHeld(by name: String, on disk: FileDisk) throws(DiskFailure) -> Int {
         let file = try disk.open(name)
         defer { disk.close(file) }
-        // Frames follow each other from the beginning, and their place is cleared first.
+        // Preparation clears the area after the header, where the first frame goes, so zeros mean no frames.
         var start = [UInt8](repeating: 0, count: SegmentHeader.clearedSize)
         let count = (try? start.withUnsafeMutableBytes { try disk.read(file, at: 0, into: $0) }) ?? 0
         let isSpare = count == start.count && start[SegmentHeader.size...].allSatisfy { $0 == 0 }

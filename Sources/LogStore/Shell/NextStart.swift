@@ -1,24 +1,23 @@
 package import Primitives
 
-/// What a process leaves to the next start on its data directory, in the file `next-start` there: a word and its value
-/// a line, so that an operator can read it.
+/// Instructions for the next start, stored in the data directory's file `next-start`. Each line has a keyword and a
+/// value, so that an operator can read it.
 package struct NextStart: Hashable, Sendable {
-    /// The start gets this number at least: others know a later one of the node than its clock and directory do.
+    /// The minimum incarnation, for when peers have seen a higher one than the clock and the directory would give.
     package var leastIncarnation: Incarnation?
-    /// What the directory holds goes into a subdirectory of this name, and the node starts on an empty one.
+    /// The subdirectory into which the existing data is moved, so that the node starts empty.
     package var setAside: String?
     /// An operator has accepted that the directory is an older copy of itself.
     package var acceptsOlderCopy = false
 
     private static let fileName = "next-start"
     private static let sizeLimit = 4_096
-    /// Subdirectories with what nodes have set aside begin so; a number follows.
+    /// The name of a set-aside subdirectory is this prefix followed by a number.
     package static let asidePrefix = "set-aside-"
 
-    /// Nothing special.
     package init() {}
 
-    /// What was left on a disk; nothing special where there is no such file.
+    /// Reads the instructions. A missing file means that there are none.
     package init(on disk: FileDisk) throws(DiskFailure) {
         self.init(text: try disk.text(of: NextStart.fileName, limit: NextStart.sizeLimit) ?? "")
     }
@@ -38,7 +37,7 @@ package struct NextStart: Hashable, Sendable {
         }
     }
 
-    /// Leaves it on a disk, durably, all or nothing. Nothing special takes the file away.
+    /// Writes the instructions atomically and durably, or removes the file if there are none.
     package func write(to disk: FileDisk) throws(DiskFailure) {
         guard self != NextStart() else {
             guard try disk.list().contains(NextStart.fileName) else { return }
@@ -52,7 +51,7 @@ package struct NextStart: Hashable, Sendable {
         try disk.replace(NextStart.fileName, with: lines.joined(), isDurable: true)
     }
 
-    /// Has the next start set aside what the disk holds, under the next free name.
+    /// Instructs the next start to move the data into a new set-aside subdirectory.
     /// - Returns: the name of the subdirectory.
     package mutating func orderSettingAside(on disk: FileDisk) throws(DiskFailure) -> String {
         let numbers = try disk.list().compactMap { name in
@@ -64,7 +63,7 @@ package struct NextStart: Hashable, Sendable {
         return name
     }
 
-    /// The subdirectory that a part of a data directory was moved to already; nil where nothing was. Changes nothing.
+    /// Returns the subdirectory of an interrupted set-aside, or nil if none has begun.
     package static func begunSettingAside(on disk: ReadOnlyDisk) throws(DiskFailure) -> String? {
         let names = try disk.list()
         guard names.contains(fileName) else { return nil }
@@ -74,21 +73,21 @@ package struct NextStart: Hashable, Sendable {
         return NextStart(text: text).setAside.flatMap { names.contains($0) ? $0 : nil }
     }
 
-    /// Sets aside what the disk holds, if that was ordered. Interrupted, it goes on at the next start.
+    /// Moves the data into the `setAside` subdirectory, if one is set. An interrupted move resumes at the next start.
     package mutating func setAside(on disk: FileDisk) throws(LogStoreFailure) {
         guard let name = setAside else { return }
         let names = try disking { () throws(DiskFailure) in try disk.list() }
         if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {
-            // The others know the node by this number, and the empty directory has to go on from it.
+            // Peers have seen this incarnation, so the empty directory must start with a higher one.
             let next = Incarnation(found.incarnation.rawValue + 1)
             leastIncarnation = max(leastIncarnation ?? next, next)
         }
-        // Once it has begun, it ends.
+        // An interrupted move is always completed, regardless of free space.
         if !names.contains(name) { try NextStart.lookForRoom(for: names, on: disk) }
         try disking { () throws(DiskFailure) in
             try write(to: disk)
             try disk.makeDirectory(name)
-            // What else lies there is none of the log's: a file system's `lost+found`, certificates.
+            // Leave unrelated files, such as `lost+found` or certificates, in place.
             for file in names
             where SegmentName.isSegment(file) || SegmentName.isStreamFile(file) || StoreIdentity.isFile(file) {
                 try disk.rename(file, to: "\(name)/\(file)")

@@ -1,14 +1,14 @@
 import Primitives
 
-/// Reads another disk slowly and past the page cache: what is seen is what the device has, and what others keep in
-/// memory is not pushed out by it.
+/// Reads another disk at a limited rate. It evicts the pages before and after each read, so that the data comes from
+/// the device and does not displace other data in the page cache.
 struct PacedDisk<D: ReadableDisk>: ReadableDisk {
     typealias File = D.File
 
     let disk: D
-    /// Bytes a second.
+    /// In bytes per second.
     let rate: Int
-    /// Waits until then; false when the reading is to be given up.
+    /// Waits until the given time. Returns false if the read must be cancelled.
     let pause: @Sendable (Instant) -> Bool
 
     func list() throws(DiskFailure) -> [String] { try disk.list() }

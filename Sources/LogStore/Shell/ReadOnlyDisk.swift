@@ -2,17 +2,17 @@ import CPlatform
 import Glibc
 package import Primitives
 
-/// A directory of POSIX files that is only read: nothing is made, not even the lock file. As long as the value or a
-/// copy lives, no node can start on the directory.
+/// A read-only directory of POSIX files. It creates nothing, not even the lock file. If the lock file exists, no node
+/// can start on the directory while this value or a copy of it lives.
 package struct ReadOnlyDisk: ReadableDisk {
-    /// An open file; `close(_:)` ends it.
+    /// An open file, which must be closed with `close(_:)`.
     package typealias File = FileDisk.File
 
     private let disk: FileDisk
 
     /// Opens the directory at `path`, which must exist, and shares its lock with other readers.
-    /// - Throws: `DiskFailure.system` with `EWOULDBLOCK` and the operation `lock` when a node works on it;
-    ///   `DiskFailure.notFound` when it is not there.
+    /// - Throws: `DiskFailure.system` with `EWOULDBLOCK` and the operation `lock` if a node is using the directory;
+    ///   `DiskFailure.notFound` if it does not exist.
     package init(path: String) throws(DiskFailure) {
         var descriptor: Int32 = -1
         try FileDisk.check(warren_open_directory(path, &descriptor), "open", path)
@@ -35,7 +35,6 @@ package struct ReadOnlyDisk: ReadableDisk {
         return File(descriptor: descriptor, name: name)
     }
 
-    /// Bytes of the file.
     package func length(of file: File) throws(DiskFailure) -> Int { try disk.length(of: file) }
 
     /// Reads up to the buffer's size; fewer bytes only at the end of the file.
@@ -45,6 +44,6 @@ package struct ReadOnlyDisk: ReadableDisk {
         try disk.read(file, at: offset, into: buffer)
     }
 
-    /// Gives the descriptor back; the file must not be used afterwards.
+    /// Closes the descriptor. The file must not be used afterwards.
     package func close(_ file: File) { disk.close(file) }
 }

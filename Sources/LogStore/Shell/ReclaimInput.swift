@@ -1,6 +1,6 @@
-/// What other threads have told reclamation since the log writer's last round.
+/// The input for reclamation that other threads have queued since the log writer's last round.
 struct ReclaimInput {
-    /// Released bytes for which an idle writer is woken.
+    /// The number of released bytes at which an idle writer is woken.
     private static let enoughReleased = 1 << 20
 
     private(set) var releases: [SegmentRelease] = []

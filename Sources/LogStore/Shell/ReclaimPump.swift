@@ -1,25 +1,25 @@
 import Primitives
 
-/// What reclamation asks of the owners of the entries, and tells them.
+/// The callbacks from reclamation to the owners of the entries; see `DiskLogWriter.init`.
 struct ReclaimHooks: Sendable {
     var isLive: @Sendable ([EntryLocation], @escaping @Sendable ([Bool]) -> Void) -> Void
     var onRelocation: @Sendable ([Relocation]) -> Void
     var onRetirement: @Sendable ([UInt32]) -> Void
 }
 
-/// Drives reclamation from the log writer's thread: hands out one job at a time and holds to the rate.
+/// Drives reclamation from the log writer's thread. It dispatches one job at a time and enforces the rate limit.
 struct ReclaimPump<D: Disk> {
     private let hooks: ReclaimHooks
     private let worker: JobThread<ReclaimWork<D>>
     private let deliver: @Sendable (ReclaimOutcome) -> Void
-    /// Bytes a second.
+    /// In bytes per second.
     private let rate: Int
     private var isBusy = false
     private var nextCopy = Instant.zero
     /// When work begins again after a failure.
     private(set) var retryAt: Instant?
 
-    /// After a failure, work begins again after this.
+    /// The delay before reclamation resumes after a failure.
     private static var retry: Interval { .seconds(1) }
 
     init(
@@ -32,7 +32,7 @@ struct ReclaimPump<D: Disk> {
         self.rate = max(rate, 1)
     }
 
-    /// Takes what became of the job.
+    /// Passes a job's outcome to the log and reports retired segments.
     mutating func finished(_ outcome: ReclaimOutcome, _ log: inout NodeLog<D>) {
         isBusy = false
         if outcome.failure != nil { retryAt = .now + ReclaimPump.retry }
@@ -47,7 +47,7 @@ struct ReclaimPump<D: Disk> {
         if !relocations.isEmpty { hooks.onRelocation(relocations) }
     }
 
-    /// Hands out the next job, if there is one.
+    /// Dispatches the next job, if there is one.
     mutating func go(_ log: inout NodeLog<D>) {
         guard !isBusy else { return }
         let now = Instant.now

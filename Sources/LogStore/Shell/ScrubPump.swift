@@ -1,6 +1,6 @@
 import Primitives
 
-/// A turn of the scrub's thread.
+/// The result of one job of the scrub thread.
 enum ScrubTurn: Sendable {
     /// The pause between two passes is over.
     case waited
@@ -10,7 +10,7 @@ enum ScrubTurn: Sendable {
 /// Drives the scrub from the log writer's thread: one segment at a time, read by a thread of its own.
 struct ScrubPump<D: Disk> {
     private let configuration: ScrubConfiguration
-    /// Handed nil, it only waits.
+    /// A nil job is the pause before a pass.
     private let thread: JobThread<ScrubJob?>
     private let report: @Sendable (ScrubReport) -> Void
     private var passBegan = Instant.zero
@@ -28,13 +28,13 @@ struct ScrubPump<D: Disk> {
         thread.start { job in
             guard let job else { return deliver(.waited) }
             let outcome = job.run(on: disk)
-            // What was given up in the middle is not damaged.
+            // Discard the outcome during shutdown, because cancelled reads would look like damage.
             if thread.pause(until: .zero) { deliver(.read(outcome)) }
         }
         thread.hand(nil, notBefore: .now + min(configuration.interval, ScrubConfiguration.firstDelay))
     }
 
-    /// Takes the thread's turn and hands out the next one.
+    /// Handles a job's result, then schedules the next segment or the pause before the next pass.
     mutating func took(_ turn: ScrubTurn, _ log: inout NodeLog<D>) {
         switch turn {
         case .waited: passBegan = .now

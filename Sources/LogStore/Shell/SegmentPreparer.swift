@@ -1,17 +1,17 @@
 import Primitives
 
-/// Makes segments ready in the background, in small steps so that the log's own syncs keep the device.
+/// Prepares segments in the background, in small steps so that the log's own syncs are not delayed.
 final class SegmentPreparer<D: Disk>: Sendable {
     enum Outcome: Sendable {
         case ready(PreparedSegment<D.File>)
         case failed(DiskFailure, SpareSegment?)
     }
 
-    /// Bytes of a step, whose sync takes little longer than one of the log, and how far apart steps begin: 16 MiB/s. A
-    /// log that is written faster gets segments that are filled in part.
+    /// The size and interval of steps, which give 16 MiB/s. Syncing a step takes little longer than syncing a frame. If
+    /// the log is written faster than that, its segments are only partly zero-filled.
     private static var step: Int { 128 << 10 }
     private static var interval: Interval { .milliseconds(8) }
-    /// The disk belongs to what a node does to get going for so long, unless the log runs short.
+    /// Preparation waits this long so that it does not compete with startup I/O, unless the log is short of segments.
     private static var startDelay: Interval { .seconds(2) }
 
     private let thread = JobThread<SegmentPreparation<D>>(name: "log segments")
@@ -29,10 +29,10 @@ final class SegmentPreparer<D: Disk>: Sendable {
 
     func prepare(_ preparation: SegmentPreparation<D>) { thread.hand(preparation, notBefore: firstStep) }
 
-    /// The log has no segment left: the next one is ready as soon as it can be.
+    /// Sets whether to finish the next segment as fast as possible, because the log has none ready.
     func hurry(_ urgent: Bool) { thread.hurry(urgent) }
 
-    /// Ends the thread, in the middle of a segment if need be: the next start removes it.
+    /// Stops the thread. The next start removes a partly prepared segment.
     func stop() { thread.stop() }
 
     private static func run(_ job: SegmentPreparation<D>, on thread: JobThread<SegmentPreparation<D>>) -> Outcome? {

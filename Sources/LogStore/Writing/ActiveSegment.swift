@@ -1,12 +1,12 @@
 import Primitives
 
-/// The segment that takes frames.
+/// The segment to which frames are appended.
 struct ActiveSegment<File: Sendable>: Sendable {
     let header: SegmentHeader
     let file: File
     /// Where the next frame goes: a multiple of the alignment.
     private(set) var position: Int
-    /// Bytes of the file; up to here it is filled with zeros.
+    /// The file size in bytes. A frame that ends before this offset does not grow the file.
     private(set) var fileLength: Int
     /// All frames in it, for the footer.
     private(set) var index = FrameIndex()
@@ -25,30 +25,29 @@ struct ActiveSegment<File: Sendable>: Sendable {
             frames: [])
     }
 
-    /// Whether a frame fits, and the footer behind it. An empty segment takes anything: a frame may be larger than a
-    /// segment.
+    /// Whether a frame and the footer fit. An empty segment accepts any frame, even one larger than the segment.
     func hasRoom(for frameLength: Int, directoryLength: Int) -> Bool {
         index.isEmpty || lengthNeeded(for: frameLength, directoryLength: directoryLength) <= fileLength
     }
 
-    /// Bytes of the file with another frame and the footer behind it.
+    /// Returns the file size needed for one more frame and the footer.
     func lengthNeeded(for frameLength: Int, directoryLength: Int) -> Int {
         let footer = index.encoded.count + FrameSummary.size + directoryLength
         return position + frameLength + SegmentFooter.pieceLength(footerLength: footer)
     }
 
-    /// Where footer and trailer begin, so that they end the file.
+    /// The offset at which to write the footer and trailer, so that they end at the end of the file.
     var footerStart: Int {
         max(position, fileLength - SegmentFooter.pieceLength(footerLength: index.encoded.count))
     }
 
-    /// Leaves the rest of the page empty: the next frame begins with another.
+    /// Skips the rest of the page, so that the next frame starts on a page boundary.
     mutating func leavePage() { position = align(position, to: SegmentHeader.pageSize) }
 
     /// Bytes that `leavePage()` would leave empty.
     var pageRest: Int { align(position, to: SegmentHeader.pageSize) - position }
 
-    /// The file has been filled with zeros up to there.
+    /// Records that the file was extended with zeros to `length`.
     mutating func extended(to length: Int) { fileLength = max(fileLength, length) }
 
     mutating func append(_ frame: FrameSummary, end: Int) {
@@ -64,13 +63,13 @@ struct FrameChain: Sendable {
     var number: UInt64
     /// The last frame header's checksum.
     var checksum: UInt32
-    /// The last frame's directory, for the next to repeat.
+    /// The last frame's directory, of which the next frame stores a copy.
     var directory: Bytes
 
     static let empty = FrameChain(number: 0, checksum: 0, directory: Bytes())
 }
 
-/// What recovery hands to the log.
+/// The log's initial state, produced by recovery.
 struct LogStart<D: Disk>: Sendable {
     var identity: StoreIdentity
     var active: ActiveSegment<D.File>
@@ -79,10 +78,10 @@ struct LogStart<D: Disk>: Sendable {
     var salts: SeededRandom
     var nextSequence: UInt64
     var chain: FrameChain
-    /// Of all segments that hold frames, and the active one.
+    /// Covers the active segment and all others that hold frames.
     var accounts: SegmentAccounts
     var ledger = ControlLedger()
-    /// Of sealed segments whose footers are damaged.
+    /// The scanned contents of sealed segments whose footers are damaged.
     var contents: [SegmentContents]
 
     /// Counts what was recovered as live. Everything else is dead.

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What waits to be written: one call of `NodeLog.stage`.
+/// The records of one call to `NodeLog.stage`, waiting to be written.
 struct Submission: Sendable {
     var ticket: UInt64
     var records: [LogRecord]
@@ -20,25 +20,25 @@ struct Submission: Sendable {
     }
 }
 
-/// A frame's contents before it has a place.
+/// A frame's contents before its segment and offset are assigned.
 struct FrameDraft: Sendable {
     var flags: FrameHeader.Flags
     var directory: Bytes
     var payloads: [Bytes]
     var recordsLength: Int
-    /// The offsets of the locations count from the first record.
+    /// The locations' offsets are relative to the frame's first record until `settle` is called.
     var completions: [LogCompletion]
-    /// The records that are no entries; their segment is not known yet.
+    /// The records other than entries. Their segment is not set yet.
     var controls: [ControlRecord] = []
-    /// Copies, the offsets counting from the first record, and what they are copies of.
+    /// The originals of the relocated records, each with its copy's offset relative to the frame's first record.
     var copies: [(record: PlacedRecord, offset: Int)] = []
-    /// The active segment when it was asked which of them are live.
+    /// The segment that was active when the liveness of `copies` was checked.
     var copiesAsked: UInt32 = 0
 
-    /// It brings nothing, and says that the frame before was synced.
+    /// Whether the frame is empty and only attests that the previous frame was synced.
     var onlyAttests: Bool { completions.isEmpty && copies.isEmpty }
 
-    /// Builds the directory of `submissions`; sequence numbers go on from `sequence`. Copies come last and keep theirs.
+    /// Numbers the submitted records from `sequence` on. Relocated records come last and keep their sequence numbers.
     init(
         _ submissions: [Submission], copies batch: RelocationBatch?, flags: FrameHeader.Flags, sequence: inout UInt64
     ) {

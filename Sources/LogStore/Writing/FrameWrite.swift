@@ -5,18 +5,15 @@ package import Primitives
 package struct FrameWrite<File: Sendable>: Sendable {
     /// The open file of the segment.
     package let file: File
-    /// The segment's number.
     package let segment: UInt32
-    /// Where `parts` go in the file.
+    /// The file offset of the first part.
     package let offset: Int
-    /// What to write, one after the other.
+    /// The buffers to write contiguously.
     package let parts: [Bytes]
-    /// Bytes of all parts.
+    /// The length of the frame or footer, excluding the zeros that pad the write to a page boundary.
     package let byteCount: Int
-    /// What is written.
     package let content: Content
 
-    /// What a write holds.
     package enum Content: Sendable {
         case frame
         /// A frame of relocated records only.

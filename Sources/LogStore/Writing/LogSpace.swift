@@ -1,9 +1,9 @@
 /// Whether the disk has room for the log.
 package enum LogSpace: Hashable, Sendable {
-    /// All segments that are wanted could be made ready.
+    /// Neither segment preparation nor writing lacks space.
     case sufficient
-    /// No room for another segment was found; the log goes on in those that are ready.
+    /// There is no space for another segment. The log continues in the segments that are already prepared.
     case short
-    /// A write waits for room: nothing becomes durable until there is some.
+    /// A write is waiting for space. Nothing becomes durable until it succeeds.
     case exhausted
 }

@@ -7,41 +7,42 @@ package struct PreparedSegment<File: Sendable>: Sendable {
     let length: Int
 }
 
-/// The file of a segment that reclamation has emptied and that is kept to become another segment.
+/// The file of a retired segment, kept for recycling.
 package struct SpareSegment: Hashable, Sendable {
     var segment: UInt32
     var generation: UInt32
 }
 
-/// Makes a segment, a bounded step at a time: writes real zeros (a file that is merely allocated or grows makes every
-/// fdatasync wait for the filesystem's journal), syncs, and gives the file its name only when it is durable. A spare
-/// file is not filled again: the new header's salt tells its old frames from new ones. Nor is the rest of a file that
-/// the log needs now: it is allocated, and to write it twice would cost more than the journal does.
+/// Prepares a segment in bounded steps: fills a temporary file with zeros, syncs it and renames it. Without the zeros,
+/// every `fdatasync` would wait for the file system's journal, even if the space were preallocated.
+///
+/// A recycled file is not filled again, because the new header's salt invalidates its old frames. If the log needs a
+/// segment urgently, the rest of the file stays preallocated: writing it twice would cost more than the journal does.
 package struct SegmentPreparation<D: Disk>: Sendable {
     private let disk: D
     private let header: SegmentHeader
     private let size: Int
     private let spare: SpareSegment?
     private var place: Place
-    /// A sync failed: nothing is known of what the file holds.
+    /// A sync failed, so the file's contents are unknown.
     private var isDoubtful = false
     private var file: D.File?
     private var written = 0
-    /// The file has its length, and all behind `written` reads as zeros.
+    /// The file is preallocated to its full length, so everything after `written` reads as zeros.
     private var isAllocated = false
     private let zeros: Bytes
 
-    /// The name that the file has.
+    /// The file's current name.
     private enum Place: Sendable {
-        /// The spare's own.
+        /// The name of the retired segment.
         case spare
         case temporary
         case final
     }
 
-    /// Bytes that a step fills unless told otherwise.
+    /// The number of bytes that a step fills by default.
     package static var largestStep: Int { 1 << 20 }
-    /// Bytes of the zeros that are written again and again.
+    /// The size of the reusable buffer of zeros.
     private static var zerosSize: Int { 128 << 10 }
 
     init(disk: D, header: SegmentHeader, size: Int, spare: SpareSegment? = nil) {
@@ -56,7 +57,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         zeros = writer.take()
     }
 
-    /// Bytes of the file of a segment that is to have `size` bytes.
+    /// Returns the file size for a configured segment size.
     static func fileSize(_ size: Int) -> Int { align(max(size, 2 * SegmentHeader.size), to: SegmentHeader.pageSize) }
 
     private var name: String { SegmentName.name(of: header.segment) }
@@ -64,8 +65,8 @@ package struct SegmentPreparation<D: Disk>: Sendable {
 
     /// Does one step; returns the segment after the last one.
     /// - Parameters:
-    ///   - bytes: most bytes that it fills.
-    ///   - isUrgent: the log has no other segment: this is the last step, if the file system can allocate.
+    ///   - bytes: the maximum number of bytes to fill.
+    ///   - isUrgent: the log has no ready segment. This step is then the last, if the file could be preallocated.
     package mutating func step(
         _ bytes: Int = largestStep, isUrgent: Bool = false
     ) throws(DiskFailure) -> PreparedSegment<D.File>? {
@@ -85,7 +86,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
             try disk.write(file, at: written, zeros(count))
             written += count
         }
-        // Step by step, so that the device's queue stays short for the log's own syncs.
+        // Sync every step, so that the device's queue stays short for the log's own syncs.
         try sync(file)
         guard written == size || (isUrgent && isAllocated) else { return nil }
         return try finish(file)
@@ -97,7 +98,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return parts
     }
 
-    /// The old name goes first: a crash leaves a temporary file or one that is listed as retired, and both are removed.
+    /// Renames the file before modifying it. A crash leaves a temporary or a retired file, and recovery removes either.
     private mutating func recycle(_ spare: SpareSegment) throws(DiskFailure) -> PreparedSegment<D.File> {
         let oldName = SegmentName.name(of: spare.segment)
         let file = try disk.open(oldName)
@@ -117,8 +118,8 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     }
 
     private mutating func finish(_ file: D.File) throws(DiskFailure) -> PreparedSegment<D.File> {
-        // Frames are shorter than the stretches in which the kernel keeps what was written here: it would take a whole
-        // stretch for changed with each of them.
+        // The kernel caches the zeros in units larger than a frame. Unless they are evicted, each frame would dirty a
+        // whole unit.
         disk.evict(file, at: 0, count: size)
         try disk.rename(temporaryName, to: name)
         place = .final
@@ -126,8 +127,8 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return PreparedSegment(header: header, file: file, length: size)
     }
 
-    /// Gives up after a failed step, as far as the disk lets it: closes the file and removes it, unless it is a spare
-    /// that only lacked space.
+    /// Cleans up after a failed step, ignoring further errors. Closes and removes the file, but keeps a spare if the
+    /// only problem was a lack of space.
     /// - Returns: that spare, for `NodeLog.preparationFailed`.
     package mutating func abandon(after failure: DiskFailure) -> SpareSegment? {
         if let file { disk.close(file) }
@@ -158,7 +159,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return nil
     }
 
-    /// Does all steps that are left.
+    /// Runs all remaining steps.
     package mutating func run() throws(DiskFailure) -> PreparedSegment<D.File> {
         while true {
             if let segment = try step() { return segment }

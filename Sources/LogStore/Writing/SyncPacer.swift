@@ -2,20 +2,19 @@ package import Primitives
 
 /// Decides how long the log writer waits for more to write before it syncs.
 ///
-/// An idle log syncs at once. When syncs come so fast that they and the wake-ups behind them, not the bytes, are the
-/// cost, a short wait makes fewer and larger ones: for 128 KiB, or a quarter of what a commit took recently, at most
-/// 300 µs. Where submissions come one by one, each behind the completion of the one before, nothing would come of it.
+/// An idle log syncs immediately. At high rates, syncs and wake-ups cost more than the bytes, so the writer waits for a
+/// larger batch: until 128 KiB are queued, or for a quarter of the recent commit latency, at most 300 µs. It does not
+/// wait if each submission arrives only after the previous one completed, because the batch would not grow.
 package struct SyncPacer: Sendable {
     /// Mean interval between syncs under which the log counts as busy: about 1,500 a second.
     package static let busyInterval = Interval.microseconds(667)
-    /// Bytes for which no longer is waited.
+    /// The number of queued bytes that ends the wait.
     package static let enoughBytes = 128 << 10
-    /// No wait is longer.
     package static let longestWait = Interval.microseconds(300)
-    /// Mean submissions of a round, in 256ths, from which on more are to be expected while the log waits.
+    /// The mean number of submissions per round, in units of 1/256, from which waiting is likely to collect more.
     static let enoughSubmissions = 320
 
-    // Means over about 16 syncs. A gap counts as 11 ms at most, which is enough to make the log idle at once.
+    // Moving averages over about 16 syncs. A gap is capped at 11 ms; one such gap makes the log count as idle.
     private static let weight: UInt64 = 16
     private static let longestGap = Interval.milliseconds(11)
     private var meanInterval = longestGap.nanoseconds
@@ -23,10 +22,9 @@ package struct SyncPacer: Sendable {
     private var meanSubmissions = 256
     private var lastSync: Instant?
 
-    /// An idle log.
     package init() {}
 
-    /// Takes note of a sync that ended at `now`; `latency` runs from the oldest submission in it.
+    /// Records a sync that ended at `now`. `latency` is measured from its oldest submission.
     package mutating func synced(at now: Instant, latency: Interval) {
         if let lastSync {
             let gap = min(now - lastSync, SyncPacer.longestGap).nanoseconds
@@ -36,12 +34,12 @@ package struct SyncPacer: Sendable {
         lastSync = now
     }
 
-    /// Takes note of how many submissions were written together.
+    /// Records how many submissions were written together.
     package mutating func took(submissions count: Int) {
         meanSubmissions += (min(count, 64) * 256 - meanSubmissions) / Int(SyncPacer.weight)
     }
 
-    /// How long to wait, from `now` on, when `bytes` wait to be written.
+    /// Returns how long to wait for more submissions when `bytes` are queued.
     package func wait(at now: Instant, bytes: Int) -> Interval {
         guard bytes < SyncPacer.enoughBytes, let lastSync, now - lastSync < SyncPacer.longestGap,
             meanInterval < SyncPacer.busyInterval.nanoseconds, meanSubmissions >= SyncPacer.enoughSubmissions
