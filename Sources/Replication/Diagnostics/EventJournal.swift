@@ -1,69 +1,64 @@
 package import PeerLink
 package import Primitives
 
-/// Something that decides who leads, as this node learned of it.
+/// A change of peer liveness, leadership, membership or alarms, as observed by this node.
 package enum JournalEvent: Hashable, Sendable {
-    /// The node is heard: for the first time, again, or as a new process.
+    /// A peer became reachable: for the first time, after an outage or after a restart.
     case nodeUp(NodeID, Incarnation)
-    /// The node is given up: the groups that it led are to elect.
+    /// A peer is suspected to have failed, so the groups that it led need an election.
     case nodeSuspected(NodeID, SuspicionReason)
-    /// This node stood still for so long.
+    /// This node was stalled for the given time.
     case stoodStill(Interval)
-    /// This node asks for votes in this term.
+    /// This node started an election in this term.
     case campaigned(GroupID, Term)
-    /// This node leads the group; with the leadership before, if it knew one.
+    /// This node became the group's leader. `after` is the previous leader, if known.
     case elected(GroupID, Term, after: LostLeader?)
-    /// The first entry of this leadership is committed: what clients send is confirmed from here on.
+    /// This node committed its first entry as leader in this term, so publishes can be confirmed again.
     case committed(GroupID, Term)
     /// This node does not lead the group any more.
     case steppedDown(GroupID, Term)
-    /// All groups that were without a leader know one again, or are gone: how many there were, and the time since the
-    /// first of them lost its own.
+    /// Every leaderless group has a leader again or was removed. Gives the number of groups affected and the time since
+    /// the first of them lost its leader.
     case allLed(groups: Int, after: Interval)
-    /// The group that this node leads has these members now.
+    /// The membership of a group that this node leads has changed.
     case membersChanged(GroupID, [NodeID])
-    /// The cluster has a new node. Only the node that leads the metadata tells this and the next.
+    /// A node joined the cluster. Only the metadata leader records this event and `nodeLeft`.
     case nodeJoined(NodeID)
-    /// A node was taken out of the cluster.
+    /// A node was removed from the cluster.
     case nodeLeft(NodeID)
-    /// Publishers have to wait because of this node.
+    /// This node raised a resource alarm, which blocks publishers.
     case alarmRaised(NodeAlarm)
-    /// They need not any more.
     case alarmCleared(NodeAlarm)
 }
 
-/// What a node lacks.
+/// The resource that a node is short of.
 package enum NodeAlarm: String, Hashable, Sendable {
-    /// Memory.
     case memory
-    /// Disk space.
     case disk
 }
 
-/// What lately became of a node's peers and leaderships. It is bounded: the newest events push the oldest out. An
-/// election makes two or three of them, a message none.
+/// A bounded history of a node's peer and leadership events. When it is full, the oldest event is dropped. An election
+/// adds two or three events; message traffic adds none.
 package struct EventJournal: Sendable {
     /// An event with its time.
     package struct Record: Hashable, Sendable {
         /// Counts from 1 since the node's start.
         package let sequence: UInt64
-        /// The tick in which the node learned of it.
+        /// The time of the tick in which the node observed the event.
         package let at: Instant
-        /// What happened.
         package let event: JournalEvent
     }
 
-    /// Events kept, some 50 bytes each, which are taken as they come. Room for the elections of five thousand groups.
+    /// Enough for the elections of 5,000 groups. An event takes about 50 bytes, which are allocated on demand.
     package static let capacity = 16_384
 
     private var records = Ring<Record>()
-    /// The number of the event that comes next.
+    /// The sequence number of the next event.
     package private(set) var next: UInt64 = 1
 
-    /// Without events.
     package init() {}
 
-    /// The number of the oldest event that is still here; `next` when there is none.
+    /// The sequence number of the oldest retained event; `next` if the journal is empty.
     package var first: UInt64 { next - UInt64(records.count) }
 
     /// Adds an event.
@@ -73,7 +68,7 @@ package struct EventJournal: Sendable {
         next += 1
     }
 
-    /// The events behind the one of this number that are still here, oldest first.
+    /// Returns the retained events after `sequence`, oldest first.
     package func records(after sequence: UInt64) -> [Record] {
         guard sequence < next - 1 else { return [] }
         let start = max(first, sequence + 1)
@@ -81,10 +76,10 @@ package struct EventJournal: Sendable {
     }
 }
 
-/// Groups of this node that had a leader and know none.
+/// Counts this node's groups that have lost their leader and do not know a new one yet.
 struct LeaderlessGroups {
     private(set) var count = 0
-    /// How many it was since there were none.
+    /// The number of leader losses since `count` was last zero.
     private var total = 0
     private var since = Instant.zero
 
@@ -97,7 +92,7 @@ struct LeaderlessGroups {
         total += 1
     }
 
-    /// - Returns: what is to be noted when this was the last one.
+    /// - Returns: the event to record if this was the last leaderless group.
     mutating func remove(at now: Instant) -> JournalEvent? {
         count -= 1
         return count == 0 ? .allLed(groups: total, after: now - since) : nil

@@ -1,21 +1,21 @@
 package import Primitives
 
-/// Sums up what becomes of the leaderships of queues. One fault moves thousands of them, and a line of the log for
-/// each would bury the few lines that say why.
+/// Aggregates the leadership changes of queues into a few log lines. One fault can move thousands of leaders, and a
+/// line for each would hide the lines that explain the cause.
 package struct LeadershipSummary: Sendable {
     /// What the changes of one line have in common.
     package enum Reason: Hashable, Sendable {
         /// No leader was known before: the queue is new, or the node has just started.
         case elected
-        /// - Parameter isUp: whether the node that led before is heard; then it stepped down.
+        /// This node took over from the given leader. If `isUp`, that leader is still reachable, so it stepped down.
         case succeeded(NodeID, isUp: Bool)
         case steppedDown
     }
 
-    /// The changes for one reason that came close together.
+    /// Changes that have the same reason and occurred close together in time.
     package struct Line: Sendable {
         package let reason: Reason
-        /// The first of them, which a line of one queue names.
+        /// The group of the first change. A line that covers only one queue names it.
         package let group: GroupID
         package let term: Term
         package let began: Instant
@@ -24,23 +24,22 @@ package struct LeadershipSummary: Sendable {
         fileprivate var gaps: [Interval] = []
 
         package var queues: Int { groups.count }
-        /// Of the times without a leader; nil where none was known before.
+        /// The longest time without a leader; nil unless the reason is `succeeded`.
         package var longestGap: Interval? { gaps.max() }
         package var medianGap: Interval? { gaps.isEmpty ? nil : gaps.sorted()[gaps.count / 2] }
     }
 
-    /// A line is due when nothing came for its reason for so long.
+    /// A line is due after this long without another change.
     private static let quiet = Interval.milliseconds(500)
-    /// And at the latest so long after its first change.
+    /// A line is due at the latest this long after its first change.
     private static let patience = Interval.seconds(5)
 
-    /// In the order in which they began: at most two for each node, and two more.
+    /// The open lines, oldest first. There is at most one for each `Reason`: two for each node, plus two.
     private var lines: [Line] = []
 
-    /// With nothing to tell.
     package init() {}
 
-    /// Notes an event, if it is about the leadership of a queue. The cluster's metadata have lines of their own.
+    /// Adds the event if it is a queue's leadership change. Those of the metadata group are logged separately.
     package mutating func take(_ event: ShardEvent, at now: Instant) {
         switch event {
         case .becameLeader(let group, let term, let before) where group != .topology:
@@ -60,7 +59,7 @@ package struct LeadershipSummary: Sendable {
         if let gap { lines[place].gaps.append(gap) }
     }
 
-    /// The lines to which nothing more is added.
+    /// Removes and returns the lines that are ready to be logged.
     package mutating func takeDue(at now: Instant) -> [Line] {
         func isDue(_ line: Line) -> Bool {
             now - line.last >= LeadershipSummary.quiet || now - line.began >= LeadershipSummary.patience
@@ -70,7 +69,7 @@ package struct LeadershipSummary: Sendable {
         return due
     }
 
-    /// All lines, for a node that stops.
+    /// Removes and returns all lines, for shutdown.
     package mutating func takeAll() -> [Line] {
         defer { lines = [] }
         return lines

@@ -1,57 +1,53 @@
 package import Primitives
 
-/// Where a traced message has got to, in the order in which it usually gets there. The names are those of the
-/// management API.
+/// The steps of a traced message, in their usual order. The raw values appear in the management API.
 package enum TraceStep: String, CaseIterable, Sendable {
-    /// Its publisher's node has read it, and hands it to a queue.
+    /// The publisher's node has read the message and is passing it to a queue.
     case received
-    /// No queue takes it.
+    /// The message was not routed to any queue.
     case unrouted
-    /// The queue's leader has put it into an entry of the log.
+    /// The queue's leader appended the message to its Raft log.
     case appended
-    /// A member has the entry on its disk, as the leader heard.
+    /// The leader learned that the entry is durable on a member.
     case stored
-    /// A majority has it.
+    /// The entry is stored on a majority.
     case committed
-    /// Its publisher is told so.
+    /// The publisher is sent a confirm.
     case confirmed
-    /// Its publisher is told that a queue did not take it.
+    /// The publisher is notified that a queue refused the message.
     case refused
-    /// It is on its way to a consumer.
+    /// The message is being sent to a consumer.
     case delivered
-    /// The consumer is done with it.
+    /// The consumer acknowledged the message.
     case acknowledged
-    /// The consumer has given it back.
+    /// The consumer returned the message to the queue.
     case returned
-    /// The consumer does not want it.
+    /// The consumer rejected the message.
     case rejected
-    /// The queue is done with it, and it goes to the dead letter exchange.
+    /// The message leaves the queue for the dead letter exchange.
     case deadLettered = "dead_lettered"
 }
 
 /// A step of a traced message.
 package struct TraceRecord: Hashable, Sendable {
-    /// Bytes of a trace's name; what is longer is cut.
+    /// The maximum length of a trace name in bytes. Longer names are truncated.
     package static let nameLimit = 64
 
-    /// What the header `x-trace` says.
+    /// The value of the `x-trace` header.
     package let trace: String
-    /// By the clock of the node that noted it.
+    /// The time on the clock of the node that recorded the step.
     package let at: Instant
-    /// What happened.
     package let step: TraceStep
-    /// Where it happened.
     package let vhost: String
-    /// The queue that it happened at; empty where it was none.
+    /// Empty if the step involves no queue.
     package let queue: String
-    /// The entry of the queue's log that has the message.
+    /// The index of the Raft entry that contains the message.
     package var index: LogIndex?
-    /// Whose disk has that entry.
+    /// For `stored`, the member that stored the entry.
     package var member: NodeID?
-    /// The name of the client's connection; empty for what queues do among themselves.
+    /// The name of the client connection; empty for steps that involve no client.
     package var connection = ""
 
-    /// A step of which nothing more is to be said.
     package init(trace: String, at: Instant, step: TraceStep, vhost: String, queue: String = "") {
         self.trace = trace
         self.at = at
@@ -61,14 +57,13 @@ package struct TraceRecord: Hashable, Sendable {
     }
 }
 
-/// What an event loop lately saw of traced messages. It is bounded: the newest records push the oldest out.
+/// A bounded history of an event loop's trace records. When it is full, the oldest record is dropped.
 package struct TraceJournal: Sendable {
-    /// Records kept; the memory is taken as they come.
+    /// The maximum number of records. Memory is allocated on demand.
     package static let capacity = 4_096
 
     private var ring = Ring<TraceRecord>()
 
-    /// Without records.
     package init() {}
 
     /// Adds a record.

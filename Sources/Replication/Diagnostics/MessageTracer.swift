@@ -2,7 +2,7 @@ package import Primitives
 import Raft
 import Topology
 
-/// An entry with a traced message, on its way to the disks of its queue's members.
+/// The replication progress of an entry that contains a traced message.
 struct TracedEntry {
     fileprivate let trace: String
     /// The batches that wait to become entries, up to and including the one with the message.

@@ -1,7 +1,7 @@
 package import Primitives
 package import Raft
 
-/// What a checker wants to know of one replica after each step.
+/// The state of a replica that invariant checkers examine after each step.
 package struct ReplicaState: Hashable, Sendable {
     package var group: GroupID
     package var term: Term
@@ -11,22 +11,22 @@ package struct ReplicaState: Hashable, Sendable {
     package var lastIndex: LogIndex
     package var commit: LogIndex
     package var applied: LogIndex
-    /// It leads and has applied the no-op of its term.
+    /// Whether the replica is the leader and has applied the no-op of its term.
     package var isServing: Bool
-    /// The entry that the configuration in force came with.
+    /// The index of the entry that introduced the current configuration.
     package var configurationIndex: LogIndex
     /// Whether the replica is a voter in that configuration.
     package var isVoter: Bool
-    /// The last entry on its disk.
+    /// The last index that is durable on this node.
     package var durable: LogIndex
-    /// Whether it may vote: none of its records is lost or in doubt.
+    /// Whether the replica may vote, which requires that none of its records is lost or unverified.
     package var mayVote: Bool
-    /// No crash left entries of a transfer among those of its log.
+    /// False while the log may contain unverified entries from a snapshot transfer that a crash interrupted.
     package var isJoined: Bool
-    /// It ends with its node's process.
+    /// Whether the replica is lost when the node's process exits.
     package var isVolatile: Bool
 
-    /// As RabbitMQ's tools call the role.
+    /// The role's name in RabbitMQ's tools.
     package var roleName: String {
         switch role {
         case .follower: "follower"
@@ -49,7 +49,7 @@ package struct ShardMemoryUse: Hashable, Sendable {
     package var windows = 0
 }
 
-/// Members of a group from an entry on.
+/// A group's membership, in effect from the entry at `index` on.
 package struct GroupConfiguration: Hashable, Sendable {
     package var index: LogIndex
     package var descriptor: GroupDescriptor
@@ -71,7 +71,7 @@ extension Shard {
 }
 
 extension Replica {
-    /// Up to where entries may be applied: the commit index, unless a planted bug says otherwise.
+    /// The highest index that may be applied: the commit index, unless the bug `appliesUncommitted` is planted.
     var applicableIndex: LogIndex {
         raft.planted(.appliesUncommitted) && isLeader ? raft.lastIndex : raft.commit
     }

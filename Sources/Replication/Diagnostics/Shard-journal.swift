@@ -23,13 +23,12 @@ extension Shard {
     }
 }
 
-// What the journal is told.
 extension Shard {
     func note(_ event: JournalEvent) {
         if isMain { reports.journal.note(event, at: now) } else { requests.append(.note(event, at: now)) }
     }
 
-    /// An alarm of this node.
+    /// Records that this node raised or cleared an alarm.
     package func note(_ alarm: NodeAlarm, isRaised: Bool) {
         note(isRaised ? .alarmRaised(alarm) : .alarmCleared(alarm))
     }

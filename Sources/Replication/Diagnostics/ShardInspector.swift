@@ -13,7 +13,7 @@ package struct ShardInspector {
         shard.replicas[group]?.configurations ?? []
     }
 
-    /// On a leader, returns how far a member's acknowledgements count.
+    /// On a leader, returns the index up to which a member's acknowledgements count towards a commit.
     package func counted(of member: NodeID, in group: GroupID) -> LogIndex? {
         shard.replicas[group]?.raft.progress(of: member)?.counted
     }
@@ -64,7 +64,7 @@ package struct ShardInspector {
         shard.replicas[group]?.locations[index]
     }
 
-    /// Whether the entry may still be asked for.
+    /// Whether the replica may still have to read the entry.
     package func isOwed(_ location: EntryLocation) -> Bool {
         shard.replicas[location.group]?.isOwed(location.index) ?? false
     }
@@ -87,7 +87,7 @@ package struct ShardInspector {
 
     // MARK: Provoking
 
-    /// Has a group's leader remove a member that the others can spare, and add it again at once.
+    /// Makes the leader remove a member, if the group can safely lose it, and add it again immediately.
     package func dismiss(_ member: NodeID, from group: GroupID) {
         guard let replica = shard.replicas[group], replica.isServing || replica.raft.planted(.changesBeforeBarrier),
             replica.descriptor.member(member) != nil, shard.membership.canSpare(member, replica)
@@ -98,7 +98,7 @@ package struct ShardInspector {
         shard.membership.review(replica)
     }
 
-    /// Has a group's leader start a transfer to a member, or abort the transfer if `member` is nil.
+    /// Makes the leader start a leadership transfer to `member`, or abort the transfer if `member` is nil.
     package func transfer(_ group: GroupID, to member: NodeID?) {
         guard let replica = shard.replicas[group], replica.isLeader else { return }
         guard let member else {

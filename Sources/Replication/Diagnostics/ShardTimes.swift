@@ -1,18 +1,18 @@
 package import Primitives
 import Raft
 
-/// How long things took on a node since it started, in nanoseconds.
+/// Latency histograms since the node started, in nanoseconds.
 package struct ShardTimes: Hashable, Sendable {
-    /// From a leader's proposal to its commit, of one entry of each group at a time.
+    /// The time from proposal to commit on the leader, sampled for one entry of each group at a time.
     package var commits = BucketHistogram.times
-    /// From this node's campaigns to its leaderships.
+    /// The time from the start of a campaign until this node became leader.
     package var elections = BucketHistogram.times
-    /// From the first group without a leader until all had one again.
+    /// The time from the first group losing its leader until all groups had one again.
     package var failovers = BucketHistogram.times
 }
 
 extension Shard {
-    /// Entries were committed.
+    /// Updates the journal, the leader's last progress time and the commit latency after the commit index advanced.
     func noteCommit(_ replica: Replica) {
         guard let leadership = replica.leadership else { return }
         if leadership.awaitsCommit { note(.committed(replica.group, replica.raft.term), of: replica) }
