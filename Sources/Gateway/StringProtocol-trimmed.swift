@@ -1,5 +1,5 @@
 extension StringProtocol {
-    /// Without white space at its ends.
+    /// The string without leading and trailing whitespace.
     package var trimmed: String {
         var slice = self[...]
         while let first = slice.first, first.isWhitespace { slice = slice.dropFirst() }

@@ -17,7 +17,7 @@ extension BrokerLoop {
     ) -> EventLoopFuture<any Channel> {
         let highWater = configuration.outputHighWater
         let broker = NIOLoopBound(self, eventLoop: eventLoop)
-        // Devices are many, mostly idle, and reconnect all at once.
+        // MQTT devices are numerous and mostly idle, and they reconnect all at once.
         let isForDevices = listener.kind.clientProtocol == .mqtt
         let backlog: Int32 = isForDevices ? 16_384 : 1_024
         var bootstrap = ServerBootstrap(group: eventLoop, childGroup: loops)
@@ -63,7 +63,7 @@ extension BrokerLoop {
         listeners.removeAll()
     }
 
-    /// Takes clients again after `shutDown`.
+    /// Accepts clients again after `shutDown`.
     package func reopen() { isShuttingDown = false }
 
     /// Tells all clients that the node stops, and accepts no new ones. The sockets close once the clients have

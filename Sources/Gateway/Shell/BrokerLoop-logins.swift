@@ -4,7 +4,7 @@ import Topology
 
 extension BrokerLoop {
     package typealias LoginAnswer = (Result<Principal, LoginRefusal>) -> Void
-    /// Hears what each backend that was asked has answered.
+    /// Receives the result of each backend that was asked.
     package typealias LoginObserver = (_ backend: String, Result<Principal, LoginRefusal>) -> Void
 
     /// Authenticates a client of any protocol, including HTTP. The backends are asked in order until one accepts it.
@@ -46,7 +46,7 @@ extension BrokerLoop {
     }
 }
 
-/// One login's way through the backends.
+/// Tries one login against each backend in order, until one accepts it.
 private struct BackendChain {
     let backends: [any Authenticator]
     let request: LoginRequest

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The memory that only its clients can release, counted for all event loops of a node.
+/// Counts the memory that only clients can release, across all event loops of a node.
 final class ClientMemory: Sendable {
     private let transactions = Atomic<Int>(0)
     private let answers = Atomic<Int>(0)

@@ -1,26 +1,23 @@
 import Synchronization
 
-/// How many clients are connected with a node, on all of its event loops.
+/// Counts the client connections of a node across all of its event loops.
 package final class ConnectionCount: Sendable {
     private let count = Atomic<Int>(0)
-    /// By user and virtual host, of those that are open.
+    /// The open connections and channels, by user and virtual host.
     let usage = UsageCount()
-    /// What they make the node hold.
+    /// The memory that the node holds for its clients.
     let memory = ClientMemory()
-    /// Who guesses passwords.
+    /// Tracks failed logins to throttle password guessing.
     let logins = Mutex(LoginThrottle())
     package let loginAttempts = LoginAttempts()
 
-    /// Nobody yet.
     package init() {}
 
-    /// Whether nobody is connected.
     var isZero: Bool { count.load(ordering: .relaxed) == 0 }
 
-    /// Whether there are more than `limit`.
     func isAbove(_ limit: Int) -> Bool { count.load(ordering: .relaxed) > limit }
 
-    /// Counts one more, unless there are `limit`.
+    /// Counts a new connection, or returns false if `limit` has been reached.
     func admit(limit: Int) -> Bool {
         guard count.wrappingAdd(1, ordering: .relaxed).oldValue < limit else {
             leave()
@@ -29,6 +26,6 @@ package final class ConnectionCount: Sendable {
         return true
     }
 
-    /// Counts one less.
+    /// Removes a connection from the count.
     func leave() { count.wrappingSubtract(1, ordering: .relaxed) }
 }

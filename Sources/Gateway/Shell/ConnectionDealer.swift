@@ -1,12 +1,12 @@
 package import NIOCore
 import Synchronization
 
-/// Deals the clients' connections to the event loops of a group: to the one that has the fewest; of equals to the last,
-/// as the first has the node's replicas besides.
+/// Assigns each client connection to the event loop with the fewest connections. Ties go to the last loop, because the
+/// first also hosts the node's replicas.
 ///
-/// A listening channel asks the group for the `next()` loop with each connection that it accepts, and a group goes
-/// round. So it is turned beforehand: with each connection that begins or ends. Those that come at once are dealt in
-/// turn.
+/// A listening channel calls the group's round-robin `next()` for each accepted connection. Whenever a connection opens
+/// or closes, this class advances the group so that it returns the chosen loop next. Connections that arrive in a burst
+/// are assigned round-robin.
 package final class ConnectionDealer: Sendable {
     private let group: any EventLoopGroup
     private let loops: [any EventLoop]
@@ -20,7 +20,7 @@ package final class ConnectionDealer: Sendable {
         count(0, on: loops[0])
     }
 
-    /// A connection was given to a loop, and will end.
+    /// Counts a connection against `loop` until `end` completes.
     package func dealt(to loop: any EventLoop, until end: EventLoopFuture<Void>) {
         guard loops.count > 1 else { return }
         count(1, on: loop)

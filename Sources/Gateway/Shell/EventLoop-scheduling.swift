@@ -2,7 +2,7 @@ package import NIOCore
 package import Primitives
 
 extension EventLoop {
-    /// Does something on this loop after a while; to be called there.
+    /// Runs `action` on this event loop after `delay`. Must be called on this event loop.
     package func schedule(after delay: Interval, _ action: @escaping () -> Void) {
         let bound = NIOLoopBound(action, eventLoop: self)
         scheduleTask(in: .nanoseconds(Int64(clamping: delay.nanoseconds))) { bound.value() }

@@ -6,7 +6,6 @@ import Replication
 package struct EventLoopExecutor: LoopExecutor {
     private let eventLoop: any EventLoop
 
-    /// Wraps an event loop.
     package init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
     package var isCurrent: Bool { eventLoop.inEventLoop }
@@ -25,6 +24,6 @@ package struct EventLoopExecutor: LoopExecutor {
 /// One of a node's event loops, with its broker.
 struct LoopPlace: Sendable {
     let eventLoop: any EventLoop
-    /// Returns the broker, and must be called on its loop. It is nil only while the node is being put together.
+    /// Returns the broker, or nil while the node is being initialized. Must be called on `eventLoop`.
     let broker: @Sendable () -> BrokerLoop?
 }

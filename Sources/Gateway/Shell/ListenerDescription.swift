@@ -41,7 +41,7 @@ package struct ListenerDescription: Sendable {
 }
 
 extension ChannelHandlerContext {
-    /// Names a client and the port that it chose, for the log lines of the steps before the adapter.
+    /// The client's address and the local port, for log lines of the handlers that precede the adapter.
     var logFields: Logger.Metadata {
         ["peer": "\(remoteAddress?.ipAddress ?? "unknown")", "port": "\(localAddress?.port ?? 0)"]
     }

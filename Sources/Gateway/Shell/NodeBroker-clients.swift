@@ -5,7 +5,7 @@ import Replication
 
 /// The clients of the node, on all of its event loops.
 extension NodeBroker {
-    /// A listener that cannot be opened again is tried once more after this.
+    /// The delay between attempts to reopen a listener.
     private static let listeningRetry = TimeAmount.milliseconds(100)
 
     /// Opens a listener, unless the node is drained or the listener is open already.
@@ -92,7 +92,7 @@ extension NodeBroker {
         }
     }
 
-    /// Runs `look` on each event loop with its broker, and joins what comes back: the main loop's first.
+    /// Runs `look` on each event loop with its broker, and collects the results. The main loop's result is first.
     package func lookIntoLoops<Value: Sendable>(
         _ look: @escaping @Sendable (BrokerLoop) -> Value
     ) -> EventLoopFuture<[Value]> {
@@ -102,11 +102,11 @@ extension NodeBroker {
 
     // MARK: Maintenance
 
-    // Operators change their minds, and commands take seconds. Each leaves its aim in `isDrained` and in whether the
-    // shard hands over; what an earlier one has under way looks at that before each step, and ends where it is not
-    // wanted any more.
+    // Maintenance commands take seconds, so a later command can override one in progress. Each command records its
+    // target state in `isDrained` and in the shard's handover state. A command in progress checks that state before
+    // each step, and stops if it has been overridden.
 
-    /// Takes the node out of service: its leaderships go to others, its clients are told goodbye, and it takes none
+    /// Takes the node out of service: transfers its leaderships, closes its client connections, and accepts no new ones
     /// until `revive`.
     package func drain() -> EventLoopFuture<Void> {
         isDrained = true
@@ -116,39 +116,39 @@ extension NodeBroker {
         }
     }
 
-    /// Hands all leaderships to others; the clients stay.
+    /// Transfers all leaderships to other nodes. Clients stay connected.
     package func transferLeaderships() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return replication.handOver().map { if !bound.value.isDrained { bound.value.replication.revive() } }
     }
 
-    /// Takes the node into service again after `drain`, wherever that is, and ends a transfer of its leaderships.
+    /// Returns the node to service, even if `drain` is still in progress, and cancels any leadership handover.
     package func revive() {
         replication.revive()
         guard isDrained else { return }
         isDrained = false
         replication.reclaimLeaderships()
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        // Behind a farewell that is on its way to the loops.
+        // This runs after any `shutDown` that is already queued on the event loops.
         lookIntoLoops { if !$0.isHome { $0.reopen() } }.whenSuccess { _ in bound.value.reopen() }
     }
 
-    /// Listens again, if clients were told goodbye.
+    /// Reopens the listeners if a drain has closed them.
     private func reopen() {
         guard let main = brokers?.main, main.isShuttingDown, !isDrained else { return }
-        // `listen` sees by the farewell that the addresses were this node's own.
+        // `isShuttingDown` must still be set here, so that `listen` retries an address that it cannot bind yet.
         onReady?()
         main.reopen()
     }
 
-    /// Tells the clients goodbye for good: the node stops.
+    /// Closes all client connections because the node is stopping.
     package func stop() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return closeClients().map { for link in bound.value.brokers?.links ?? [] { link.stop() } }
     }
 
-    /// Tells the clients goodbye (320) and waits until they have gone, for five seconds at most, or until others may
-    /// come.
+    /// Asks all clients to close (reply code 320). Waits until they have disconnected, five seconds have passed, or the
+    /// node accepts clients again.
     private func closeClients() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return lookIntoLoops { $0.shutDown() }.flatMap { _ in

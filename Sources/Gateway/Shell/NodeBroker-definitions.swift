@@ -3,9 +3,9 @@ import Replication
 import Topology
 
 extension NodeBroker {
-    /// Whether it is for this node to load the definitions that all nodes are configured with; nil while that is not to
-    /// be told. A new cluster is given them by the node that founds it, before any node serves clients. One that exists
-    /// is given what is new of them by the nodes that come back with their stores.
+    /// Whether this node should load the definitions that all nodes are configured with; nil if that is not known yet.
+    /// In a new cluster, the bootstrapping node loads them before any node serves clients. In an existing cluster,
+    /// nodes that restart with their data load the definitions that are new.
     package var loadsDefinitions: Bool? {
         guard isAnnounced else { return nil }
         if topology.isBootstrapped { return replication.opening.report.segments > 0 }

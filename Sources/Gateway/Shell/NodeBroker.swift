@@ -11,13 +11,12 @@ package import Topology
 ///
 /// Confined to the node's main event loop.
 package final class NodeBroker {
-    /// The replication underneath.
     package let replication: ReplicationNode
     package let queues: QueueService
     private let streamFiles: StreamFileThread
     /// The callbacks that wait for answers about images, by request number.
     var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
-    /// The front adapter on the main event loop; nil only while it is being put together.
+    /// The gateway of the main event loop; nil only during initialization.
     package var loop: BrokerLoop? { brokers?.main }
     package private(set) var wiring: NodeWiring!
     var brokers: BrokerLoops? { wiring?.brokers }
@@ -28,12 +27,12 @@ package final class NodeBroker {
     package internal(set) var isDrained = false
     /// Whether clients can be served: the metadata is bootstrapped and this node is part of it.
     package private(set) var isReady = false
-    /// The policies at the moment when the node became ready, so that monitoring can tell every later change.
+    /// The policies at the moment when the node became ready, so that monitoring can detect every later change.
     package private(set) var initialPolicies: Set<PolicyRecord>?
     /// Called when clients can be served: at the start, and after `revive`.
     package var onReady: (() -> Void)?
-    /// Set before the start of a node that has definitions to load, and taken back when it has: until then it serves no
-    /// clients and founds no cluster.
+    /// Set before startup if the node has definitions to load, and cleared once they are loaded. While it is set, the
+    /// node neither serves clients nor bootstraps a cluster.
     package var awaitsDefinitions = false {
         didSet {
             wiring.announcer.mayBootstrap = !awaitsDefinitions
@@ -42,7 +41,7 @@ package final class NodeBroker {
     }
     /// The product's version.
     package static let version = String(cString: warren_release())
-    /// As operators named it, or `cluster_name` of the configuration.
+    /// The name that an operator has set, or else `cluster_name` from the configuration.
     package var clusterName: String { topology.clusterName ?? configuredName }
     private let configuredName: String
     private let onFailure: (String) -> Void
@@ -52,9 +51,9 @@ package final class NodeBroker {
     /// - Parameters:
     ///   - record: how this node is listed in the cluster's metadata.
     ///   - defaults: the first virtual host and user of a new cluster.
-    ///   - loops: where clients are served; the replication's loop is one of them.
-    ///   - onFailure: the node cannot go on, with the reason; the process must end.
-    ///   - onRestart: the node goes on when the process is started anew, with the reason.
+    ///   - loops: the event loops that serve clients, including that of `replication`.
+    ///   - onFailure: called with the reason for a fatal error. The process must exit.
+    ///   - onRestart: called with the reason when the process must be restarted.
     package init(
         replication: ReplicationNode, configuration: BrokerConfiguration, record: NodeRecord,
         defaults: TopologyBootstrap, loops: any EventLoopGroup, logger: Logger,
@@ -85,13 +84,13 @@ package final class NodeBroker {
         try replication.shard.workers.withShard(of: group, body)
     }
 
-    /// Has the shard of a group flushed, because `withShard` has left it work.
+    /// Schedules a flush of a group's shard, for work that was queued through `withShard`.
     package func setNeedsFlush(of group: GroupID) {
         replication.shard.workers.run(for: group) { _ in }
         setNeedsFlush()
     }
 
-    /// Ends the work on the files of streams, before the node's store is closed.
+    /// Stops I/O on stream files. Call it before closing the node's store.
     package func closeStreamFiles() -> EventLoopFuture<Void> { streamFiles.stop() }
 
     private func noteReadiness() {
@@ -154,6 +153,6 @@ extension NodeBroker: ReplicationNodeDelegate {
     /// Ends the process through `onFailure`.
     package func failed(_ reason: String) { onFailure(reason) }
 
-    /// Starts the process anew through `onRestart`.
+    /// Restarts the process through `onRestart`.
     package func restart(_ reason: String) { onRestart(reason) }
 }

@@ -6,7 +6,7 @@ final class ProxyHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
 
-    /// The pipeline event with the real ends of the client's connection.
+    /// The pipeline event with the original source and destination addresses of the client's connection.
     struct Addresses {
         var source: SocketAddress
         var destination: SocketAddress

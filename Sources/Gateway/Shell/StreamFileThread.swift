@@ -42,7 +42,8 @@ final class StreamFileThread {
         }
     }
 
-    /// A quiet node returns freed memory to the system at once, and a replay would fault every buffer in again.
+    /// Makes the allocator keep freed memory during reads. An idle node returns it to the system immediately, so a
+    /// replay would cause page faults for every buffer.
     private func noteRead() {
         let now = Instant.now
         guard now - lastRead > .milliseconds(200) else { return }

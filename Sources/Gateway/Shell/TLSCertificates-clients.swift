@@ -3,7 +3,7 @@ package import NIOCore
 import NIOSSL
 
 extension TLSCertificates {
-    /// Puts TLS in front of what serves a client.
+    /// Adds the TLS handlers to a client's pipeline. Call it before adding the protocol's handlers.
     package func addHandlers(to channel: any Channel, logger: Logger) throws {
         let pipeline = channel.pipeline.syncOperations
         try pipeline.addHandler(makeServerHandler())
@@ -29,8 +29,8 @@ private final class HandshakeWitness: ChannelInboundHandler {
         context.fireErrorCaught(error)
     }
 
-    /// The library's word for it, as `CERTIFICATE_VERIFY_FAILED`, without its numbers and source files. Nil when the
-    /// client just went away, as those do that only look whether somebody listens.
+    /// BoringSSL's name for the error, such as `CERTIFICATE_VERIFY_FAILED`, without codes and source locations. Nil if
+    /// the client simply disconnected, as TCP health checks do.
     private static func reason(_ failure: BoringSSLError) -> String? {
         let text = "\(failure)"
         guard let mark = text.firstRange(of: "OPENSSL_internal:") else { return nil }

@@ -5,10 +5,10 @@ import NIOSSL
 import Networking
 import Synchronization
 
-/// The certificates of a section of the configuration. The files are read again from time to time: new connections get
-/// what they hold then.
+/// The certificates of one configuration section. The files are reloaded periodically, and new connections use their
+/// latest contents.
 package final class TLSCertificates: Sendable {
-    /// What the files hold.
+    /// The parsed certificate, key and CA files.
     private struct Contents: Hashable, Sendable {
         var chain: [NIOSSLCertificate]
         var key: NIOSSLPrivateKey
@@ -22,13 +22,13 @@ package final class TLSCertificates: Sendable {
         var verifier: ChainVerifier?
         /// The problems of the trust store that have been logged.
         var loggedProblems: Set<String> = []
-        /// Why the files cannot be used now: logged once.
+        /// The current reload error, kept so that it is logged only once.
         var trouble: ConfigurationError?
     }
 
     private static let interval = TimeAmount.seconds(5)
-    /// Of TLS 1.2, one suite for each kind of key. Among several the client would choose, as the library takes no order
-    /// from a server; each client of TLS 1.2 has these.
+    /// The default TLS 1.2 cipher suites, one for each key type. The library cannot enforce a server's order of
+    /// preference, so with more suites the client would choose. All TLS 1.2 clients support these.
     private static let suites: [NIOTLSCipher] = [
         .TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, .TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     ]
@@ -38,7 +38,7 @@ package final class TLSCertificates: Sendable {
 
     /// Reads the files.
     ///
-    /// - Throws: with the key of the file that cannot be used.
+    /// - Throws: an error that names the configuration key of the unusable file.
     package init(_ options: TLSOptions) throws(ConfigurationError) {
         self.options = options
         let contents = try TLSCertificates.read(options)
@@ -51,7 +51,7 @@ package final class TLSCertificates: Sendable {
 
     /// The file with the certificates.
     package var file: String { options.certificateFile ?? "" }
-    /// Until when all of them hold, in seconds since 1970.
+    /// The earliest expiry time in the certificate chain, in seconds since 1970.
     package var end: Int { state.withLock { $0.contents.chain }.map { Int($0.notValidAfter) }.min() ?? 0 }
 
     /// Makes the handler for a client's connection.

@@ -2,7 +2,7 @@ package import Primitives
 import Synchronization
 package import Topology
 
-/// What a limit is held against.
+/// Identifies a counter by its limit and by the user or virtual host that the limit applies to.
 package struct Usage: Hashable, Sendable {
     package var owner: UsageOwner
     package var limit: UsageLimit
@@ -13,8 +13,8 @@ package struct Usage: Hashable, Sendable {
     }
 }
 
-/// How many connections and channels each user and virtual host has, on all event loops of this node and, as they told
-/// last, on the other nodes.
+/// Counts the connections and channels of each user and virtual host. It covers all event loops of this node, and the
+/// latest reports from the other nodes.
 package final class UsageCount: Sendable {
     private struct State {
         var own: [Usage: Int] = [:]
@@ -29,7 +29,7 @@ package final class UsageCount: Sendable {
 
     package init() {}
 
-    /// Counts one more, unless there are `most` in the cluster.
+    /// Increments this node's count, or returns false if the cluster-wide total has reached `most`.
     package func enter(_ usage: Usage, most: Int64?) -> Bool {
         state.withLock { state in
             if let most, Int64(state.total(usage)) >= most { return false }
@@ -40,7 +40,7 @@ package final class UsageCount: Sendable {
 
     func total(_ usage: Usage) -> Int { state.withLock { $0.total(usage) } }
 
-    /// Counts some less.
+    /// Decrements this node's count by `count`.
     package func leave(_ usage: Usage, _ count: Int = 1) {
         guard count > 0 else { return }
         state.withLock { state in
@@ -49,14 +49,14 @@ package final class UsageCount: Sendable {
         }
     }
 
-    /// What this node has of these, without those it has none of.
+    /// Returns this node's counts for `usages`, omitting those that are zero.
     package func own(_ usages: [Usage]) -> [Usage: Int] {
         state.withLock { state in
             Dictionary(uniqueKeysWithValues: usages.compactMap { usage in state.own[usage].map { (usage, $0) } })
         }
     }
 
-    /// What another node told; nil when it is gone.
+    /// Records the counts that another node has reported. Pass nil when that node is gone.
     package func learn(_ usage: [Usage: Int]?, of node: NodeID) {
         state.withLock { $0.others[node] = usage }
     }

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// What an event loop's sockets are written from: one buffer for all, free again whenever a socket takes everything at
-/// once.
+/// The output buffer that all sockets of an event loop share. Its storage is reused whenever a socket accepts a whole
+/// write immediately.
 package final class WriteBuffer {
     var bytes = ByteBuffer()
 

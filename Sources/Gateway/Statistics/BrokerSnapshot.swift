@@ -32,7 +32,7 @@ package struct ConnectionSnapshot: Sendable {
     package init(client: ClientIdentity) { self.client = client }
 }
 
-/// What only a connection of MQTT has, for management.
+/// The MQTT-specific details of a connection, for management.
 package struct MQTTClientSnapshot: Hashable, Sendable {
     package var clientID = ""
     /// Whether its session outlives the connection.
@@ -71,7 +71,7 @@ package struct ChannelSnapshot: Sendable {
     package var unconfirmed = 0
     /// The messages since the channel was opened.
     package var traffic = MessageTraffic()
-    /// What its transaction holds back; nil outside of transaction mode.
+    /// The uncommitted work of the channel's transaction; nil outside transaction mode.
     package var uncommitted: (messages: Int, acknowledgements: Int)?
     /// `running`, `flow` while its publishes wait for their queues, or `closing`.
     package var state = "running"
@@ -92,16 +92,16 @@ package struct ConsumerSnapshot: Sendable {
     package var isExclusive = false
     /// The most unacknowledged deliveries; 0 leaves the limit to the queue.
     package var prefetch: UInt32 = 0
-    /// As the client sent them.
+    /// The consumer arguments, as the client sent them.
     package var arguments = FieldTable()
-    /// The milliseconds that it has to acknowledge a delivery; nil for no limit.
+    /// The acknowledgement timeout in milliseconds; nil for no limit.
     package var timeout: UInt64?
     /// Deliveries that it has not settled.
     package var unacknowledged = 0
     package var pace = ConsumerPace()
-    /// Its name at a queue with a single active consumer; nil at other queues.
+    /// The consumer's ID at a queue with a single active consumer; nil at other queues.
     package var candidate: ConsumerID?
-    /// It consumes from a classic queue, and holds as many messages as its prefetch count allows.
+    /// Whether the consumer reads from a classic queue and has reached its prefetch limit.
     package var isBlocked = false
     /// Set if it reads a stream, or the history of a queue.
     package var stream: StreamConsumerSnapshot?
@@ -113,11 +113,8 @@ package struct ConsumerSnapshot: Sendable {
 
 /// How many clients an event loop serves, for management.
 package struct ClientTotals: Sendable {
-    /// Connections open.
     package var connections = 0
-    /// Channels open.
     package var channels = 0
-    /// Consumers attached.
     package var consumers = 0
     /// Channels that have published something.
     package var publishers = 0

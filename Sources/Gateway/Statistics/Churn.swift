@@ -1,25 +1,19 @@
-/// What came and went on an event loop since the node started.
+/// Counts the connection, channel, queue and login events on one event loop since the node started.
 package struct Churn: Hashable, Sendable {
     /// Connections accepted.
     package var connectionsOpened: UInt64 = 0
-    /// Connections ended.
     package var connectionsClosed: UInt64 = 0
-    /// Channels opened.
     package var channelsOpened: UInt64 = 0
-    /// Channels ended.
     package var channelsClosed: UInt64 = 0
-    /// Declarations of queues that succeeded, new or not.
+    /// Successful queue declarations, including those of existing queues.
     package var queuesDeclared: UInt64 = 0
-    /// Queues that came to be; counted by the node that was first to lead them.
+    /// Each queue is counted by the node that was its initial leader.
     package var queuesCreated: UInt64 = 0
-    /// Queues that are no more; likewise.
+    /// Counted by the same node as `queuesCreated`.
     package var queuesDeleted: UInt64 = 0
-    /// Logins that succeeded.
     package var loginsSucceeded: UInt64 = 0
-    /// Logins that were refused.
     package var loginsFailed: UInt64 = 0
 
-    /// Nothing yet.
     package init() {}
 
     /// Adds what another event loop counted.

@@ -1,27 +1,26 @@
 import Primitives
 package import Topology
 
-/// Messages that went to clients from queues of one type, and what they said of them.
+/// Counts the deliveries and acknowledgements for queues of one type.
 package struct DeliveryTraffic: Hashable, Sendable {
-    /// To consumers that acknowledge.
+    /// Deliveries to consumers with manual acknowledgement.
     package var toConsumers: UInt64 = 0
-    /// To consumers that do not.
+    /// Deliveries to consumers with automatic acknowledgement.
     package var toAutoAckConsumers: UInt64 = 0
-    /// Answers to `basic.get` with acknowledgement.
+    /// Messages fetched by `basic.get` with manual acknowledgement.
     package var gets: UInt64 = 0
-    /// Answers to `basic.get` without.
+    /// Messages fetched by `basic.get` with automatic acknowledgement.
     package var autoAckGets: UInt64 = 0
-    /// Answers to `basic.get` that there is nothing.
+    /// `basic.get` requests that found no message.
     package var emptyGets: UInt64 = 0
-    /// Of all deliveries, those that were not the first of their messages.
+    /// The part of `delivered` that had been delivered before.
     package var redelivered: UInt64 = 0
     /// Acknowledged by `basic.ack`.
     package var acknowledged: UInt64 = 0
 
-    /// Nothing yet.
     package init() {}
 
-    /// Messages that left, in all four ways.
+    /// All consumer deliveries and gets, in both acknowledgement modes.
     package var delivered: UInt64 { toConsumers + toAutoAckConsumers + gets + autoAckGets }
 
     mutating func countGet(autoAck: Bool, redelivered isRedelivered: Bool) {
@@ -44,15 +43,15 @@ package struct DeliveryTraffic: Hashable, Sendable {
 package struct MessageTraffic: Hashable, Sendable {
     /// Published by clients.
     package var received: UInt64 = 0
-    /// Of those, on channels in confirm mode.
+    /// The part of `received` that was published in confirm mode.
     package var receivedToConfirm: UInt64 = 0
-    /// `basic.ack` for a publish.
+    /// Publishes that the broker confirmed (`basic.ack`).
     package var confirmed: UInt64 = 0
-    /// No queue took them, and the publisher got them back.
+    /// Unroutable messages that were returned to their publishers.
     package var returned: UInt64 = 0
-    /// No queue took them, and nobody asked.
+    /// Unroutable messages that were dropped because their publishers did not request a return.
     package var dropped: UInt64 = 0
-    /// Dead letters that were dropped because they would have gone round a cycle of queues for ever.
+    /// Dead letters that were dropped to break a dead-letter cycle.
     package var circled: UInt64 = 0
     /// Dead letters that all their target queues have confirmed.
     package var deadLettered: UInt64 = 0

@@ -1,10 +1,9 @@
 package import Primitives
 
-/// What an event loop has counted since the node started.
+/// An event loop's counters since the node started.
 package struct Statistics {
-    /// What came and went.
     package var churn = Churn()
-    /// Taken every few seconds.
+    /// The two latest samples, taken every `sampleInterval`.
     fileprivate var samples = (older: TrafficSample(), newer: TrafficSample())
     /// The traffic of channels that have ended.
     var endedTraffic = ByProtocol(repeating: MessageTraffic())
@@ -12,25 +11,25 @@ package struct Statistics {
     package internal(set) var deadLetters = MessageTraffic()
     var endedByVirtualHost: [Bytes: VirtualHostTraffic] = [:]
     var exchanges = ExchangeTallies()
-    /// Bytes of the bodies that clients published, as RabbitMQ groups them.
+    /// The body sizes of published messages in bytes, with RabbitMQ's histogram buckets.
     package var messageSizes = ByProtocol(
         repeating: BucketHistogram(bounds: [
             100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000,
         ]))
-    /// From the arrival of a publish to its confirm, of one publish of each channel at a time.
+    /// The latency from the arrival of a publish to its confirm, sampled for one publish per channel at a time. For the
+    /// stream protocol, every batch is timed from when it is sent.
     package var confirmTimes = BucketHistogram.times
 }
 
-/// What a broker had counted at some moment.
+/// An event loop's counters at one point in time.
 package struct TrafficSample: Sendable {
     /// The messages of all protocols, and the dead letters.
     package var traffic = MessageTraffic()
     package var protocols = ByProtocol(repeating: MessageTraffic())
-    /// What came and went.
     package var churn = Churn()
-    /// By the bytes of the virtual hosts' names.
+    /// Keyed by the bytes of the virtual host's name.
     package var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
-    /// When that was.
+    /// When the sample was taken.
     package var at = Instant.zero
 }
 
@@ -49,7 +48,7 @@ extension BrokerLoop {
         protocols.values.reduce(into: statistics.deadLetters, +=)
     }
 
-    /// What was counted until now.
+    /// The current values of the counters.
     package var sample: TrafficSample {
         let protocols = trafficByProtocol
         return TrafficSample(
@@ -65,7 +64,7 @@ extension BrokerLoop {
         statistics.samples = (statistics.samples.newer, sample)
     }
 
-    /// What was counted until five to ten seconds ago, for rates.
+    /// The sample from five to ten seconds ago, for computing rates.
     package var earlierSample: TrafficSample {
         statistics.samples.older.at == .zero ? statistics.samples.newer : statistics.samples.older
     }

@@ -105,10 +105,10 @@ package final class ChunkSubscription {
 
     // MARK: Single active consumer
 
-    /// When the client was asked the question that it has not answered yet.
+    /// When the client was sent the activity change that it has not acknowledged yet.
     var askedAt: Instant? { if case .asking(_, let since) = state { since } else { nil } }
 
-    /// Joins a group. The client is asked nothing before the answer.
+    /// Joins a group. The client is sent no activity change before `answer` is called.
     func join(_ group: String, partition: UInt32?, _ answer: @escaping Operations.Answer<Void>) {
         let (writer, consumer) = (owner.writer(for: stream), owner.channel.broker.nextNumber())
         writer.join(group, consumer: consumer, partition: partition) { [self] hasJoined in
@@ -124,7 +124,7 @@ package final class ChunkSubscription {
         }
     }
 
-    /// Takes the client's answer to `StreamAdapter.activityChanged`.
+    /// Handles the client's answer to `StreamAdapter.activityChanged`.
     ///
     /// - Parameter position: where an activated consumer starts; nil for the position that it subscribed with.
     package func activityAcknowledged(from position: StreamPosition?) {

@@ -2,8 +2,8 @@ package import AMQP
 import Primitives
 package import Topology
 
-// Creating, finding and deleting streams for clients that know no other queues. To them, a queue does not exist, except
-// that its history can be read.
+// Creates, finds and deletes streams for clients that support only streams. Other queues appear not to exist, except
+// that their history can be read.
 extension Operations {
     /// - Parameter answer: gets false if the stream existed already, with equivalent arguments.
     package func declareStream(_ name: String, arguments: FieldTable, _ answer: @escaping Answer<Bool>) {
@@ -41,7 +41,7 @@ extension Operations {
         }
     }
 
-    /// Finds a stream for which the user has a permission, and has `use` answer.
+    /// Finds a stream for which the user has a permission and passes it to `use`, which must call `answer` or throw.
     package func withStream<Value>(
         _ name: String, _ kind: PermissionKind, _ answer: @escaping Answer<Value>,
         _ use: @escaping (QueueRecord) throws(Refusal) -> Void

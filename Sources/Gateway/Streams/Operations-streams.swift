@@ -105,7 +105,7 @@ extension Operations {
         }
     }
 
-    /// Lets readers continue behind some records, if the user may configure the stream. The caller has to make sure
+    /// Marks records as lost so that readers skip them, if the user may configure the stream. The caller must ensure
     /// that no replica has them.
     package func giveUp(_ offsets: Range<UInt64>, of stream: QueueRecord, _ answer: @escaping Answer<Void>) {
         withLog(stream.name, .configure, answer) { record, ifGone throws(Refusal) in

@@ -84,7 +84,7 @@ package struct StreamBackups {
         ask(.resolve(.offsetOrNext(offset)), of: group, answer) { reply in
             guard case .position(let start, let status) = reply else { return answer(.failure(.unavailable)) }
             let first = max(offset, status.firstOffset)
-            // The position lies behind the stream's last records if they were given up.
+            // The resolved position is after the stream's last records if those were marked as lost.
             guard start <= first else { return answer(.success(StreamBackupPart(lost: first..<start, .givenUp))) }
             guard start < status.nextOffset else { return answer(.success(StreamBackupPart([], orAt: start))) }
             read(group, from: start, answer)
@@ -128,7 +128,7 @@ package struct StreamBackups {
             names + [.restore(offset: part.offsets.upperBound)], to: group, answer)
     }
 
-    /// Adds a part to the `StreamCopy` of a stream or a history, which begins if that is empty. It can be repeated.
+    /// Adds a part to the `StreamCopy` of a stream or history, and begins the copy if the target is empty. Idempotent.
     ///
     /// - Parameters:
     ///   - isOpen: whether the source may still get records.
@@ -166,7 +166,7 @@ package struct StreamBackups {
     }
 }
 
-/// A part of a backup on its way into a stream, in a session of its own.
+/// Writes one part of a backup to a stream, in a dedicated session.
 private final class StreamRestoration: QueueUser {
     private let handle: QueueHandle
     private let session: SessionID

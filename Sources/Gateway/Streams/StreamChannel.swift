@@ -160,7 +160,7 @@ package final class StreamChannel {
         collecting.removeAll(keepingCapacity: true)
     }
 
-    /// While the event loop has too many unanswered bytes, a connection that has a share in them is not read.
+    /// Pauses reading while the event loop has too many unconfirmed bytes and this connection contributes to them.
     func checkMemory() {
         let isOverdrawn =
             channel.broker.largeBodies.isFull && writers.values.reduce(0) { $0 + $1.activeBytes } >= LargeBodies.least
@@ -223,7 +223,7 @@ package final class StreamChannel {
         }
         subscriptions[subscription.id] = subscription
         channel.announce("consumer.created", subscription.snapshot)
-        // The permission may have been revoked while the stream was asked.
+        // The permission may have been revoked while the request to the stream was in flight.
         if channel.access.isRevoked(.read, queue: subscription.stream.name) {
             channel.broker.node.schedule(after: .zero) { [self] in endForbidden() }
         }
@@ -296,7 +296,7 @@ package final class StreamChannel {
         writer.session.holdsReading || holdsReading && writer.activeBytes > 0
     }
 
-    /// Removes the publishers of a stream without a leader, if its backlog stops the connection's other streams.
+    /// Removes a leaderless stream's publishers and subscriptions if its backlog blocks the connection's other streams.
     private func setAsideIfUnavailable(_ writer: StreamWriter) {
         let stream = writer.stream
         guard

@@ -4,7 +4,7 @@ package import Topology
 
 /// Reads a stream, or the history of a queue, in order and across failovers. It reads only when its owner asks for a
 /// chunk, so a consumer without credit costs no reads. The chunks that it holds belong to `StreamReaders`, which may
-/// take them back.
+/// evict them.
 ///
 /// The owner has to call `close`, and to check the user's permission again when permissions change.
 package final class StreamCursor {
@@ -31,9 +31,9 @@ package final class StreamCursor {
     private var following: ChunkRun?
     /// The offset of the run that the cursor waits for.
     private var awaited: UInt64?
-    /// It shrinks when runs are evicted before they are consumed, and grows when they are consumed.
+    /// The bytes to request per read. It shrinks when runs are evicted unconsumed, and grows when they are consumed.
     private var readSize = StreamCursor.readSizes.upperBound
-    /// Only a consumer that has got through a run is worth reading ahead for.
+    /// Read-ahead starts only after the consumer has finished a run, and stops after an eviction.
     private var readsAhead = false
     private var isClosed = false
 

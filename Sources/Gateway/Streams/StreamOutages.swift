@@ -3,7 +3,7 @@ import StreamLog
 import Topology
 
 /// Finds out which streams have had no leader for a few seconds, so that clients can be told instead of kept waiting.
-/// An ordinary failover is shorter, and stays a pause.
+/// An ordinary failover is shorter, and clients see it only as a delay.
 final class StreamOutages {
     /// Client libraries abandon a request after ten seconds.
     private static let threshold = Interval.seconds(4)
@@ -17,7 +17,7 @@ final class StreamOutages {
 
     init(_ broker: BrokerLoop, _ requests: StreamRequests) { (self.broker, self.requests) = (broker, requests) }
 
-    /// Asks a stream's leader for a sign of life. A leader that is merely busy answers.
+    /// Sends a liveness probe to a stream's leader. A leader that is merely busy still answers.
     func probe(_ group: GroupID) {
         guard probes[group] == nil else { return }
         probes[group] = broker.now

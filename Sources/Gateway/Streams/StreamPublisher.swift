@@ -39,10 +39,10 @@ package final class StreamPublisher {
         }
     }
 
-    /// Takes a well-formed `StreamEntry`.
+    /// Adds a well-formed `StreamEntry` to the current batch.
     ///
     /// - Parameter size: the size of the message or sub-batch without the entry's header.
-    /// - Returns: false if the entry is refused because it is larger than the largest message.
+    /// - Returns: false if the entry is refused because it exceeds the maximum message size.
     package func publish(
         _ entry: UnsafeRawBufferPointer, id: UInt64, size: Int, records: Int, filterValue: UnsafeRawBufferPointer?
     ) -> Bool {

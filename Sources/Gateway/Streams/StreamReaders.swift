@@ -12,7 +12,7 @@ final class StreamReaders {
     private static let crowdedReadSize = 256 << 10
     /// A read that takes longer gives its reservation back, so that a slow replica delays only its own readers.
     private static let reservationTime = Interval.seconds(1)
-    /// How often streams whose cursors are all paused are asked where they end.
+    /// The interval for refreshing the end offset of streams that have no read pending at their end.
     private static let statusInterval = Interval.seconds(2)
 
     /// What the cursors of one stream have in common.
@@ -24,7 +24,8 @@ final class StreamReaders {
         private var firstOffset: UInt64 = 0
         fileprivate var cursors: [UInt64: StreamCursor] = [:]
         fileprivate var reads: [UInt64: Read] = [:]
-        /// By how much a read may exceed its limit: the largest chunk of the last one. Nil before the first.
+        /// The largest chunk size in the last read, as an estimate of how far a read may exceed its limit. Nil before
+        /// the first read.
         fileprivate var chunkSize: Int?
 
         fileprivate init(_ group: GroupID) { self.group = group }
@@ -184,8 +185,8 @@ final class StreamReaders {
         }
     }
 
-    /// Frees the memory of a read that no replica has answered. Its request stays open, because slow files may be late
-    /// for every attempt.
+    /// Releases the memory reservation of a read that no replica has answered. The request stays open for a late
+    /// answer, because a slow disk could make every attempt time out.
     private func postpone(_ read: Read) {
         endReservation(of: read)
         if read.cursors.isEmpty {

@@ -19,7 +19,7 @@ package final class StreamSession: QueueUser {
     package var onApplied: ((_ through: UInt64) -> Void)?
     /// Called before `onApplied` covers a `join` that was refused because the stream has too many group members.
     package var onRefused: ((_ sequence: UInt64) -> Void)?
-    /// Called unless the session is closed first. Nothing follows.
+    /// Called when the session ends other than by `close`. Only pending `whenCommitted` callbacks follow.
     package var onEnd: ((End) -> Void)?
 
     /// Whether the connection is read although the stream is behind. The owner sends no more messages meanwhile.

@@ -3,16 +3,16 @@ import Primitives
 import Replication
 import Topology
 
-/// News of the cluster, for whoever binds a queue to `amq.rabbitmq.event`, as RabbitMQ's plugin of that name tells
-/// them: the routing key names the event, the headers say more, and there is no body. What is in the cluster's metadata
-/// comes from the node that leads them (`MetadataEvent`), the rest from the node where it happened.
+/// Publishes cluster events to `amq.rabbitmq.event` in the format of RabbitMQ's event exchange plugin: the routing key
+/// names the event, the headers hold the details, and the body is empty. The metadata leader publishes metadata changes
+/// (`MetadataEvent`). Other events are published by the node where they occur.
 extension BrokerLoop {
     static let eventExchange = "amq.rabbitmq.event"
 
-    /// How this node is listed.
+    /// This node's name in the cluster metadata.
     var nodeName: String { node.topology.nodes.first { $0.id == node.nodeID }?.name ?? "" }
 
-    /// Tells of something that happened now.
+    /// Publishes an event with the current time as its timestamp.
     func announce(_ event: String, _ details: () -> FieldTable) {
         guard notices.haveNewsAudience else { return }
         let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -29,7 +29,7 @@ extension BrokerLoop {
         }
     }
 
-    /// Changes of the metadata; only the node that leads them tells.
+    /// Publishes the events for metadata changes, if this is the main event loop of the metadata leader.
     func announce(_ changes: [TopologyChange]) {
         guard isHome, notices.haveNewsAudience, node.leader(of: .topology).node == node.nodeID else { return }
         for event in changes.flatMap({ MetadataEvent.events(of: $0) }) {
@@ -67,7 +67,7 @@ extension GatewayConnection {
 }
 
 extension GatewayChannel {
-    /// As RabbitMQ names channels.
+    /// The channel's name in RabbitMQ's format.
     private var name: String { "\(connection.endpoints.name) (\(number))" }
 
     func announce(_ event: String) {
@@ -79,7 +79,7 @@ extension GatewayChannel {
         }
     }
 
-    /// Tells of a consumer that came or went.
+    /// Publishes an event for a consumer that was created or deleted.
     func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
         broker.announce(event) {
             let consumer = consumer()

@@ -3,7 +3,7 @@ import Messages
 import Primitives
 import Topology
 
-/// Copies of what clients publish and get, for whoever binds a queue to `amq.rabbitmq.trace`: RabbitMQ's firehose.
+/// RabbitMQ's firehose tracer: copies published and delivered messages to `amq.rabbitmq.trace`.
 extension GatewayChannel {
     func copyPublish(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let queues = targets.compactMap { if case .queue(let session) = $0 { session.handle.group } else { nil } }
@@ -12,7 +12,7 @@ extension GatewayChannel {
 
     func copyDelivery(_ envelope: MessageView, from queue: String, redelivered: Bool) {
         let name = String(decoding: envelope.exchange, as: UTF8.self)
-        // What is got from a queue of copies is not copied again.
+        // Copying the delivery of a trace copy would cause an endless loop.
         guard name != GatewayConnection.traceExchange else { return }
         envelope.withAMQP091 { envelope in
             connection.copy(
@@ -43,7 +43,7 @@ extension GatewayConnection {
         _ event: String, _ exchange: String, _ key: UnsafeRawBufferPointer, _ properties: UnsafeRawBufferPointer,
         _ body: UnsafeRawBufferPointer, _ more: FieldTable, channel: UInt16
     ) {
-        // Nobody adds to what is stored now.
+        // A resource alarm blocks publishing, which includes trace copies.
         guard broker.alarms.reason == nil else { return }
         broker.notices.publish(to: GatewayConnection.traceExchange, in: vhost, key: event, body) {
             var headers: FieldTable = [
@@ -63,7 +63,7 @@ extension GatewayConnection {
 }
 
 extension BasicProperties {
-    /// The properties that are there, by their names in the specification.
+    /// The properties that are set, keyed by their names in the AMQP specification.
     fileprivate var table: FieldTable {
         func text(_ property: PropertyFlags) -> FieldValue? { self[bytes: property].map { .longString($0) } }
         let all: [(String, FieldValue?)] = [

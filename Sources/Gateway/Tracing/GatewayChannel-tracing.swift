@@ -5,22 +5,22 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Traced messages of a channel that something more is to be said of.
+/// A channel's traced messages whose confirm or settlement has yet to be recorded.
 struct TracedMessages {
     fileprivate struct Delivery {
         var tag: UInt64
         var trace: String
         var queue: String
-        /// What the client has made of it, until its transaction ends.
+        /// The client's settlement, held until its transaction ends.
         var settlement: TraceStep?
     }
 
-    /// Publishes without a confirm, in order.
+    /// Unconfirmed publishes, oldest first.
     fileprivate var publishes: [(tag: UInt64, trace: String)] = []
-    /// Those that are not acknowledged.
+    /// Unacknowledged deliveries.
     fileprivate var deliveries: [Delivery] = []
 
-    /// Further ones push the oldest out.
+    /// The maximum length of each list. When a list is full, its oldest entry is dropped.
     private static let limit = 1_024
 
     var hasPublishes: Bool { !publishes.isEmpty }
@@ -35,25 +35,25 @@ struct TracedMessages {
         deliveries.append(delivery)
     }
 
-    /// The transaction is rolled back.
+    /// Discards the pending settlements when the transaction is rolled back.
     mutating func forgetSettlements() {
         for place in deliveries.indices { deliveries[place].settlement = nil }
     }
 }
 
-// What is noted of messages that somebody wants to see on their way.
+// Records the steps of traced messages in the trace journal.
 extension GatewayChannel {
-    /// Makes the present publish a traced one.
+    /// Starts tracing the current publish.
     ///
-    /// - Returns: its number, for the header `x-trace`.
+    /// - Returns: the trace number, for the header `x-trace`.
     func beginTrace() -> Int64 {
-        // Below 2^53, so that every JSON reader has it exactly.
+        // The number is below 2^53, so that JSON parsers read it without loss of precision.
         let number = Int64(broker.randomNumber() >> 11)
         publisher.publish.trace = String(number)
         return number
     }
 
-    /// The message is routed.
+    /// Records how the current publish was routed, and copies it to the firehose if that is enabled.
     func noteReceived(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         if broker.tracing.isCopying(access.vhost) { copyPublish(targets, body) }
         guard let trace = publisher.publish.trace else { return }
@@ -63,14 +63,14 @@ extension GatewayChannel {
         }
     }
 
-    /// The present publish is on its way to its queues; `tag` is not 0 where its publisher waits for an answer.
+    /// Tracks the current publish after it is passed to its queues. `tag` is 0 unless the publisher awaits a confirm.
     func follow(_ targets: [RouteTarget], tag: UInt64) {
         guard let trace = publisher.publish.trace else { return }
         if tag != 0 { traced.append(publish: tag, trace) }
         for case .queue(let session) in targets { session.handle.follow(trace) }
     }
 
-    /// An answer to publishes is on its way to the client.
+    /// Records that a publisher confirm or nack is being sent to the client.
     func noteAnswer(_ answer: ConfirmAnswer) {
         traced.publishes.removeAll { publish in
             guard answer.tags.contains(publish.tag) else { return false }
@@ -79,9 +79,9 @@ extension GatewayChannel {
         }
     }
 
-    /// A message is on its way to the client. Needed only for one with headers, or while `Tracing.isCopying`.
+    /// Records a delivery. The call is needed only for a message with headers, or while `Tracing.isCopying`.
     ///
-    /// - Parameter tag: by which the client will acknowledge it; nil when it will not.
+    /// - Parameter tag: the delivery tag; nil if the client will not acknowledge the message.
     package func noteDelivery(_ envelope: MessageView, from queue: String, tag: UInt64?, redelivered: Bool) {
         if broker.tracing.isCopying(access.vhost) { copyDelivery(envelope, from: queue, redelivered: redelivered) }
         guard let trace = envelope.trace else { return }
@@ -109,7 +109,7 @@ extension GatewayChannel {
         if publisher.mode != .transactional { noteSettlements() }
     }
 
-    /// The client gives back what it has said nothing of, whatever becomes of its transaction.
+    /// Records all unsettled deliveries as requeued. Recovery does not depend on the outcome of a transaction.
     func noteRecovery() {
         traced.deliveries.removeAll { delivery in
             guard delivery.settlement == nil else { return false }
@@ -118,7 +118,7 @@ extension GatewayChannel {
         }
     }
 
-    /// What the client has said of deliveries takes effect.
+    /// Writes the pending settlements to the journal when they take effect.
     func noteSettlements() {
         traced.deliveries.removeAll { delivery in
             guard let settlement = delivery.settlement else { return false }

@@ -2,8 +2,8 @@ import AMQP
 import Primitives
 import Topology
 
-/// A change of the cluster's metadata as RabbitMQ's event exchange tells it. Who made the change is known of exchanges
-/// only.
+/// A change of the cluster metadata, in the format of RabbitMQ's event exchange. Only exchange events name an acting
+/// user, which is the one stored in the exchange's record.
 struct MetadataEvent {
     /// The routing key.
     let name: String
@@ -14,7 +14,7 @@ struct MetadataEvent {
         self.headers = headers
     }
 
-    /// None for what RabbitMQ has no event for.
+    /// Returns no events for a change that has no RabbitMQ equivalent.
     static func events(of change: TopologyChange) -> [MetadataEvent] {
         switch change {
         case .virtualHostCreated(let name): [MetadataEvent("vhost.created", ["name": .string(name)])]
@@ -136,7 +136,7 @@ extension TopicPermissions {
 }
 
 extension TopologyArguments {
-    /// Arguments are told as Erlang shows them.
+    /// The arguments formatted as Erlang terms, as in RabbitMQ's events.
     var terms: FieldValue {
         .array(fields.map { .string("{<<\"\($0.name)\">>,\($0.value.typeName),\($0.value.term)}") })
     }

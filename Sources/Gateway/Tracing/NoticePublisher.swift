@@ -9,12 +9,12 @@ import Topology
 final class NoticePublisher {
     private unowned let broker: BrokerLoop
     private let targets = PublishTargets()
-    /// Whether somebody may hear news of the cluster, as of a generation of the topology.
+    /// The cached value of `haveNewsAudience`, and the topology generation for which it is valid.
     private var audience: (generation: UInt64, isThere: Bool) = (0, false)
 
     init(_ broker: BrokerLoop) { self.broker = broker }
 
-    /// Whether news of the cluster may get anywhere.
+    /// Whether the event exchange may route events to any destination.
     var haveNewsAudience: Bool {
         if audience.generation != broker.topologyGeneration {
             audience = (
@@ -59,6 +59,6 @@ final class NoticePublisher {
         targets.target(group, broker).publish(head, body)
     }
 
-    /// Ends what is not used.
+    /// Closes idle sessions with target queues.
     func tick(now: Instant) { targets.endIdle(now: now) }
 }

@@ -3,26 +3,26 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// A traced message without an answer.
+/// A traced message that its queue has not answered yet.
 struct FollowedMessage {
     let trace: String
-    /// The batch that it is in.
+    /// The number of the batch that contains the message.
     let batch: UInt64
-    /// The epoch of the queue's client in which the leader was told; nil before.
+    /// The queue client's epoch when the leader was last notified of the trace; nil until then.
     var epoch: UInt64?
 }
 
-// The leader follows the entries of traced messages.
+// Notifies the queue's leader of traced messages, so that it can trace their log entries.
 extension QueueHandle {
-    /// The message published last is a traced one.
+    /// Marks the most recently published message as traced.
     func follow(_ trace: String) {
         guard !client.isGone, broker.node.topology.isEnabled(.messageTracing) else { return }
         followed.append(FollowedMessage(trace: trace, batch: client.openBatch))
-        // The leader is told right behind the message, which so waits for no others.
+        // Send the batch without waiting for more messages, so that the notification directly follows this one.
         isDeferralOver = true
     }
 
-    /// Tells the leader of messages that are on their way to it, as often as they are sent.
+    /// Notifies the leader of traced messages that have been sent, and again when they are resent in a new epoch.
     func tellTraces() {
         followed.removeAll { client.isAnswered(batch: $0.batch) }
         guard let leader = client.leader else { return }

@@ -4,20 +4,20 @@ import Primitives
 package import Replication
 package import Topology
 
-/// What operators want to see of the messages that pass an event loop. Two parameters of the cluster say so:
-/// `trace_every` has one in so many publishes traced, besides those with a header `x-trace`, and `trace_vhosts` names
-/// the virtual hosts whose messages are copied to their exchange `amq.rabbitmq.trace`.
+/// The message tracing state of one event loop. Two global parameters control it. `trace_every` traces one in N
+/// publishes, in addition to those with an `x-trace` header. `trace_vhosts` lists the virtual hosts whose messages are
+/// copied to their `amq.rabbitmq.trace` exchange.
 package struct Tracing {
-    /// What was lately seen here of traced messages.
+    /// The recent trace records of this event loop.
     package internal(set) var journal = TraceJournal()
-    /// One in so many publishes; 0 for none.
+    /// One in `interval` publishes is traced; 0 disables sampling.
     private(set) var interval: UInt64 = 0
     private var passed: UInt64 = 0
     private var copiedHosts: Set<Bytes> = []
     /// Whether messages of any virtual host are copied.
     package private(set) var isCopying = false
 
-    /// Takes the parameters as they are now.
+    /// Reloads the tracing parameters from the topology.
     mutating func follow(_ topology: Topology) {
         if case .int(let number)? = topology.parameter(Topology.traceIntervalParameter)?.value {
             interval = UInt64(clamping: number)
@@ -30,7 +30,7 @@ package struct Tracing {
 
     func isCopying(_ vhost: String) -> Bool { isCopying && copiedHosts.contains(Bytes(vhost)) }
 
-    /// Whether the turn of the present publish has come.
+    /// Counts a publish, and returns whether it is sampled for tracing.
     mutating func isDue() -> Bool {
         passed += 1
         guard passed >= interval else { return false }
@@ -40,11 +40,11 @@ package struct Tracing {
 }
 
 extension Topology {
-    /// The parameter that says how many messages make one that is traced.
+    /// The parameter for the sampling interval: one in this many publishes is traced.
     package static let traceIntervalParameter = "trace_every"
     /// The parameter that names the virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
     package static let copiedVirtualHostsParameter = "trace_vhosts"
-    /// The parameter that names the virtual hosts that are not to be deleted.
+    /// The parameter that names the virtual hosts that are protected from deletion.
     package static let protectedVirtualHostsParameter = "protected_vhosts"
 
     /// The virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
@@ -55,7 +55,7 @@ extension Topology {
 }
 
 extension GlobalParameter {
-    /// Why the cluster cannot do what the parameter says; nil when it can, and for those that are not its own.
+    /// The validation error; nil if the value is valid or the broker does not interpret this parameter.
     package var problem: String? {
         switch name {
         case Topology.clusterNameParameter:
