@@ -4,14 +4,14 @@ import Gateway
 ///
 /// Keys whose every misspelling stops the start are not listed.
 struct AccessKey: Sendable {
-    /// The key of a list ends with a dot, which a name or number follows.
+    /// The name of a list key ends with a dot, after which comes the element's name or number.
     let name: String
     /// Whether a value can admit fewer clients than the default. Invalid values count if they may be meant to.
     let restricts: @Sendable (_ value: String) -> Bool
 
     var isList: Bool { name.hasSuffix(".") }
 
-    /// Any value fits a name or a password, so only the spelling shows that one is meant.
+    /// The maximum edit distance. It is lower for names and passwords, whose values give no hint of the intended key.
     var toleratedMistakes: Int { name.hasSuffix("_user") || name.hasSuffix("_pass") ? 1 : 2 }
 
     static let all: [AccessKey] = logins + backends + listeners + certificates

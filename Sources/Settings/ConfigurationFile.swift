@@ -2,10 +2,10 @@ package import Gateway
 
 /// Reads `key = value` lines by the rules of RabbitMQ's `rabbitmq.conf`.
 package enum ConfigurationFile {
-    /// What a line says.
+    /// A parsed line.
     package enum Entry {
         case setting(Setting)
-        /// Another file, or several by a pattern, to be read in this place.
+        /// A path or pattern of files to read at this position.
         case include(String, origin: String)
     }
 
@@ -29,7 +29,7 @@ package enum ConfigurationFile {
         }
     }
 
-    /// What a file says, in order.
+    /// Parses a file into its settings and `include` directives, in order.
     package static func entries(_ bytes: [UInt8], name: String, problems: inout [ConfigurationError]) -> [Entry] {
         guard let text = ConfigurationText.utf8(bytes) else {
             problems.append(ConfigurationError("\(name): is not a text file"))
@@ -57,7 +57,7 @@ package enum ConfigurationFile {
     }
 
     /// The settings that environment variables make: `WARREN_` and a known key in upper case with dots as underscores.
-    /// Those by which RabbitMQ's server makes its first user count below them.
+    /// They override `RABBITMQ_DEFAULT_USER`, `RABBITMQ_DEFAULT_PASS` and `RABBITMQ_DEFAULT_VHOST`.
     package static func environment(_ variables: [String: String], keys: [String]) -> [Setting] {
         let others = ["USER", "PASS", "VHOST"].compactMap { part -> Setting? in
             let name = "RABBITMQ_DEFAULT_\(part)"
@@ -74,8 +74,8 @@ package enum ConfigurationFile {
         "WARREN_" + key.uppercased().map { $0 == "." ? "_" : String($0) }.joined()
     }
 
-    /// A line for each variable that looks like a setting and is none: `WARREN_DEFAULT_PASSWORD`. Others with such a
-    /// beginning are somebody else's.
+    /// Returns a warning for each unknown variable that resembles a setting, such as `WARREN_DEFAULT_PASSWORD`. Other
+    /// `WARREN_` variables are assumed to belong to other programs.
     package static func strangers(_ variables: [String: String], keys: [String]) -> [String] {
         let known = Set(keys.map(variable))
         return variables.keys.filter { $0.hasPrefix("WARREN_") && !known.contains($0) }.sorted().compactMap { name in
@@ -97,7 +97,7 @@ package enum ConfigurationFile {
             origin: "--set")
     }
 
-    /// As much of a mistyped line as can be a key: what follows may be a password.
+    /// Truncates a malformed line after its key for an error message, because the rest may be a password.
     static func beginning(of text: String) -> String {
         let key = text.prefix { $0.isLetter || $0.isNumber || "._-".contains($0) }
         return key.count == text.count ? text : "\(key)…"

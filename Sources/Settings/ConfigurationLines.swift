@@ -1,9 +1,9 @@
 import Gateway
 
-/// The lines of a configuration file, and what stands in them: the grammar of RabbitMQ's `rabbitmq.conf`.
+/// Splits a configuration file into lines and parses them with the grammar of RabbitMQ's `rabbitmq.conf`.
 ///
-/// A value ends at its line's end or at a `#`. One in single quotes ends at the next of them, one in three single
-/// quotes at the next three, whatever stands between them: also line ends.
+/// An unquoted value ends at the end of the line or at a `#`. A value that opens with one or three single quotes
+/// extends to the matching quotes, and may contain anything else, including line breaks.
 struct ConfigurationLines {
     private let text: [UInt8]
     private let name: String
@@ -11,8 +11,8 @@ struct ConfigurationLines {
     private var number = 0
 
     /// - Parameters:
-    ///   - text: UTF-8; at least what counts of it.
-    ///   - name: the file's, for messages.
+    ///   - text: the file's contents, which must be valid UTF-8 outside comments.
+    ///   - name: the file name, for error messages.
     init(_ text: [UInt8], name: String) {
         self.text = text
         self.name = name
@@ -21,7 +21,7 @@ struct ConfigurationLines {
     private static let quote = UInt8(ascii: "'")
     private static let hash = UInt8(ascii: "#")
 
-    /// The place of the next line without its end; nil behind the last. Lines end in LF, CR LF or CR.
+    /// Returns the next line's byte range without its terminator (LF, CR LF or CR); nil at the end of the file.
     mutating func next() -> Range<Int>? {
         guard position < text.count else { return nil }
         let line = position..<end(from: position)
@@ -29,7 +29,7 @@ struct ConfigurationLines {
         return line
     }
 
-    /// Goes on behind the line that `place` is in.
+    /// Advances past the line that contains the offset `place`.
     private mutating func move(to place: Int) {
         while position < text.count {
             let end = end(from: position)
@@ -44,12 +44,12 @@ struct ConfigurationLines {
         text[start...].firstIndex { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") } ?? text.count
     }
 
-    /// What a line says; nil for nothing.
+    /// Parses a line. Returns nil for a blank line or a comment.
     ///
     /// - Throws: when it is neither empty, a comment nor a setting.
     mutating func entry(_ line: Range<Int>) throws(ConfigurationError) -> ConfigurationFile.Entry? {
         let origin = "\(name):\(number)"
-        // Files that were joined have their marks within.
+        // Concatenated files can have a byte order mark at the start of any line.
         let start = text[line].starts(with: [0xEF, 0xBB, 0xBF]) ? line.lowerBound + 3 : line.lowerBound
         let comment = text[start..<line.upperBound].firstIndex(of: ConfigurationLines.hash) ?? line.upperBound
         let content = String(decoding: text[start..<comment], as: UTF8.self).trimmed
@@ -68,7 +68,7 @@ struct ConfigurationLines {
         guard String(validating: text[start..<value.end], as: UTF8.self) != nil else {
             throw ConfigurationError("\(origin): \(setting.key): not valid UTF-8; save the file as UTF-8")
         }
-        // Nobody opens three quotes by mistake.
+        // A multi-line value in triple quotes is deliberate, so it needs no warning.
         let isBlock = text[equals + 1..<line.upperBound].drop { $0 <= 0x20 }.starts(with: "'''".utf8)
         if setting.value != loose && !(isBlock && value.end > line.upperBound) {
             let difference: LooseReading.Difference =
@@ -79,14 +79,14 @@ struct ConfigurationLines {
         return .setting(setting)
     }
 
-    /// The path behind `include`.
+    /// Returns the path of an `include` directive; nil for any other line.
     private func included(_ content: String) -> String? {
         let word = "include"
         guard content.hasPrefix(word), content.dropFirst(word.count).first?.isWhitespace == true else { return nil }
         return content.dropFirst(word.count).trimmed
     }
 
-    /// A value and where it ends. The text is nil where a quote ends before the value does, which RabbitMQ refuses.
+    /// Returns a value and its end offset. The text is nil if more follows the closing quote, which RabbitMQ rejects.
     private func value(from start: Int, to lineEnd: Int) -> (text: String?, end: Int) {
         let first = text[start..<lineEnd].firstIndex { !ConfigurationLines.isBlank($0) } ?? lineEnd
         let quotes = text[first..<lineEnd].prefix { $0 == ConfigurationLines.quote }.count
@@ -101,7 +101,7 @@ struct ConfigurationLines {
         return (closesEarly ? nil : String(decoding: text[first..<end], as: UTF8.self).trimmed, end)
     }
 
-    /// The next `count` quotes.
+    /// Returns the offset of the next run of `count` single quotes.
     private func closing(_ count: Int, from start: Int) -> Int? {
         var place = start
         while place + count <= text.count {
@@ -120,7 +120,7 @@ struct ConfigurationLines {
 
     private static func isBlank(_ byte: UInt8) -> Bool { byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") }
 
-    /// What stands in three quotes, without the line ends next to them.
+    /// Strips leading and trailing line breaks and single quotes from a triple-quoted value.
     private static func withoutEdges(_ content: String) -> String {
         var slice = content[...]
         while let first = slice.first, first.isNewline || first == "'" { slice = slice.dropFirst() }
@@ -128,7 +128,7 @@ struct ConfigurationLines {
         return String(slice)
     }
 
-    /// The rest of a line as somebody reads it who knows double quotes, and comments only behind a blank.
+    /// Parses a value leniently: double quotes also delimit it, and an unquoted value ends at `#` only after a space.
     private static func loose(_ rest: String) -> String {
         let value = rest.trimmed
         if let quote = value.first, quote == "'" || quote == "\"", value.count >= 2 {

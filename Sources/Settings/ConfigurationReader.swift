@@ -8,12 +8,11 @@ package struct ConfigurationReader {
     let names: (String) -> [String]?
     let variables: [String: String]
 
-    /// Files that include each other, and values that refer to each other, end here.
+    /// The maximum nesting depth of includes and of references.
     private static let depth = 10
-    /// No value is longer, in bytes.
+    /// The length limit for expanding a value's references, in bytes.
     private static let length = 64 << 10
 
-    /// A reader of files and environment variables.
     package init(
         file: @escaping (String) -> [UInt8]?, names: @escaping (String) -> [String]?, variables: [String: String]
     ) {
@@ -75,7 +74,7 @@ package struct ConfigurationReader {
         }
     }
 
-    /// The files of a path whose last part may be a pattern; a path without one is taken as it is.
+    /// Expands a wildcard in the last path component. A relative path is resolved against the directory of `file`.
     func files(_ pattern: String, beside file: String) -> [String] {
         let path = pattern.hasPrefix("/") ? pattern : ConfigurationReader.directory(of: file) + pattern
         guard path.contains("*") else { return [path] }
@@ -86,16 +85,16 @@ package struct ConfigurationReader {
         }.sorted().map { directory + $0 }
     }
 
-    /// With the slash at its end; empty for the working directory.
+    /// Returns the directory of a path with a trailing slash; empty for the working directory.
     static func directory(of path: String) -> String {
         path.lastIndex(of: "/").map { String(path[...$0]) } ?? ""
     }
 
     // MARK: Values
 
-    /// A setting with the values that its own refers to.
+    /// Returns the setting with its `$(...)` references expanded.
     ///
-    /// - Parameter beneath: the keys whose values led here.
+    /// - Parameter beneath: the keys that are being expanded, for detecting cycles.
     private func resolved(
         _ setting: Setting, _ values: [String: Setting], beneath: [String]
     ) throws(ConfigurationError) -> Setting {

@@ -1,7 +1,7 @@
 /// The text of a configuration file in whatever encoding an editor saved it.
 enum ConfigurationText {
-    /// The bytes as UTF-8 without a byte order mark; nil when they are no text. Single bytes that are no UTF-8 stay:
-    /// in a comment they do no harm.
+    /// Converts the bytes to UTF-8 without a byte order mark; nil for binary data. Invalid UTF-8 bytes are kept,
+    /// because they are harmless in a comment.
     static func utf8(_ bytes: [UInt8]) -> [UInt8]? {
         let text: [UInt8]
         if bytes.starts(with: [0xEF, 0xBB, 0xBF]) {
@@ -17,14 +17,14 @@ enum ConfigurationText {
         return text.contains(0) ? nil : text.starts(with: mark) ? Array(text.dropFirst(mark.count)) : text
     }
 
-    /// Whether a text is a list of Erlang's, with comments before it or without.
+    /// Whether the text begins with an Erlang list, ignoring leading comments.
     static func isErlang(_ text: [UInt8]) -> Bool {
         let lines = text.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }.lazy
         let contents = lines.compactMap { $0.first { $0 != UInt8(ascii: " ") && $0 != UInt8(ascii: "\t") } }
         return contents.first { $0 != UInt8(ascii: "%") } == UInt8(ascii: "[")
     }
 
-    /// Of UTF-16: by its mark, or by the zeros that half of an ASCII text are. Nil for anything else.
+    /// Whether UTF-16 text is big-endian, judged by its byte order mark or first ASCII character; nil if not UTF-16.
     private static func byteOrder(_ bytes: [UInt8]) -> Bool? {
         guard bytes.count >= 2, bytes.count.isMultiple(of: 2) else { return nil }
         switch (bytes[0], bytes[1]) {

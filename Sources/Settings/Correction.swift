@@ -1,4 +1,4 @@
-/// What a setting that would be ignored was meant to be, if that restricts access.
+/// The intended form of a setting that restricts access, but would be ignored as it is written.
 struct Correction {
     /// The key, variable or plugin as it was written.
     let written: String
@@ -85,7 +85,7 @@ struct Correction {
         AccessKey.definitions.contains(setting.key) || (setting.key == "default_user" && !keys.contains("default_pass"))
     }
 
-    /// A chain of backends ignores an unknown role if it names the internal backend, which only `authz` restricts to.
+    /// Corrects a misspelt role of the internal backend to `authz`. The chain would ignore it and lose the restriction.
     private static func authorizationKey(_ setting: Setting) -> String? {
         let lists = ["auth_backends.", "http_dispatch.auth_backends."]
         guard let list = lists.first(where: setting.key.hasPrefix), setting.word.hasSuffix("internal") else {

@@ -3,7 +3,7 @@ package enum EnabledPlugins {
     package static let fileName = "enabled_plugins"
     static let trustStore = "rabbitmq_trust_store"
 
-    /// The plugins whose work Warren does, whether they are built in or have to be enabled.
+    /// The plugins whose features Warren provides, whether they are always on or have to be enabled.
     private static let served = [
         "amqp1_0", "auth_backend_cache", "auth_backend_http", "auth_backend_ldap", "auth_backend_oauth2",
         "auth_mechanism_ssl", "consistent_hash_exchange", "delayed_message_exchange", "event_exchange",

@@ -1,11 +1,11 @@
-/// A key, or many of them by a `*` that stands for any text.
+/// A pattern for keys, in which `*` matches any text.
 struct KeyPattern: ExpressibleByStringLiteral, Hashable, Sendable {
     let text: String
 
     init(_ text: String) { self.text = text }
     init(stringLiteral text: String) { self.text = text }
 
-    /// Whether it is one key.
+    /// Whether the pattern has no wildcard.
     var isPlain: Bool { !text.contains("*") }
 
     func matches(_ key: String) -> Bool {

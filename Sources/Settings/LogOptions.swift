@@ -1,12 +1,12 @@
-/// `log`: what the node writes about itself, and where.
+/// `log`: the levels, formats and destinations of the node's log.
 package struct LogOptions: Hashable, Sendable {
-    /// `log.level`: the least level that is written: debug, info, notice, warning, error, critical, or none.
+    /// `log.level`: the minimum level to log: debug, info, notice, warning, error, critical, or none.
     package var level = "info"
     /// `log.console`: standard error.
     package var console = LogOutput(isOn: true)
     /// `log.file`.
     package var file = LogOutput(isOn: false)
-    /// `log.dir`: where a `log.file` without a directory lies.
+    /// `log.dir`: the base directory for a relative `log.file`.
     package var directory: String?
     /// `log.file` as it was given.
     package var fileName = ""
@@ -27,21 +27,19 @@ package struct LogOptions: Hashable, Sendable {
     }
 }
 
-/// One place that a log is written to.
+/// A log destination.
 package struct LogOutput: Hashable, Sendable {
-    /// Whether anything is written there.
     package var isOn: Bool
-    /// `level`: where it differs from `log.level`.
+    /// `level`: overrides `log.level` for this destination.
     package var level: String?
     /// `formatter`.
     package var format = LogFormat.plaintext
 }
 
-/// How a line of the log looks.
 package enum LogFormat: String, Sendable {
-    /// Time, level, node, message: for people.
+    /// Human-readable lines with time, level, node and message.
     case plaintext
-    /// An object in each line: for programs.
+    /// One JSON object per line.
     case json
 }
 
@@ -75,7 +73,7 @@ extension ServerConfiguration {
     private static func level(_ set: @escaping @Sendable (inout LogOptions, String) -> Void) -> Parser {
         { configuration, value in
             let value = value.lowercased()
-            // What RabbitMQ has besides for some of its outputs: a comparison before a level.
+            // For some outputs, RabbitMQ also accepts a comparison operator before the level.
             if "=!<".contains(value.first ?? " "), levels.contains(String(value.drop { "=!<".contains($0) })) {
                 configuration.warnings.append("level comparisons are not supported, so all levels are logged")
                 set(&configuration.log, "debug")

@@ -6,7 +6,7 @@ enum LoginKey {
     /// The work of `key(ofVariable:value:)` doubles with each word.
     private static let wordLimit = 12
 
-    /// What would become of a setting if its feature were in use; nil if it is not one of these.
+    /// Returns the outcome that a setting would have with its feature enabled; nil if it is not a login key.
     static func outcome(of key: String, _ value: String) -> KeyOutcome? {
         if BackendConfiguration.owns(key) { return BackendConfiguration.outcome(of: key, value) }
         guard key.hasPrefix(ConsoleLoginOptions.keyPrefix) else { return nil }

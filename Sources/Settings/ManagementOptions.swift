@@ -1,12 +1,12 @@
 package import Authentication
 
-/// What the management port allows and keeps, wherever it listens.
+/// The settings of the management API that apply to all of its listeners.
 package struct ManagementOptions: Hashable, Sendable {
-    /// `management.trusted_origins`: whose pages may ask for changes besides the node's own.
+    /// `management.trusted_origins`: the web origins, besides the node's own, that may send modifying requests.
     package var trustedOrigins: [String] = []
     /// `cluster_formation.target_cluster_size_hint`, for the health check of the cluster's size.
     package var targetClusterSize = 1
-    /// `management.history_memory`: most bytes of the cluster's history; 0 for none.
+    /// `management.history_memory`: the memory limit of the statistics history in bytes; 0 disables it.
     package var historyMemory = 64 << 20
     /// False with `management.disable_basic_auth`: the HTTP API then accepts only tokens.
     package var acceptsBasic = true

@@ -1,6 +1,6 @@
 package import Gateway
 
-/// The listeners of a kind: `listeners.tcp.NAME`. The first that is given takes the place of the default.
+/// The listeners under one key, such as `listeners.tcp.NAME`. The first configured one replaces the default.
 package struct NamedListeners: Hashable, Sendable {
     private(set) var names: [String] = []
     /// Where to listen, in the order in which they were given.
@@ -17,7 +17,7 @@ package struct NamedListeners: Hashable, Sendable {
 
     mutating func set(_ name: String, _ address: ListenAddress) {
         if !isConfigured { close() }
-        // Files that are read one after the other may name the same place differently.
+        // A later file may give the same address a different name.
         if let place = names.firstIndex(of: name) ?? addresses.firstIndex(of: address) {
             names.remove(at: place)
             addresses.remove(at: place)
@@ -26,7 +26,7 @@ package struct NamedListeners: Hashable, Sendable {
         addresses.append(address)
     }
 
-    /// Takes all away.
+    /// Removes all listeners, including the default.
     mutating func close() {
         names = []
         addresses = []

@@ -1,5 +1,5 @@
 extension RabbitMQKeys {
-    /// What somebody relies on, and what is not there.
+    /// Keys of unsupported features that a deployment may rely on. They prevent the node from starting.
     static let refusals: [RabbitMQKeys] = [
         // MARK: Logins
         refused(
@@ -8,7 +8,7 @@ extension RabbitMQKeys {
             "metrics are served on the management port without authentication", unless: "false",
             keys: ["prometheus.authentication.enabled"]),
 
-        // MARK: What is made when the node starts
+        // MARK: Objects created at startup
         refused(
             "create users with 'warren user add', or in the definitions file that load_definitions names",
             keys: ["default_users.*"]),

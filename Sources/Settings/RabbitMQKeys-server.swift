@@ -1,5 +1,5 @@
 extension RabbitMQKeys {
-    /// What nothing depends on, of the server itself.
+    /// The keys of RabbitMQ's core server that are safe to ignore.
     static let serverRules: [RabbitMQKeys] = [
         passedOver(
             "only a majority of the nodes serves clients; see cluster.close_connections_in_minority",
@@ -63,7 +63,7 @@ extension RabbitMQKeys {
         passedOver("Warren applies its own limit", keys: ["initial_frame_max", "ssl_handshake_timeout"]),
     ]
 
-    /// What nothing depends on, of the plugins.
+    /// The keys of RabbitMQ's plugins that are safe to ignore.
     static let pluginRules: [RabbitMQKeys] = [
         passedOver(
             "this aspect of the management API is not configurable",

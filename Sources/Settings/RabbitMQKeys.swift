@@ -1,22 +1,21 @@
-/// Keys of RabbitMQ's that need no code here, so that its configuration files can be taken over.
+/// Rules for the RabbitMQ keys that Warren does not implement, so that existing configuration files can be reused.
 ///
-/// What nothing depends on is passed over with a warning. What would make a node less safe, or its clients fail, when
-/// it had no effect is refused with the reason.
+/// A harmless key is ignored with a warning. A key is rejected, with a reason, if ignoring it would make the node less
+/// safe or break its clients.
 struct RabbitMQKeys {
-    /// What becomes of a setting.
     enum Outcome: Hashable, Sendable {
-        /// It says how it is here anyway.
+        /// The setting matches Warren's fixed behavior.
         case holds
-        /// It has no effect, for this reason.
+        /// The setting is ignored, for the given reason.
         case passedOver(String)
-        /// A node does not start with it, for this reason.
+        /// The setting prevents the node from starting, for the given reason.
         case refused(String)
         /// RabbitMQ has no such key either, but released versions start with any key of its section.
         case unknown
     }
 
     private let outcome: Outcome
-    /// Values that say how it is here anyway.
+    /// Values that match Warren's fixed behavior, and are accepted silently.
     private let exceptions: [String]
     private let patterns: [KeyPattern]
 
@@ -38,7 +37,7 @@ struct RabbitMQKeys {
         return rule.exceptions.contains(setting.word) ? .holds : rule.outcome
     }
 
-    /// The keys that the table names one by one.
+    /// The keys that the rules list without a wildcard.
     static let names = rules.flatMap { $0.patterns.filter(\.isPlain).map(\.text) }
 
     private static let rules = refusals + tlsRules + serverRules + pluginRules + protocolRules

@@ -1,8 +1,8 @@
 package import Gateway
 
-/// All that is wrong with settings, and what becomes of those that contradict each other.
+/// Validation of settings, and resolution of conflicts between them.
 extension ServerConfiguration {
-    /// Everything that is wrong with settings, a line each.
+    /// Returns every error in the settings.
     package static func problems(_ settings: [Setting], on machine: Machine = Machine()) -> [ConfigurationError] {
         checked(settings, on: machine).problems
     }
@@ -47,7 +47,7 @@ extension ServerConfiguration {
         return (configuration, problems)
     }
 
-    /// The settings that count: of each key the last one, in the order in which they were made.
+    /// Returns the settings that take effect: the last one for each key, in their original order.
     package static func effective(_ settings: [Setting]) -> [Setting] {
         var configuration = ServerConfiguration()
         return configuration.withoutContradictions(last(of: settings.withoutOldNames.map(read))).filter(hasEffect)
@@ -58,9 +58,9 @@ extension ServerConfiguration {
         return settings.reversed().filter { seen.insert($0.key).inserted }.reversed()
     }
 
-    /// Whoever asks for no certificates in the management API wants none, whatever `ssl_options` says of clients.
-    /// Without a word about it the API asks as they do, which RabbitMQ's does not: that is said, since the console is
-    /// locked for who has none.
+    /// Decides whether the management API inherits the client certificate requirement of `ssl_options`. It does not if
+    /// its own peer verification is off. Implicit inheritance causes a warning, because it differs from RabbitMQ and
+    /// locks users without a certificate out of the console.
     private mutating func settleInheritedVerification(_ given: Set<String>) {
         let key = ServerConfiguration.managementTLSSection + ".fail_if_no_peer_cert"
         guard managementTLS.requiresCertificate, !given.contains(key) else { return }
@@ -84,7 +84,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// Looks at what holds between settings.
+    /// Checks the constraints that involve several settings.
     private mutating func settle(on machine: Machine, _ problems: inout [ConfigurationError]) {
         do throws(ConfigurationError) { try settleNodes(on: machine) } catch { problems.append(error) }
         var servers = listeners.amqp.encrypted.names.prefix(1).map { (tls, "listeners.ssl.\($0)") }
@@ -109,7 +109,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// A complaint with the file and line of the key that it begins with, where that was set.
+    /// Prefixes a message with the origin (such as file and line) of the key that it begins with, if that key is set.
     package func located(_ complaint: String) -> ConfigurationError {
         let key = String(complaint.prefix { $0 != " " && $0 != ":" })
         let origin = hasOrigins[key] ?? hasOrigins.filter { $0.key.hasPrefix(key + ".") }.min { $0.key < $1.key }?.value
@@ -118,7 +118,7 @@ extension ServerConfiguration {
 
     // MARK: Contradictions
 
-    /// Keys of a file that count however its lines are ordered, and what has no effect then.
+    /// In files, `key` (with `value`, if given) overrides the keys that match `over`, regardless of line order.
     private static let precedences: [(key: String, value: String?, over: KeyPattern)] = [
         ("listeners.tcp", "none", "listeners.tcp.*"), ("listeners.ssl", "none", "listeners.ssl.*"),
         ("stomp.listeners.tcp", "none", "stomp.listeners.tcp.*"),
@@ -133,7 +133,7 @@ extension ServerConfiguration {
         ("max_connections", nil, "connection_max"), ("max_channels_per_connection", nil, "channel_max"),
     ]
 
-    /// The settings without those that others of the files take the effect from.
+    /// Drops the file settings that `precedences` overrides, with a warning for each.
     private mutating func withoutContradictions(_ settings: [Setting]) -> [Setting] {
         let fromFiles = settings.filter(\.isFromFile)
         return settings.filter { setting in
@@ -154,7 +154,7 @@ extension ServerConfiguration {
 }
 
 extension [Setting] {
-    /// With today's names for `nodename` and `management.listener`, which is for HTTP or HTTPS as its `ssl` says.
+    /// Renames the legacy keys `nodename` and `management.listener`. The latter's `ssl` key selects HTTP or HTTPS.
     fileprivate var withoutOldNames: [Setting] {
         let old = "management.listener."
         let isSecure = last { $0.key == old + "ssl" }?.value.lowercased().contains("true") == true

@@ -18,7 +18,7 @@ extension ServerConfiguration {
         "channel_max": channels,
         "max_channels_per_connection": channels,
         "frame_max": { configuration, value in
-            // The unit's letters are RabbitMQ's, which counts in 1,024 here.
+            // As in RabbitMQ, the units of this key are powers of 1,024.
             let digits = value.prefix { $0.isNumber }
             let unit = ["": 0, "kb": 10, "mb": 20, "gb": 30][value.dropFirst(digits.count).lowercased()]
             let bytes = Int(digits).flatMap { number in unit.map { number.multipliedReportingOverflow(by: 1 << $0) } }
@@ -49,7 +49,7 @@ extension ServerConfiguration {
         },
     ]
 
-    /// What a replicated entry has room for, in bytes.
+    /// The largest message that fits in a Raft log entry, in bytes.
     private static let largestMessage = 100 << 20
 
     private static let channels = number(
@@ -73,17 +73,17 @@ extension ServerConfiguration {
         }
     }
 
-    /// `port`, `host:port`, `[v6]:port`, and as RabbitMQ has it also `v6:port`.
+    /// Parses `port`, `host:port`, `[v6]:port` and, as RabbitMQ does, `v6:port`.
     static func listenAddress(_ text: String) -> ListenAddress? {
         let colon = text.lastIndex(of: ":")
         let host = colon.map { text[..<$0].filter { $0 != "[" && $0 != "]" } } ?? ListenAddress.everywhere
         let digits = colon.map { text[text.index(after: $0)...] } ?? text[...]
-        // RabbitMQ has sockets of the file system as well.
+        // Unix domain socket paths, which RabbitMQ accepts, are rejected.
         guard let port = Int(digits), 0...65_535 ~= port, !host.isEmpty, !host.contains("/") else { return nil }
         return ListenAddress(host: host, port: port)
     }
 
-    /// For the environment, which is asked for each.
+    /// The list elements that are looked up in the environment, where each key needs a known variable name.
     static var clientListKeys: [String] {
         ["loopback_users.guest", tagList + "administrator"]
             + (["auth_mechanisms.", "listeners.tcp.", "listeners.ssl."] + tlsLists + protocolLists.keys.sorted())
@@ -96,7 +96,7 @@ extension ServerConfiguration {
         [lists, protocolLists].joined().first { key.hasPrefix($0.key) && key.count > $0.key.count }?.value(key)
     }
 
-    /// Keys that end in a name or number of the user's, by what stands before it.
+    /// The parsers of keys that end in a user-chosen name or number, by prefix.
     private static let lists: [String: @Sendable (_ key: String) -> Parser] = [
         "loopback_users.": { key in
             let user = String(key.dropFirst("loopback_users.".count))
@@ -111,7 +111,7 @@ extension ServerConfiguration {
         },
         "listeners.tcp.": { listener(\.listeners.amqp.plain, String($0.dropFirst("listeners.tcp.".count))) },
         "listeners.ssl.": { listener(\.listeners.amqp.encrypted, String($0.dropFirst("listeners.ssl.".count))) },
-        // The first of a list takes the place of what holds without one.
+        // The first configured mechanism replaces the default list.
         "auth_mechanisms.": { _ in
             { configuration, value in
                 let mechanism = AuthenticationMechanism(rawValue: value)

@@ -1,7 +1,5 @@
-/// Libraries log what they are given, and this holds passwords.
+/// Hides the configuration's contents, because it holds passwords and libraries may log the values passed to them.
 extension ServerConfiguration: CustomStringConvertible, CustomReflectable {
-    /// Whose configuration it is, and nothing of it.
     package var description: String { "configuration of \(nodeName)" }
-    /// Nothing.
     package var customMirror: Mirror { Mirror(self, children: []) }
 }

@@ -5,9 +5,9 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The keys that a node knows, and how it takes a setting.
+/// The known keys, and how a setting is applied.
 extension ServerConfiguration {
-    /// The keys that can stand in a file, `--set` and the environment; higher numbers and other users besides.
+    /// The keys for files, `--set` and the environment. Lists also accept higher numbers and other user names.
     package static var keys: [String] {
         singleKeys + (1...9).map { nodePrefix + "\($0)" } + (1...4).map { secretList + "\($0)" }
             + clientListKeys + ["administrator", "monitoring", "policymaker", "management"].map { tagList + $0 }
@@ -28,15 +28,15 @@ extension ServerConfiguration {
             ?? loginParser(key) ?? StaticShovelSettings.parser(key)
     }
 
-    /// Whether a setting is one that works, not one that is passed over.
+    /// Whether Warren honors the setting, as opposed to ignoring or rejecting it.
     static func hasEffect(_ setting: Setting) -> Bool {
         parser(setting.key) != nil || RabbitMQKeys.outcome(of: setting) == .holds
     }
 
-    /// Whether a key is one that works, and is RabbitMQ's.
+    /// Whether the key is a RabbitMQ key that Warren implements.
     static func isTakenOver(_ key: String) -> Bool { parser(key) != nil && !isOwn(key) }
 
-    /// Whether RabbitMQ has no such key, so that its files cannot say what a value means.
+    /// Whether the key is specific to Warren, so that its value need not follow RabbitMQ's syntax.
     private static func isOwn(_ key: String) -> Bool {
         [
             "node.name", "data_dir", "enabled_plugins", "event_loops", "log.level", "management.trusted_origins",
@@ -46,7 +46,7 @@ extension ServerConfiguration {
             || ["cluster.", "management.history_", "scrub_", "test."].contains { key.hasPrefix($0) }
     }
 
-    /// - Throws: for an unknown key, a bad value, and for what cannot be taken over.
+    /// - Throws: for an unknown key, an invalid value or a rejected RabbitMQ setting.
     mutating func apply(_ setting: Setting) throws(ConfigurationError) {
         guard let parse = ServerConfiguration.parser(setting.key) else {
             switch RabbitMQKeys.outcome(of: setting) {
@@ -72,7 +72,7 @@ extension ServerConfiguration {
             return disable(section, because: problem)
         }
         links.staticShovels.noteReference(of: setting)
-        // What a value's own parser has to say.
+        // Prefix the parser's warnings with the setting's origin.
         for place in warnings.indices.dropFirst(count) { warnings[place] = "\(setting.origin): \(warnings[place])" }
         hasOrigins[setting.key] = setting.origin
     }
@@ -85,14 +85,14 @@ extension ServerConfiguration {
 
     // MARK: Quotes
 
-    /// Texts that may begin and end with double quotes; no path, number or pattern does.
+    /// The keys whose values may begin and end with literal double quotes, unlike paths, numbers and patterns.
     private static let keepsQuotes: Set<String> = [
         "cluster_name", "default_pass", "default_user", "default_vhost", "stomp.default_pass", "stomp.default_user",
         "stomp.default_vhost", "mqtt.default_user", "mqtt.default_pass", "mqtt.vhost", "anonymous_login_user",
         "anonymous_login_pass",
     ]
 
-    /// A setting with its value by the rules that hold for its key, and a remark where that is not what it seems.
+    /// Applies the quoting and comment rules of the setting's key, and adds a warning if the result may be unexpected.
     static func read(_ setting: Setting) -> Setting {
         guard let parse = parser(setting.key) else { return setting }
         func takes(_ value: String) -> Bool {
@@ -185,7 +185,7 @@ extension ServerConfiguration {
 }
 
 extension String {
-    /// What an editor made of quotes is around no text that anybody wants in them.
+    /// The string without enclosing typographic quotes, which editors substitute for straight ones.
     var withoutTypographicQuotes: String {
         let quotes = "\u{2018}\u{2019}\u{201A}\u{201B}\u{201C}\u{201D}\u{201E}\u{201F}\u{AB}\u{BB}\u{2039}\u{203A}"
         guard count >= 2, let first, let last, quotes.contains(first), quotes.contains(last) else { return self }

@@ -1,6 +1,6 @@
 package import Gateway
 
-/// Where the management API is served: RabbitMQ's rules.
+/// The keys of the management API. Its listeners follow RabbitMQ's rules.
 extension ServerConfiguration {
     static let managementKeys: [String: Parser] = [
         "management.tcp.port": { configuration, value in
@@ -21,7 +21,7 @@ extension ServerConfiguration {
             configuration.serveSecurely(host: value)
             return nil
         },
-        // What its older keys are without it.
+        // Legacy key. `withoutOldNames` renames the related address and TLS keys according to its value.
         "management.listener.ssl": { configuration, value in
             guard let isOn = flag(value) else { return "true or false" }
             if isOn { configuration.serveSecurely() }
@@ -59,7 +59,7 @@ extension ServerConfiguration {
     /// `settleRestrictions` reads these keys together. Released versions start with any value.
     static let metricsKeys = Dictionary(uniqueKeysWithValues: MetricsHosts.keys.map { ($0, anyValue) })
 
-    /// Serves HTTPS, at RabbitMQ's port unless told.
+    /// Enables HTTPS, by default on RabbitMQ's port.
     private mutating func serveSecurely(host: String? = nil, port: Int? = nil) {
         secureManagement = ListenAddress(
             host: host ?? secureManagement?.host ?? ListenAddress.everywhere,

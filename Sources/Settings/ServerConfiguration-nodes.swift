@@ -6,14 +6,14 @@ import Replication
 package struct ConfiguredNode: Hashable, Sendable {
     /// The `N` of `nodes.N`.
     package var id: NodeID
-    /// What stands before the `@`.
+    /// The part of the value before the `@`.
     package var name: String
-    /// Where its peers find the node. A numeric host, and `localhost`, is what it listens on; with a host name it
-    /// listens on all interfaces.
+    /// The address that peers connect to. The node binds to the host if it is an IP address or `localhost`, and
+    /// otherwise to all interfaces.
     package var address: ListenAddress
 }
 
-/// What tells a server which of several nodes it is.
+/// The facts about the local machine by which a server finds itself among the configured nodes.
 package struct Machine: Sendable {
     /// Its host name; empty when that is unknown.
     package var hostName: String
@@ -22,7 +22,6 @@ package struct Machine: Sendable {
     /// Whether a host's name or address is one of this machine's.
     package var isHere: @Sendable (_ host: String) -> Bool
 
-    /// A machine of which nothing is known unless it is told.
     package init(
         hostName: String = "", nodeName: String? = nil,
         isHere: @escaping @Sendable (_ host: String) -> Bool = { _ in false }
@@ -33,7 +32,7 @@ package struct Machine: Sendable {
     }
 }
 
-/// Which nodes there are, and which of them this is.
+/// Parses the node list and identifies the local node.
 extension ServerConfiguration {
     static let nodePrefix = "cluster_formation.classic_config.nodes."
 
@@ -101,7 +100,7 @@ extension ServerConfiguration {
         }
         let own = candidates.count == 1 ? first : try here(candidates, machine)
         hasNumber = own.id
-        // The log shows it, and logs of several nodes come together.
+        // The name appears in the log, so it must identify the node when the logs of several nodes are aggregated.
         let isAlone = nodes.count { $0.name == own.name } == 1
         if !hasNodeName || !isAlone { nodeName = isAlone ? own.name : "\(own.name)@\(own.address.host)" }
     }

@@ -3,7 +3,7 @@ package import Gateway
 import PeerLink
 import Primitives
 
-/// What protects the way between the nodes.
+/// The keys of peer connections, including their authentication and encryption.
 extension ServerConfiguration {
     static let peerKeys: [String: Parser] = [
         "cluster.secret": { configuration, value in
@@ -63,24 +63,24 @@ extension ServerConfiguration {
         }
     }
 
-    /// The secrets of the nodes: the first is proved, all are accepted.
+    /// Returns the cluster secrets. The node authenticates itself with the first, and accepts any of them from peers.
     ///
-    /// - Parameter file: the text of `cluster.secret_file`, a secret a line; it takes the place of `cluster.secret`.
+    /// - Parameter file: the contents of `cluster.secret_file`, one secret per line. It overrides `cluster.secret`.
     package func peerSecrets(file: String?) -> [String] {
         let first =
             file.map { $0.split(whereSeparator: \.isNewline).map(\.trimmed) } ?? [peers.secret].compactMap { $0 }
         return (first + peers.furtherSecrets.sorted { $0.key < $1.key }.map(\.value)).filter { !$0.isEmpty }
     }
 
-    /// Whether a secret is named, without which no other node gets in.
+    /// Whether a cluster secret is configured. Without one, no peer can connect.
     package var hasPeerSecret: Bool { peers.secret != nil || peers.secretFile != nil || !peers.furtherSecrets.isEmpty }
 
-    /// Whether the nodes speak TLS with each other: when anything is said about it.
+    /// Whether peer connections use TLS, which is the case if any peer TLS option is set.
     package var encryptsPeers: Bool { peerTLS != TLSOptions(mutual: peerTLS.section) }
 
-    /// Whether others can read what the nodes say to each other is nothing to be found out later.
+    /// Checks at startup that peer traffic is not left unencrypted by accident.
     ///
-    /// - Throws: when that would go over a network in plain text and nobody allowed it.
+    /// - Throws: if peer traffic would cross a network in plain text without `cluster.allow_unencrypted`.
     package func checkPeerEncryption() throws(ConfigurationError) {
         let own = try ownNode()
         let hasPeers = nodes.count > 1 || hasPeerSecret
@@ -104,8 +104,8 @@ extension ServerConfiguration {
 extension ListenAddress {
     var isWildcard: Bool { host == ListenAddress.everywhere || host == "0.0.0.0" }
 
-    /// Whether only this machine reaches what listens there. A host name, even one that begins with `127.`, has a node
-    /// listen on all interfaces.
+    /// Whether a listener at this address is reachable only locally. A host name other than `localhost`, even one that
+    /// begins with `127.`, makes a node listen on all interfaces.
     var isLoopback: Bool {
         guard PeerAddress(host: host, port: 0).isNumeric else { return host == "localhost" }
         return host == "::1" || host.hasPrefix("127.")

@@ -101,7 +101,7 @@ extension ServerConfiguration {
 
     // MARK: RabbitMQ's keys
 
-    /// Goes through the restrictions of RabbitMQ's for which Warren has no feature.
+    /// Applies the metrics restrictions, and handles the RabbitMQ restrictions that are invalid or not enforced.
     mutating func settleRestrictions(_ settings: [Setting]) {
         managementOptions.metricsHosts = MetricsHosts(settings, tls: managementTLS)
         if managementOptions.metricsHosts.plain.isEmpty

@@ -52,10 +52,10 @@ extension ServerConfiguration {
         }
     }
 
-    /// For people and the environment: the keys that end in a number.
+    /// The prefixes of the numbered TLS keys, for spelling suggestions and environment lookups.
     static let tlsLists = sections.flatMap { ["\($0.name).versions.", "\($0.name).ciphers."] }
 
-    /// Takes `versions.N` and `ciphers.N`. The first of a list takes the place of what holds without one.
+    /// Returns the parser for `versions.N` or `ciphers.N`. The first configured element replaces the default list.
     static func tlsListParser(_ key: String) -> Parser? {
         for (name, options) in sections {
             if isNumbered(key, "\(name).versions.") {
@@ -71,7 +71,7 @@ extension ServerConfiguration {
             }
             if isNumbered(key, "\(name).ciphers.") {
                 return { configuration, value in
-                    // Further words would be commands to OpenSSL.
+                    // Other characters would be interpreted as operators of an OpenSSL cipher string.
                     guard !value.isEmpty, value.allSatisfy({ $0.isLetter || $0.isNumber || "-_".contains($0) }) else {
                         return "an OpenSSL cipher suite name, such as ECDHE-RSA-AES256-GCM-SHA384"
                     }

@@ -58,7 +58,7 @@ extension ServerConfiguration {
 
     static let tagList = "default_user_tags."
 
-    /// The first tag takes the place of what the user has without one.
+    /// The first configured tag replaces the user's default tags.
     static func tagParser(_ key: String) -> Parser? {
         guard key.hasPrefix(tagList), key.count > tagList.count else { return nil }
         let tag = String(key.dropFirst(tagList.count))

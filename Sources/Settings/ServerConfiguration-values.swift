@@ -1,9 +1,9 @@
 import Gateway
 import Primitives
 
-/// The kinds of values that several keys have.
+/// Parsers for the value types that several keys share.
 extension ServerConfiguration {
-    /// Takes a value; returns what is allowed when it is not.
+    /// Applies a value. Returns nil on success, or a description of the valid values.
     typealias Parser = @Sendable (inout ServerConfiguration, String) -> String?
 
     typealias Path<Value> = any WritableKeyPath<ServerConfiguration, Value> & Sendable
@@ -27,7 +27,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// A password, which RabbitMQ's files may have encrypted with a key that only RabbitMQ has.
+    /// Parses a password. Encrypted values are rejected, because only RabbitMQ has the key to decrypt them.
     static func password(_ set: @escaping @Sendable (inout ServerConfiguration, String) -> Void) -> Parser {
         { configuration, value in
             guard !value.isEmpty else { return "a non-empty string" }
@@ -39,7 +39,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// `true` and `false`, in whatever case a spreadsheet left them.
+    /// Parses `true` or `false`, ignoring case.
     static func flag(_ value: String) -> Bool? { Bool(value.lowercased()) }
 
     static func flag(_ path: Path<Bool>) -> Parser {
@@ -50,8 +50,8 @@ extension ServerConfiguration {
         }
     }
 
-    /// - Parameter unlimited: what RabbitMQ's words for no limit stand for: `infinity`, and `0` where the range has
-    ///   none.
+    /// - Parameter unlimited: RabbitMQ's words for no limit (`infinity`, or `0` if it is outside the range), and the
+    /// value to store for them.
     static func number<T: FixedWidthInteger & Sendable>(
         _ path: Path<T>, _ range: ClosedRange<Int>, unlimited: (words: [String], value: T)? = nil
     ) -> Parser {
@@ -69,7 +69,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// Up to 34 years, which sums of times still hold.
+    /// Parses a duration of up to about 34 years, so that sums of times cannot overflow.
     ///
     /// - Parameter never: what `infinity` stands for, when it is allowed.
     static func milliseconds(_ path: Path<Interval>, from least: UInt64, never: Interval? = nil) -> Parser {

@@ -7,13 +7,13 @@ package import Primitives
 package import Replication
 import Topology
 
-/// Everything a server is told at start: RabbitMQ's keys where RabbitMQ has the key.
+/// A server's startup configuration. It uses RabbitMQ's key names wherever RabbitMQ has the same setting.
 package struct ServerConfiguration: Sendable {
     /// This node's name; one of `nodes` has it.
     package var nodeName = "warren"
     /// `data_dir`: where the node log lives.
     package var dataDirectory = "/var/lib/warren"
-    /// `cluster_name`: for people.
+    /// `cluster_name`: the display name.
     package var clusterName = "warren"
     /// Where clients connect.
     package var listeners = ClientListeners()
@@ -25,9 +25,8 @@ package struct ServerConfiguration: Sendable {
     package var management = ListenAddress(host: ListenAddress.everywhere, port: 15_672)
     /// `management.ssl.ip` and `management.ssl.port`; nil for no HTTPS.
     package var secureManagement: ListenAddress?
-    /// What the management port allows and keeps.
     package var managementOptions = ManagementOptions()
-    /// `management.ssl`; what is not said there is as in `ssl_options`.
+    /// `management.ssl`. Unset options are inherited from `ssl_options`.
     package var managementTLS = TLSOptions(section: managementTLSSection)
     /// Sorted by number; a single node when nothing is configured.
     package var nodes: [ConfiguredNode] = []
@@ -36,15 +35,15 @@ package struct ServerConfiguration: Sendable {
     package var peers = PeerOptions()
     /// `cluster.ssl_options`: nil certificate for plain text between the nodes.
     package var peerTLS = TLSOptions(mutual: "cluster.ssl_options")
-    /// `default_user` and what belongs to it: the first user of a new cluster.
+    /// `default_user` and related keys: the first user of a new cluster.
     package var firstUser = FirstUser()
-    /// `log`: what the node writes about itself, and where.
+    /// The `log` keys.
     package var log = LogOptions()
-    /// `total_memory_available_override_value`: taken for the memory of the machine, in bytes.
+    /// `total_memory_available_override_value`: overrides the machine's detected memory, in bytes.
     package var memoryOverride: UInt64?
-    /// `vm_memory_high_watermark`: resident memory at which publishers have to wait.
+    /// `vm_memory_high_watermark`: the resident memory at which publishers are blocked.
     package var memoryWatermark = ResourceLimit.relative(0.6)
-    /// `disk_free_limit`: free disk space at which publishers have to wait.
+    /// `disk_free_limit`: the free disk space at which publishers are blocked.
     package var diskFreeLimit = ResourceLimit.absolute(50_000_000)
     /// `scrub_interval` and `scrub_rate`: the background pass over the log's cold segments.
     package var scrub = ScrubConfiguration()
@@ -52,9 +51,9 @@ package struct ServerConfiguration: Sendable {
     package var failureTimeout = LivenessConfiguration.defaultTimeout
     /// `load_definitions`: a file or directory of definitions to load at the start; empty for none.
     package var definitions = ""
-    /// `definitions.skip_if_unchanged`: a start does not load again what was loaded before.
+    /// `definitions.skip_if_unchanged`: definitions that were already imported are skipped at startup.
     package var skipsKnownDefinitions = true
-    /// `definitions.skip_unsupported`: what cannot be taken of definitions is left out.
+    /// `definitions.skip_unsupported`: the import skips unsupported definitions.
     package var skipsUnsupportedDefinitions = false
     /// The settings of the gateway and the protocol adapters.
     package var broker = BrokerConfiguration()
@@ -70,7 +69,7 @@ package struct ServerConfiguration: Sendable {
     var hasNumber: NodeID?
     /// Timing and bounds of replication.
     package var shard = ShardConfiguration()
-    /// A line for each setting that is RabbitMQ's and has no effect here, or is not what it seems.
+    /// One line for each setting that is ignored or may have an unexpected effect.
     package var warnings: [String] = []
 
     /// The defaults.
@@ -79,7 +78,7 @@ package struct ServerConfiguration: Sendable {
     /// Applies settings in order; a later one overrides an earlier one.
     ///
     /// - Parameter machine: what this server runs on, for nodes that have the same name.
-    /// - Throws: everything that is wrong, each in a line.
+    /// - Throws: an error that lists all problems, one per line.
     package init(_ settings: [Setting], on machine: Machine = Machine()) throws(ConfigurationError) {
         let checked = CheckedConfiguration(settings, on: machine)
         guard checked.problems.isEmpty else {
@@ -141,6 +140,6 @@ package struct FirstUser: Hashable, Sendable {
     static let lockNotice =
         "so the first user of a new cluster cannot log in. After correcting this, empty a new cluster's data directory"
 
-    /// RabbitMQ's.
+    /// RabbitMQ's defaults.
     package init() {}
 }

@@ -1,25 +1,24 @@
 import Gateway
 
-/// One setting and where it was made.
+/// A key and value, with their origin.
 package struct Setting: Hashable, Sendable {
-    /// Without the backslashes that RabbitMQ's files have before a dot within a name.
+    /// The key, without the backslashes with which RabbitMQ's files escape dots within a name.
     package var key: String
-    /// Without its quotes.
+    /// The value, unquoted.
     package var value: String
     /// `file:line`, `--set` or the environment variable's name.
     package var origin: String
-    /// Where the value would be another one to somebody who does not know RabbitMQ's rules.
+    /// The leniently parsed value, if it differs from the value under RabbitMQ's rules.
     var loose: LooseReading?
-    /// A warning for who did not know.
+    /// A warning that the value may not have been parsed as intended.
     var remark: String?
-    /// From a file, where RabbitMQ's rules between keys hold; what comes later just wins.
+    /// RabbitMQ's precedence rules between keys apply only to settings from files. Otherwise the later setting wins.
     var isFromFile = false
     /// The value as it was written, if it refers to other keys, variables or files.
     var template: String?
     /// Whether the value is empty because a reference in it is broken. `origin` then says which.
     var isUnresolved = false
 
-    /// One setting.
     package init(key: String, value: String, origin: String) {
         self.key = key
         self.value = value
@@ -27,11 +26,11 @@ package struct Setting: Hashable, Sendable {
     }
 }
 
-/// A value with double quotes taken for quotes, and a comment beginning only behind a blank.
+/// A leniently parsed value: double quotes delimit it, and a comment starts only after a space.
 ///
-/// Keys that RabbitMQ does not have are read so, and those whose value cannot have quotes.
+/// It is used for Warren's own keys, and for keys whose values cannot contain quotes.
 struct LooseReading: Hashable, Sendable {
-    /// What RabbitMQ's files do otherwise.
+    /// How RabbitMQ's syntax differs for this value. The raw value is the warning.
     enum Difference: String {
         case hash = "a '#' ends the value, as in RabbitMQ; put the value in single quotes to keep all of it"
         case quotes = "double quotes are part of the value, as in RabbitMQ; use single quotes instead"

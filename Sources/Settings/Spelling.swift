@@ -1,6 +1,6 @@
-/// A name without its case and its kind of separators, so that keys and variables can be compared.
+/// A name with normalized case and separators, so that keys and variables can be compared.
 struct Spelling: Sendable {
-    /// The most mistakes in a name that is still recognized.
+    /// The maximum edit distance at which a name is still recognized.
     static let limit = 2
 
     private let letters: ArraySlice<UInt8>

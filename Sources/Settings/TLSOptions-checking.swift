@@ -1,14 +1,14 @@
 import Gateway
 
 extension TLSOptions {
-    /// For two sides that must both show a certificate.
+    /// Creates options for mutual TLS.
     init(mutual section: String) {
         self.init(section: section)
         verifiesPeer = true
         requiresCertificate = true
     }
 
-    /// The same for another section, whose own keys come on top.
+    /// Returns a copy as the defaults of another section, whose own keys override them.
     func inherited(by section: String) -> TLSOptions {
         var options = self
         options.section = section
@@ -17,15 +17,15 @@ extension TLSOptions {
         return options
     }
 
-    /// Sorts the suites that were given into what the TLS library takes. Those of TLS 1.3 it always has, all three:
-    /// where no others are left, clients need that version.
+    /// Reduces the configured cipher suites to those that the TLS library supports. Its three TLS 1.3 suites are always
+    /// enabled. If no other suite remains, only TLS 1.3 is offered.
     ///
-    /// - Returns: a line about the suites that are not there.
-    /// - Throws: when that version is not allowed.
+    /// - Returns: a warning that lists the unsupported suites, if there are any.
+    /// - Throws: if only TLS 1.3 suites remain and that version is disabled.
     mutating func settleCiphers() throws(ConfigurationError) -> String? {
         guard !hasCiphers.isEmpty else { return nil }
         let older = hasCiphers.filter { !$0.hasPrefix("TLS_") }
-        // What is no suite's name stands for several.
+        // A name without a hyphen is an alias for a group of suites.
         let missing = older.filter { $0.contains("-") && !TLSOptions.suites.contains($0) }
         ciphers = older.filter { !missing.contains($0) }
         if ciphers.isEmpty {
@@ -49,7 +49,7 @@ extension TLSOptions {
         "ECDHE-RSA-AES256-GCM-SHA384", "ECDHE-RSA-AES256-SHA", "ECDHE-RSA-CHACHA20-POLY1305",
     ]
 
-    /// Looks for what a server cannot do without.
+    /// Checks that the options that a TLS server requires are set.
     ///
     /// - Parameter listener: the key that turns the server on.
     /// - Throws: with the keys that are missing.
@@ -61,7 +61,7 @@ extension TLSOptions {
             let reason = listener == section ? section : "\(section).verify = verify_peer"
             throw ConfigurationError("\(reason): needs \(section).cacertfile")
         }
-        // Taken alone it would promise what nobody looks at.
+        // Without peer verification, the certificate requirement would not be enforced.
         guard !requiresCertificate || verifiesPeer else {
             throw ConfigurationError("\(section).fail_if_no_peer_cert = true: needs \(section).verify = verify_peer")
         }

@@ -5,7 +5,7 @@ import Gateway
 struct AdvancedConfig {
     static let fileName = "advanced.config"
 
-    /// What the keys of each application begin with.
+    /// The key prefix of each Erlang application.
     private static let prefixes = [
         "rabbit": "", "rabbitmq_amqp1_0": "amqp1_0.", "rabbitmq_auth_backend_cache": "auth_cache.",
         "rabbitmq_auth_backend_http": "auth_http.", "rabbitmq_auth_backend_ldap": "auth_ldap.",
@@ -124,7 +124,7 @@ struct AdvancedConfig {
         }
     }
 
-    /// Does the same for listeners and resource limits.
+    /// Translates listeners and resource limits. Returns nil for all other settings.
     private func nodeSettings(_ key: String, _ term: ErlangTerm) -> [ImportedSetting]? {
         switch key {
         case _ where key.hasSuffix("listeners.tcp") || key.hasSuffix("listeners.ssl"):

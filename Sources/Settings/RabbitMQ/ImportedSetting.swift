@@ -3,7 +3,7 @@ import Gateway
 
 /// A setting from `advanced.config` or a `RABBITMQ_*` variable, translated to the keys of `rabbitmq.conf`.
 struct ImportedSetting {
-    /// The key, or for a list what all of its keys begin with.
+    /// The key, or for a list the common prefix of its keys.
     let key: String
     let origin: String
     private(set) var settings: [Setting] = []
@@ -67,7 +67,7 @@ struct ImportedSetting {
             return !values.isEmpty && values.isStrictSubset(of: others.map(\.value))
         }
         if key.contains("listeners."), values != ["none"] {
-            // Only ports that are open anyway, and on no further address.
+            // The listeners are stricter only if they add neither a port nor an address.
             return !values.isEmpty
                 && values.allSatisfy { address in
                     others.contains { address == $0.value || address.hasSuffix(":" + $0.value) }

@@ -2,15 +2,15 @@ package import Gateway
 
 /// The settings of all sources, with the warnings and problems that reading them has caused.
 package struct MergedSettings {
-    /// Which one counts if an imported setting competes with a key of a file.
+    /// Decides a conflict between an imported setting and a key in a file.
     enum Precedence {
-        /// The imported setting counts against every file.
+        /// The imported setting overrides every file.
         case overriding
-        /// The imported setting counts, except against a key of Warren's own files.
+        /// The imported setting wins, except against a key in Warren's own files.
         case imported
-        /// The key counts, unless the imported setting is stricter.
+        /// The key wins, unless the imported setting is stricter.
         case keys
-        /// The same, and `LeftoverRules` apply.
+        /// Like `keys`, but `LeftoverRules` also apply.
         case leftover
     }
 

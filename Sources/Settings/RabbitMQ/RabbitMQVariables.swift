@@ -107,7 +107,7 @@ struct RabbitMQVariables {
         }
     }
 
-    /// Otherwise, an administrator who is not limited to loopback would get the password `guest`.
+    /// Accepts `RABBITMQ_DEFAULT_PASSWORD`, or an administrator with remote access would get the password `guest`.
     private mutating func readMisspeltPassword() {
         let name = "DEFAULT_PASSWORD"
         guard let user = merged.value(of: "default_user"), user != FirstUser().name, !merged.has("default_pass"),
