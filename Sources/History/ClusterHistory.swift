@@ -1,25 +1,25 @@
 import Primitives
 
-/// A day of a cluster's numbers, within a limit of memory. Times are seconds since 1970.
+/// One day of a cluster's statistics, kept within a memory limit. Times are seconds since 1970.
 ///
-/// The owner passes on the reports of all nodes (`take`), and ends each interval (`close`) when they should be there.
-/// One that is late counts for the next.
+/// The owner passes in the reports of all nodes (`take`) and ends each interval (`close`) once they are due. A late
+/// report counts towards the next interval.
 package struct ClusterHistory: Sendable {
-    /// From one point to the next, in seconds.
+    /// The sampling interval, in seconds.
     package static let interval = 5
-    /// How far it goes back, in seconds.
+    /// The retention period, in seconds.
     package static let span = 86_400
     private static let markLimit = 2_000
-    /// Marks of the same thing that are no further apart, in seconds, are one that several nodes have seen.
+    /// Matching marks at most this many seconds apart are one event that several nodes have reported.
     private static let markTolerance = 10
-    /// Bytes for the points of one series: more than a day takes, and what a few points take.
+    /// The range of the byte budget per series: from a few points to more than a full day.
     private static let allowances = 128...32_768
 
-    /// Most bytes that the series take.
+    /// The memory limit for all series, in bytes.
     package let limit: Int
-    /// Bytes that they take.
+    /// The memory that all series use, in bytes.
     package private(set) var size = 0
-    /// The times that it knows of; nil before the first interval has ended.
+    /// The time range that the history covers; nil before the first interval has ended.
     package var times: ClosedRange<Int>? { lastClose.map { began...$0 } }
     /// Oldest first.
     package private(set) var marks: [Mark] = []
@@ -30,21 +30,21 @@ package struct ClusterHistory: Sendable {
     private var began = Int.max
     private var lastClose: Int?
     private var series: [Subject: Series] = [:]
-    /// Of the interval that has not ended.
+    /// The readings accumulated in the current interval.
     private var open: [Subject: Report.Entry] = [:]
-    /// The sums of the queues' last levels. They wrap, and are right again when the cause is gone.
+    /// The sums of the queues' latest gauges. They wrap on overflow, and recover once the excessive values are gone.
     private var held = (ready: UInt64(0), unacknowledged: UInt64(0))
-    /// Shrinks while memory is short: all series then lose resolution alike.
+    /// The byte budget per series. It shrinks under memory pressure, so the longest series lose resolution first.
     private var allowance = allowances.upperBound
 
     package init(limit: Int) { self.limit = limit }
 
-    /// Empty for a subject of which there was nothing to tell.
+    /// The series of a subject; empty if nothing has been recorded for it.
     package subscript(subject: Subject) -> Series { series[subject] ?? Series() }
 
     package var subjects: some Collection<Subject> { series.keys }
 
-    // MARK: Growing
+    // MARK: Recording
 
     package mutating func take(_ report: Report) {
         for entry in report.entries {
@@ -67,7 +67,7 @@ package struct ClusterHistory: Sendable {
             guard time < lastClose - 60 else { return }
             self = ClusterHistory(limit: limit)
         }
-        // What came while this node stood still belongs to all of that time.
+        // If this node was stalled, the point spans all the intervals that it missed.
         let start = lastClose ?? time - ClusterHistory.interval
         (began, lastClose) = (min(began, start), time)
         var cluster = open.removeValue(forKey: .cluster) ?? Report.Entry(.cluster, Readings())
@@ -83,7 +83,7 @@ package struct ClusterHistory: Sendable {
     private mutating func append(_ entry: Report.Entry, from start: Int, to time: Int) {
         let known = series[entry.subject].map { (end: $0.end, readings: $0.last) }
         guard known != nil || size < limit, time > known?.end ?? 0 else { return }
-        // A node without a point was not there.
+        // A node gets a point even if nothing changed, because a gap in its series means that it was unreachable.
         let isNode = if case .node = entry.subject { true } else { false }
         guard isNode || entry.readings.hasCounts || !entry.readings.hasSameLevels(as: known?.readings ?? Readings())
         else { return }
@@ -135,7 +135,7 @@ package struct ClusterHistory: Sendable {
         if marks.count > ClusterHistory.markLimit { marks.removeFirst() }
     }
 
-    /// Forgets subjects that are gone.
+    /// Removes the series of subjects that no longer exist.
     package mutating func forget(where isGone: (Subject) -> Bool) {
         for subject in series.keys.filter(isGone) { remove(subject) }
     }
@@ -149,7 +149,7 @@ package struct ClusterHistory: Sendable {
         return extract
     }
 
-    /// One of `parts` parts, from 0, of all that is not this node's alone.
+    /// Returns one of `parts` partitions of the history, numbered from 0. Connections are node-local and are omitted.
     package func extract(part: Int, of parts: Int) -> Extract {
         var extract = extract(
             series.keys.filter { subject in
@@ -165,7 +165,7 @@ package struct ClusterHistory: Sendable {
         return extract
     }
 
-    /// Takes what a node has that has been there for longer; own points that are later stay.
+    /// Replaces local series with those of a peer that has a longer history. Newer local points are kept.
     package mutating func adopt(_ extract: Extract) {
         for (subject, theirs) in extract.series where series[subject] != nil || size < limit {
             change(subject) { [allowance] own in
@@ -180,6 +180,6 @@ package struct ClusterHistory: Sendable {
         keepWithinLimit()
     }
 
-    /// All parts of a history that began at `time` are adopted.
+    /// Extends the history back to `time`. Call it after adopting all parts of a history that began then.
     package mutating func reach(backTo time: Int) { began = min(began, max(time, 0)) }
 }

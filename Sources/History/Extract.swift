@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Some of a history, on its way to another node.
+/// A part of a history, for transfer to another node.
 package struct Extract: Sendable {
     package internal(set) var series: [Subject: Series] = [:]
     var marks: [Mark] = []

@@ -26,7 +26,7 @@ package struct Failover: Hashable, Sendable {
     /// The largest time that is accepted from a peer. Sums of such times cannot overflow.
     private static let largest: UInt64 = 1 << 58
 
-    /// The node that led before.
+    /// The previous leader.
     package var node: NodeID
     /// Why it was replaced, in the words of the events API, such as `silence` or `link_reset`.
     package var reason: String
@@ -36,9 +36,9 @@ package struct Failover: Hashable, Sendable {
     package var stages: Stages
     /// The number of queues that elected a new leader.
     package var queues: Int
-    /// The total of the fastest queue.
+    /// The total failover time of the fastest queue.
     package var fastest: Int
-    /// The total of the metadata group; nil if it kept its leader.
+    /// The total failover time of the metadata group; nil if it kept its leader.
     package var metadata: Int?
     /// The name and virtual host of the slowest queue. Both are empty if they are not known.
     package var queue: String

@@ -47,7 +47,7 @@ extension Readings {
 }
 
 extension [Point] {
-    /// The latencies between each two of these times, which ascend.
+    /// Returns the latencies between consecutive `times`, which must be ascending.
     package func latencies(between times: [Int]) -> [Latency] {
         let measures = Measure.confirmBuckets + [.confirmTime, .commits, .commitTime]
         let sums = Dictionary(uniqueKeysWithValues: measures.map { ($0, values(of: $0, at: times)) })

@@ -1,8 +1,8 @@
 package import Primitives
 
-/// Something that happened, to be shown beside the numbers.
+/// An event that is shown as an annotation on the charts.
 package struct Mark: Hashable, Sendable {
-    /// The raw values travel between nodes.
+    /// The raw values are part of the wire format.
     package enum Kind: UInt8, Sendable {
         case started, lost
         case alarmRaised, alarmCleared
@@ -12,11 +12,11 @@ package struct Mark: Hashable, Sendable {
     /// Seconds since 1970.
     package var time: Int
     package var kind: Kind
-    /// The node that it happened to.
+    /// The affected node.
     package var node: NodeID?
-    /// Of a policy.
+    /// The virtual host, if the event concerns a policy.
     package var vhost: String
-    /// A policy's name, or what a node lacks: `memory` or `disk`.
+    /// The name of a policy, or the resource of an alarm: `memory` or `disk`.
     package var name: String
 
     package init(_ kind: Kind, at time: Int, node: NodeID? = nil, vhost: String = "", name: String = "") {
@@ -27,7 +27,7 @@ package struct Mark: Hashable, Sendable {
         self.name = name
     }
 
-    /// Whether both are of the same matter: a node's life, one of its alarms, or a policy.
+    /// Whether both marks concern the same node's liveness, the same alarm or the same policy.
     func concernsSame(as other: Mark) -> Bool {
         kind.rawValue / 2 == other.kind.rawValue / 2 && node == other.node && vhost == other.vhost
             && name == other.name

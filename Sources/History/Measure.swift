@@ -5,11 +5,11 @@ package enum Measure: Int, CaseIterable, Sendable {
     case expired, rejected, beyondLimit, failedTooOften, purged
     case elections
     case confirmed, returned, dropped
-    /// Copies that an exchange has passed on, and messages for which it found no queue.
+    /// Message copies that an exchange has routed, and messages that matched no queue.
     case routed, unroutable
     case memoryUsed, diskFree, descriptors, sockets
     case bytesWritten, bytesReceived, bytesSent
-    /// The ways in which messages were delivered, and requests that found none.
+    /// Deliveries by method, and gets that found the queue empty.
     case toConsumers, toAutoAckConsumers, gets, autoAckGets, emptyGets
     /// Of a queue's `acknowledged`, those that a client has acknowledged.
     case manuallyAcknowledged
@@ -22,7 +22,7 @@ package enum Measure: Int, CaseIterable, Sendable {
 
     static let confirmBuckets = Array(allCases[confirms100us.rawValue...confirmsSlower.rawValue])
 
-    /// Whether its number says how much there is. The others say how many there were within a time, and add up.
+    /// Whether the measure is a gauge. The others count the increase within an interval, and can be summed.
     package var isLevel: Bool {
         switch self {
         case .ready, .unacknowledged, .consumers, .memoryUsed, .diskFree, .descriptors, .sockets: true

@@ -1,6 +1,6 @@
-/// What was counted in a stretch of time, and the levels at its end. Times are seconds since 1970.
+/// The counter increases in a time interval, and the gauges at its end. Times are seconds since 1970.
 package struct Point: Hashable, Sendable {
-    /// The last second that does not belong to it.
+    /// The start of the interval, exclusive.
     package var start: Int
     package var end: Int
     package var readings: Readings
@@ -12,10 +12,10 @@ package struct Point: Hashable, Sendable {
     }
 }
 
-// Of the points of one subject, oldest first. Between two of them nothing was counted, and the levels stayed.
+// Queries on one subject's points, oldest first. In a gap between points, counters and gauges did not change.
 extension [Point] {
-    /// A measure at these times, which ascend: the level, or all that was counted until then. Within a point, counts
-    /// are taken to have come evenly.
+    /// Returns the gauge value or cumulative count at each of `times`, which must be ascending. Counts are interpolated
+    /// linearly within a point.
     package func values(of measure: Measure, at times: [Int]) -> [UInt64] {
         var (next, settled) = (0, UInt64(0))
         return times.map { time in
@@ -31,19 +31,19 @@ extension [Point] {
         }
     }
 
-    /// What was counted behind `start` and up to `end`.
+    /// Returns a counter's increase from `start` (exclusive) to `end` (inclusive).
     package func count(of measure: Measure, from start: Int, to end: Int) -> UInt64 {
         let sums = values(of: measure, at: [start, end])
         return sums[1] - Swift.min(sums[0], sums[1])
     }
 
-    /// What was counted a second in the last ten seconds before `time`, or in as much of them as something was.
+    /// Returns the rate per second over the ten seconds before `time`, or since activity began if that is later.
     package func rate(of measure: Measure, at time: Int) -> Double {
         let start = Swift.max(time - 10, lastRun(of: measure, pause: 10)?.start ?? 0)
         return start < time ? Double(count(of: measure, from: start, to: time)) / Double(time - start) : 0
     }
 
-    /// Those of these times, which ascend, that lie in a point or at most `slack` seconds behind one.
+    /// Returns those of the ascending `times` that fall within a point or at most `slack` seconds after one.
     package func covered(_ times: [Int], slack: Int) -> [Int] {
         var next = 0
         return times.filter { time in
@@ -52,8 +52,8 @@ extension [Point] {
         }
     }
 
-    /// When the last run of points began in which something was counted, with pauses of `pause` seconds at most; nil
-    /// if nothing ever was.
+    /// Returns the time range and total of the last run of points in which the counter increased, allowing gaps of up
+    /// to `pause` seconds. Returns nil if it never increased.
     package func lastRun(of measure: Measure, pause: Int) -> (start: Int, end: Int, count: UInt64)? {
         var run: (start: Int, end: Int, count: UInt64)?
         for point in reversed() where point.readings[measure] > 0 {
@@ -64,7 +64,7 @@ extension [Point] {
         return run
     }
 
-    /// Since when the levels have been so; nil if they are not.
+    /// Returns the time since which all points have satisfied `isSo`; nil if the last point does not.
     package func start(of isSo: (Readings) -> Bool) -> Int? {
         reversed().prefix { isSo($0.readings) }.last?.start
     }

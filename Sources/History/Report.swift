@@ -1,7 +1,7 @@
 package import Primitives
 
-/// What a node has seen since its last report: of itself, of its clients' exchanges and of the queues that it leads.
-/// What has not changed is left out.
+/// A node's statistics since its last report, covering the node, the exchanges that its clients use and the queues that
+/// it leads. Unchanged subjects are omitted.
 package struct Report: Sendable {
     package struct Entry: Hashable, Sendable {
         package var subject: Subject

@@ -1,29 +1,29 @@
 import Primitives
 
-/// The points of one subject, packed: some 15 bytes each for a busy queue. The older they are, the more of them are
-/// merged into one.
+/// The time series of one subject, packed into about 15 bytes per point for a busy queue. Older points are merged to a
+/// coarser resolution.
 package struct Series: Sendable {
-    /// Up to which age points cover how many seconds. All that is older is one point.
+    /// Points younger than `age` cover `step` seconds each. All points beyond the last age are merged into one.
     private static let resolutions: [(age: Int, step: Int)] = [
         (600, ClusterHistory.interval), (7_200, 60), (ClusterHistory.span, 600),
     ]
-    /// Points are merged when so many have come.
+    /// The minimum number of appended points between routine merges.
     private static let patience = 24
-    /// No time is later: the year 36812.
+    /// The largest valid timestamp, in the year 36812.
     static let lastTime = 1 << 40
 
-    /// For each point: its end as the distance from the one before, its length, its readings.
+    /// For each point: its end as a delta from the previous end, its duration and its readings.
     private var packed: [UInt8] = []
     private var lastOffset = 0
     private var unmerged = 0
-    /// Of the last point; 0 without any.
+    /// The end time of the last point; 0 if the series is empty.
     private(set) var end = 0
-    /// Of an exchange: a routing key for which it lately found no queue.
+    /// For an exchange, the routing key of a recent unroutable message.
     package internal(set) var lostKey: String?
 
     package init() {}
 
-    /// - Parameter points: oldest first; those that do not end behind the one before are left out.
+    /// - Parameter points: oldest first. A point that does not end after the previous one is dropped.
     init(_ points: [Point]) {
         var writer = ByteWriter()
         for point in points where point.end > end {
@@ -33,16 +33,16 @@ package struct Series: Sendable {
         packed = writer.withUnsafeBytes { [UInt8]($0) }
     }
 
-    /// Bytes of memory, with its place in a dictionary.
+    /// The memory use in bytes, including the series' dictionary entry.
     var size: Int { 192 + packed.capacity + (lostKey?.utf8.count ?? 0) }
 
     /// Oldest first.
     package var points: [Point] {
-        // They were packed here.
+        // Decoding cannot fail, because `pack` wrote these bytes.
         (try? packed.withUnsafeBytes { try Series.unpack($0) }) ?? []
     }
 
-    /// The readings of the last point; zeros without any.
+    /// The readings of the last point; all zero if the series is empty.
     var last: Readings {
         let tail = try? packed.withUnsafeBytes {
             try Series.unpack(UnsafeRawBufferPointer(rebasing: $0[lastOffset...]))
@@ -50,22 +50,22 @@ package struct Series: Sendable {
         return tail?.last?.readings ?? Readings()
     }
 
-    /// Adds a point that ends behind the last.
-    /// - Parameter allowance: most bytes that the points may take.
+    /// Appends a point, which must end after the last one.
+    /// - Parameter allowance: the byte budget for the packed points.
     mutating func append(_ point: Point, allowance: Int) {
         var writer = ByteWriter()
         pack(point, into: &writer)
         lastOffset = packed.count
-        // An array would double.
+        // Grow by an eighth to save memory; by default, an array doubles its capacity.
         let needed = packed.count + writer.count
         if needed > packed.capacity { packed.reserveCapacity(needed + needed / 8) }
         writer.withUnsafeBytes { packed += $0 }
         unmerged += 1
-        // Series that began together take turns.
+        // The jitter keeps series that began together from all merging in the same interval.
         if packed.count > allowance || unmerged >= Series.patience + packed.count % 8 { merge(allowance: allowance) }
     }
 
-    /// Merges points by their ages, and more coarsely until they leave some of the allowance.
+    /// Merges points by age, halving the resolution until they fit in 3/4 of `allowance` or it is at its coarsest.
     mutating func merge(allowance: Int) {
         let key = lostKey
         var (points, coarseness) = (points, 1)
@@ -97,7 +97,7 @@ package struct Series: Sendable {
         return merged
     }
 
-    // MARK: Bytes
+    // MARK: Encoding
 
     private mutating func pack(_ point: Point, into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(point.end - end))

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// What has a history.
+/// An entity for which a time series is recorded.
 ///
 /// A subject is encoded as its kind, a varint, followed by its identity. The identity of every kind after 5 must be one
 /// length-prefixed byte string, so that a node that does not know the kind can skip it.
@@ -9,7 +9,7 @@ package enum Subject: Hashable, Sendable {
     case node(NodeID)
     case queue(GroupID)
     case exchange(vhost: Bytes, name: Bytes)
-    /// By its name. Only its own node has this history, as both end together.
+    /// Identified by name. Only the connection's node keeps this series, as the connection cannot outlive that node.
     case connection(String)
     /// Releases without the feature `virtual_host_history` cannot read it.
     case virtualHost(Bytes)
