@@ -1,30 +1,30 @@
 package import Topology
 
-/// Why something that a client asked for is not done. The texts are RabbitMQ's; each adapter adds its own code.
+/// The reason why a client's request is rejected. The texts follow RabbitMQ's; each adapter adds its own error code.
 package enum Refusal: Error, Hashable, Sendable {
-    /// The user has no right to it.
+    /// The user lacks the permission.
     case forbidden(String)
-    /// It is the broker's own.
+    /// The name or resource is reserved for the broker.
     case reserved(String)
     case notFound(String)
-    /// It is another connection's, or a single consumer's.
+    /// The resource is exclusive to another connection or to a single consumer.
     case locked(String)
-    /// It is wrong, whatever is there.
+    /// The request itself is invalid.
     case invalid(String)
-    /// It does not go with what is there.
+    /// The request conflicts with the existing state.
     case conflict(String)
-    /// A queue is not as empty or unused as it has to be for its deletion.
+    /// A queue deletion failed its if-empty or if-unused condition.
     case needed(TopologyResource, objection: String)
-    /// A limit is reached, or there is no way into the virtual host: the connection ends.
+    /// A limit is reached, or the virtual host is not accessible. Closes the connection.
     case notAllowed(String)
-    /// No client can have it: the connection ends.
+    /// The broker does not support the operation. Closes the connection.
     case unsupported(String)
-    /// A message's properties cannot be read: the connection ends.
+    /// A message's properties cannot be parsed. Closes the connection.
     case malformed(String)
-    /// The cluster cannot do it now; it may have happened.
+    /// The cluster cannot serve the request now. The request may still have taken effect.
     case unavailable(String)
 
-    /// Nobody could change the metadata, or say what they are.
+    /// A metadata change or a metadata check got no answer from a leader.
     package static let noMetadata = unavailable(
         "the cluster's metadata has no leader, or the leader did not respond in time")
 
@@ -43,7 +43,7 @@ package enum Refusal: Error, Hashable, Sendable {
                 + "connection or the exclusive property value does not match that of the original declaration.")
     }
 
-    /// One line for people.
+    /// A human-readable, single-line description.
     package var text: String {
         switch self {
         case .forbidden(let text), .reserved(let text), .notFound(let text), .locked(let text), .invalid(let text),
@@ -54,7 +54,7 @@ package enum Refusal: Error, Hashable, Sendable {
         }
     }
 
-    /// Of an outcome that is not the wanted one; nil for success.
+    /// Converts a failed metadata outcome; nil for success.
     init?(_ outcome: TopologyOutcome) {
         switch outcome {
         case .done, .queue, .exchange: return nil

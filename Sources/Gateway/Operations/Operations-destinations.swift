@@ -1,7 +1,7 @@
 package import Primitives
 package import Topology
 
-// What protocols with links ask once for a link, before its first message.
+// Checks and lookups that link-based protocols, such as AMQP 1.0, run once before a link's first message.
 extension Operations {
     /// Succeeds if the user may publish to an exchange, and the exchange exists. For the default exchange, the queue or
     /// the requester that the key names must exist too.

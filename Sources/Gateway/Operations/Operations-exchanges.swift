@@ -2,7 +2,7 @@ package import AMQP
 import Primitives
 package import Topology
 
-/// An exchange as a client wants it.
+/// The parameters of an exchange declaration.
 package struct ExchangeRequest: Sendable {
     var name: String
     var type: String
@@ -26,7 +26,7 @@ package struct ExchangeRequest: Sendable {
 extension Operations {
     // MARK: Exchanges
 
-    /// Succeeds when the exchange is there.
+    /// Succeeds if the exchange exists.
     package func findExchange(_ name: String, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             let name = try ownName(exchange: name)
@@ -52,7 +52,7 @@ extension Operations {
             do throws(Refusal) {
                 try checkAlternate(of: name, request.arguments)
             } catch {
-                // Where it is there already nothing has to be made: its maker had the right.
+                // Redeclaring an exchange creates nothing, so it needs no permission for the alternate exchange.
                 guard case .forbidden = error, let existing else { throw error }
                 try checkCurrent()
                 if let difference = existing.difference(from: record) { throw .conflict(difference.description) }
@@ -80,7 +80,7 @@ extension Operations {
         }
     }
 
-    /// The name that an exchange has or gets. Nobody declares, binds or deletes the default exchange.
+    /// Normalizes an exchange name. Rejects the default exchange, which cannot be declared, bound or deleted.
     private func ownName(exchange name: String) throws(Refusal) -> String {
         let name = access.plain(exchange: name)
         guard !name.isEmpty else { throw .reserved("operation not permitted on the default exchange") }
@@ -89,7 +89,7 @@ extension Operations {
 
     // MARK: Bindings
 
-    /// Answers when what the binding leads to has the exchange's last messages, if that remembers any.
+    /// Creates a binding. A new binding to a recent-history exchange is answered after the history is replayed.
     package func bind(_ asked: Binding, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             let binding = try checked(asked)
@@ -109,7 +109,7 @@ extension Operations {
         attempt(answer) { () throws(Refusal) in propose(.unbind(try checked(asked)), answer) { answer(.success(())) } }
     }
 
-    /// The binding in this virtual host, with the names that its ends have, if the user may make or end it.
+    /// Checks the permissions to bind or unbind, and returns the binding with this virtual host and normalized names.
     private func checked(_ asked: Binding) throws(Refusal) -> Binding {
         var binding = asked
         binding.vhost = vhost
@@ -130,7 +130,7 @@ extension Operations {
             try access.check(.read, exchange: binding.source)
             binding.destination = .exchange(name)
         }
-        // By the exchange's record the key is judged: one that this node has not heard of has to be asked for.
+        // The topic permission check needs the exchange's record, so an unknown exchange requires a metadata check.
         let source = topology.exchange(binding.source, vhost: vhost)
         if source == nil { try checkCurrent() }
         try access.check(.read, key: String(decoding: binding.routingKey), of: source)

@@ -3,16 +3,16 @@ package import Primitives
 package import QuorumQueue
 package import Topology
 
-/// A message that was taken from its queue for a client, who has to say what becomes of it.
+/// A message that a get has taken from its queue and that is not settled yet.
 package struct GotMessage {
     package let queue: QueueRecord
     let session: QueueSession
-    /// Of the delivery to consumer 0 of the session.
+    /// The delivery number for consumer 0, which represents the session's gets.
     let number: UInt64
     package let redelivered: Bool
-    /// Messages that wait behind it.
+    /// The number of ready messages left in the queue.
     package let remaining: UInt64
-    /// Flags and list as the client is to have them.
+    /// The encoded property flags and property list to send to the client.
     package let properties: Bytes
     /// The envelope in the format of AMQP 0-9-1.
     fileprivate let message: Bytes
@@ -28,19 +28,19 @@ package struct GotMessage {
 package struct TakenMessage: Sendable {
     package let exchange: Bytes
     package let routingKey: Bytes
-    /// Flags and list.
+    /// The encoded property flags and property list.
     package let properties: Bytes
     package let body: Bytes
     package let redelivered: Bool
-    /// Messages that wait behind it.
+    /// The number of ready messages left in the queue.
     package let remaining: UInt64
     /// The envelope as it is stored, if the other parts were converted from it.
     let original: Bytes?
 }
 
-// Taking messages one by one, which needs a channel.
+// Getting single messages, which requires a channel.
 extension Operations {
-    /// Messages that the client cannot read and that a get passes over.
+    /// The maximum number of messages that a get skips because the client cannot receive them.
     private static let passLimit = 100
 
     /// Takes the next message of a queue; nil if there is none. The adapter must pass it to
@@ -112,7 +112,7 @@ extension Operations {
         }
     }
 
-    /// The properties for the client; nil when he cannot read the message.
+    /// Returns the properties to send, or nil if the client cannot receive the message.
     private func readable(
         _ message: Bytes, _ history: MessageHistory, from queue: QueueRecord, _ session: QueueSession
     ) -> Bytes? {
@@ -132,6 +132,6 @@ extension Operations {
 }
 
 extension MessageHistory {
-    /// What a classic queue tells of a message's past.
+    /// The history without its counts, as a classic queue reports it.
     package var uncounted: MessageHistory { MessageHistory(redelivered: redelivered, death: death) }
 }

@@ -5,8 +5,8 @@ import Topology
 
 // Emptying and deleting queues.
 extension Operations {
-    /// Does something with all messages of a kind in a queue, and answers with their number. It does not happen later
-    /// than somebody waits for it.
+    /// Applies a bulk action, such as a purge, and answers with the number of affected messages. The command is
+    /// withdrawn if the caller stops waiting.
     package func perform(_ action: BulkAction, on name: String, _ answer: @escaping Answer<UInt64>) {
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             try Operations.checkNotStream(record, for: "queue.purge")
@@ -21,10 +21,10 @@ extension Operations {
         }
     }
 
-    /// Deletes the queue that has the name now, if the conditions hold. The answer is how many messages were ready; nil
-    /// when there is no such queue.
+    /// Deletes the queue that currently has the name, if the conditions hold. Answers with the number of ready
+    /// messages, or nil if the queue does not exist.
     ///
-    /// - Parameter isCounted: false when nobody needs that number, for which a queue without a leader is waited for.
+    /// - Parameter isCounted: false if the caller does not need the number. Counting waits for the queue's leader.
     package func deleteQueue(
         _ name: String, _ conditions: SealConditions, isCounted: Bool = true, _ answer: @escaping Answer<UInt64?>
     ) {
@@ -51,7 +51,7 @@ extension Operations {
     private func deleteSealed(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
     {
         var conditions = conditions
-        // In RabbitMQ only ready messages keep a classic queue, and clients delete queues that they have not drained.
+        // RabbitMQ's if-empty counts only ready messages for a classic queue, and clients rely on that.
         if conditions.contains(.ifEmpty), record.declaredType != .quorum, topology.isEnabled(.queueBacklogBytes) {
             conditions.insert(.ignoringHeld)
         }
@@ -61,13 +61,13 @@ extension Operations {
             case .sealed(let ready)?: delete(record, ready: ready, answer)
             case .inUse(let ready, _, let consumers)?:
                 answer(.failure(needed(record, ready: ready, consumers: consumers)))
-            // Somebody else has deleted it.
+            // The queue was deleted concurrently.
             case _?, nil: delete(record, ready: 0, answer)
             }
         }
     }
 
-    /// Conditions are judged by the counts of a moment ago, while some nodes can do no better.
+    /// Counts, then deletes. This is not atomic, so it handles conditions only until all nodes support sealing.
     private func deleteCounted(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
     {
         broker.counts(of: record) { counted in
@@ -85,7 +85,7 @@ extension Operations {
         }
     }
 
-    /// In RabbitMQ's words, as far as it has any.
+    /// The refusal for a failed deletion condition, with RabbitMQ's text where one exists.
     private func needed(_ record: QueueRecord, ready: UInt64, consumers: UInt64) -> Refusal {
         let unready = "not empty: it has delayed, parked or unacknowledged messages"
         return .needed(

@@ -1,22 +1,22 @@
 package import Primitives
 package import Topology
 
-/// One request of a client about queues, exchanges and bindings, with every check of rights and limits: the same
-/// whichever adapter it came by.
+/// Executes one client request on queues, exchanges or bindings, with the same permission and limit checks for every
+/// protocol.
 ///
-/// The answer comes once, at once or later, on the broker's event loop. This node's copy of the metadata may be behind:
-/// nobody hears that something is not there, or is another's, before the copy is known to be as new as his request.
+/// The answer is called once, synchronously or later, on the broker's event loop. The local metadata replica may lag,
+/// so a resource is reported as missing or locked only once the replica is known to be as recent as the request.
 package struct Operations {
     package typealias Answer<Value> = (Result<Value, Refusal>) -> Void
 
     package let access: Access
-    /// Whose sessions the commands for queues go by, behind its publishes; nil for somebody without one.
+    /// The channel whose sessions carry queue commands, in order with its publishes; nil if the caller has none.
     let channel: GatewayChannel?
     private let age: MetadataAge
-    /// Once this says no, nothing more is begun, and there may be no answer.
+    /// Whether the caller still waits. Once it is false, no further step starts and the answer may never be called.
     package let isAwaited: () -> Bool
 
-    /// - Parameter age: when the request came; nil for now.
+    /// - Parameter age: when the request arrived; nil for now.
     package init(on channel: GatewayChannel, age: MetadataAge? = nil, while isAwaited: @escaping () -> Bool) {
         access = channel.access
         self.channel = channel
@@ -24,7 +24,7 @@ package struct Operations {
         self.isAwaited = isAwaited
     }
 
-    /// For somebody without a connection, who waits so long.
+    /// For a caller that has no connection and waits at most `timeout`.
     package init(_ access: Access, within timeout: Interval) {
         self.access = access
         channel = nil
@@ -37,12 +37,12 @@ package struct Operations {
     var topology: Topology { access.topology }
     var vhost: String { access.vhost }
 
-    // MARK: Metadata that may be behind
+    // MARK: Stale metadata
 
-    /// What this node does not find may be there.
+    /// Whether the local metadata replica may be older than the request.
     var mayBeBehind: Bool { !broker.certainty.covers(age) }
 
-    /// Has `attempt` begin anew by a copy of the metadata that is as new as the request, unless this one is.
+    /// Throws if the metadata may be stale, so that `attempt` retries the step after a metadata check.
     func checkCurrent() throws(Refusal) {
         if mayBeBehind { throw .noMetadata }
     }
@@ -58,7 +58,7 @@ package struct Operations {
             let retry = { if isAwaited() { attempt(answer, rounds: rounds - 1, step) } }
             if case .forbidden = error, rounds > 0, access.awaitDecisions(retry) { return }
             switch error {
-            // The queue that is exclusive to another connection may be gone as well.
+            // A queue that appears exclusive to another connection may already have been deleted.
             case .notFound where mayBeBehind, .locked where mayBeBehind, .noMetadata where mayBeBehind:
                 whenSure(answer) { attempt(answer, step) }
             default: answer(.failure(error))
@@ -73,12 +73,11 @@ package struct Operations {
         }
     }
 
-    /// Finds a queue that the user may use so, and has `use` do something there and answer.
+    /// Looks up a queue, checks the user's permission and calls `use`, which must answer.
     ///
-    /// - Parameters:
-    ///   - kind: nil when any right will do.
-    ///   - use: calls `ifGone` in place of an answer when the queue turns out to be deleted. Its name may lead to
-    ///     another one since, for which `use` is called again.
+    /// - Parameter kind: the required permission; nil if any permission suffices.
+    /// - Parameter use: calls `ifGone` instead of answering if the queue turns out to be deleted. If a new queue has
+    ///   the name by then, `use` is called again for that queue.
     package func withQueue<Value>(
         _ name: String, _ kind: PermissionKind?, _ answer: @escaping Answer<Value>,
         _ use: @escaping (QueueRecord, _ ifGone: @escaping () -> Void) throws(Refusal) -> Void
@@ -94,9 +93,9 @@ package struct Operations {
         }
     }
 
-    // MARK: Changing
+    // MARK: Metadata changes
 
-    /// Asks the metadata for a change; `done` is called when it is made, `answer` when it is not.
+    /// Proposes a metadata change. Calls `done` on success, and `answer` on failure.
     func propose<Value>(_ command: TopologyCommand, _ answer: @escaping Answer<Value>, done: @escaping () -> Void) {
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
         broker.node.propose(command) { result in
@@ -114,7 +113,7 @@ package struct Operations {
                 + "see `warren stream --help`")
     }
 
-    /// Names that begin with `amq.` are the broker's.
+    /// Rejects names with the reserved prefix `amq.`.
     static func checkNotReserved(_ kind: String, _ name: String) throws(Refusal) {
         guard name.utf8.starts(with: "amq.".utf8) else { return }
         throw .reserved("\(kind) name '\(name)' contains reserved prefix 'amq.*'")

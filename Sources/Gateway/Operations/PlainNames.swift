@@ -1,22 +1,21 @@
 import Primitives
 package import Topology
 
-// Queues and exchanges have no line ends in their names: CR and LF are taken out of what a declaration, a binding or a
-// deletion says, as RabbitMQ does it. Everybody else who names them may do so with line ends, too: a program that read
-// the name from a file says the same everywhere. What an older release made with line ends keeps them, and is found
-// first.
+// As in RabbitMQ, CR and LF are removed from queue and exchange names in declarations, bindings and deletions. All
+// other operations accept such names too, because a program that read a name from a file uses it everywhere. Names that
+// an older release created with line breaks keep them, and an exact match takes precedence.
 extension Topology {
-    /// The name that a queue has, or gets.
+    /// Removes line breaks from the name, unless a queue has exactly this name.
     package func plainName(queue name: String, vhost: String) -> String {
         name.hasLineEnds && queue(name, vhost: vhost) == nil ? name.withoutLineEnds : name
     }
 
-    /// The name that an exchange has, or gets.
+    /// Removes line breaks from the name, unless an exchange has exactly this name.
     package func plainName(exchange name: String, vhost: String) -> String {
         name.hasLineEnds && exchange(name, vhost: vhost) == nil ? name.withoutLineEnds : name
     }
 
-    /// Where the default exchange leads with a key that names no queue as it is.
+    /// The default exchange's fallback: looks up the key without its line breaks. Nil if it contains none.
     func queueTarget(forLineEndsIn key: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> GroupID? {
         let name = key.filter { !String.isLineEnd($0) }
         return name.count < key.count ? Bytes(name).withUnsafeBytes { queueTarget($0, in: vhost) } : nil

@@ -3,9 +3,9 @@ import AMQP10
 import Primitives
 import Topology
 
-/// What the arguments of a `queue.declare` come to.
+/// The validated arguments of a `queue.declare`.
 struct QueueArguments {
-    /// Whether the queue lives on one node alone and ends with it: exclusive and auto-delete ones do.
+    /// Whether the queue is node-local and ends with its node, as exclusive and auto-delete queues do.
     var isTransient: Bool
     var arguments: TopologyArguments
     /// `x-quorum-initial-group-size`.
@@ -107,9 +107,9 @@ struct QueueArguments {
 }
 
 extension FieldValue {
-    /// The name of an exchange that an argument of a declaration gives.
+    /// Returns this declaration argument as an exchange name.
     ///
-    /// - Throws: for another type, in RabbitMQ's words.
+    /// - Throws: RabbitMQ's error text if the value is not a string.
     func exchangeName(for argument: String, in resource: TopologyResource) throws(Refusal) -> String {
         if let text { return text }
         throw .invalid("invalid type '\(typeName)' for arg '\(argument)' in \(resource)")

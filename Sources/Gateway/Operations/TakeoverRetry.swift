@@ -6,15 +6,15 @@ import Replication
 /// The request may come from that same client, which has reconnected to this node and must not be locked out by its own
 /// old connection.
 struct TakeoverRetry {
-    /// The margin leaves time for an election, and for asking the other nodes whether they hear the silent one.
+    /// The margin leaves time for an election, and for asking the other nodes whether they can reach that node.
     static let limit = ShardConfiguration.takeoverDelay + Interval.seconds(2)
 
     private var waited = Interval.zero
 
     var isExhausted: Bool { waited >= TakeoverRetry.limit }
 
-    /// Runs the next attempt after a pause. The first pauses are short, because a process that has ended is given up
-    /// within a fraction of a second.
+    /// Runs the next attempt after a delay. The first delays are short, because a node whose process has exited is
+    /// declared down within a fraction of a second.
     func schedule(for operations: Operations, _ attempt: @escaping (TakeoverRetry) -> Void) {
         let pause = min(max(waited, .milliseconds(50)), .milliseconds(500))
         var next = self

@@ -110,7 +110,7 @@ extension BrokerLoop {
         node.schedule(after: max(max(time, now) - now, .milliseconds(100))) { [weak self] in
             guard let self else { return }
             flushing.routeRefreshes.remove(time)
-            // Checks use `now`, which can lag behind a timer. Too early a refresh would cache the route for good.
+            // Checks use `now`, which can lag behind a timer. An early refresh would cache the route indefinitely.
             if now >= time { invalidateRoutes() } else { refreshRoutes(at: expiry) }
         }
     }

@@ -5,7 +5,7 @@ import Primitives
 /// A publish is answered when every queue it was routed to has answered. Complete publishes without a gap from the
 /// oldest unconfirmed one are answered in ranges of equal outcome. The others are answered one by one.
 package struct ConfirmLedger: Sendable {
-    /// Per publish: queues that have not answered, and the flags below. `base` numbers the first.
+    /// For each publish, the number of queues yet to answer and the flags below. The first is publish `base`.
     private var pending = Ring<UInt32>()
     private var base: UInt64 = 1
     /// Publishes that became complete since the last `drain` and were not the oldest then; in order of completion.
@@ -29,10 +29,10 @@ package struct ConfirmLedger: Sendable {
     package var unconfirmed: Int { pending.count }
     /// Every publish below this number is answered.
     package var oldest: UInt64 { base }
-    /// Whether `drain` has anything to give.
+    /// Whether `drain` has answers to emit.
     package var hasAnswers: Bool { frontCompleted || !completed.isEmpty }
 
-    /// Takes note of a publish routed to `targets` queues; with none it is complete at once.
+    /// Records a publish routed to `targets` queues and returns its number. Without targets it is complete immediately.
     @discardableResult package mutating func publish(targets: Int) -> UInt64 {
         let tag = next
         pending.append(UInt32(targets))
@@ -85,7 +85,7 @@ package struct ConfirmLedger: Sendable {
         }
     }
 
-    /// The answers due now.
+    /// Emits the answers for all completed publishes.
     package mutating func drain(_ emit: (ConfirmAnswer) -> Void) {
         drainFront(emit)
         frontCompleted = false
@@ -127,8 +127,8 @@ package struct ConfirmLedger: Sendable {
     }
 }
 
-/// The publishes of one channel that went to one queue, in order: which session sequences carry which publish numbers.
-/// Consecutive pairs share a run, so a channel that publishes to one queue needs one.
+/// Maps session sequence numbers to publish numbers for one channel and one queue. Consecutive pairs share a run, so a
+/// channel that publishes to a single queue needs only one.
 package struct PublishRuns: Sendable {
     private struct Run: Sendable {
         var sequence: UInt64
@@ -142,7 +142,7 @@ package struct PublishRuns: Sendable {
 
     package var isEmpty: Bool { runs.isEmpty }
 
-    /// Sequences are given in increasing order.
+    /// Sequence numbers must be appended in increasing order.
     package mutating func append(sequence: UInt64, tag: UInt64) {
         if let last = runs.last, last.sequence + last.count == sequence, last.tag + last.count == tag {
             runs[runs.count - 1].count += 1
@@ -164,7 +164,7 @@ package struct PublishRuns: Sendable {
         }
     }
 
-    /// The publish number of a sequence still here.
+    /// The publish number of an unconfirmed sequence number.
     package func tag(of sequence: UInt64) -> UInt64? {
         let low = (0..<runs.count).partitioningIndex { runs[$0].sequence + runs[$0].count > sequence }
         guard low < runs.count, runs[low].sequence <= sequence else { return nil }

@@ -1,14 +1,14 @@
 import Primitives
 
-/// The queues that are too far behind for more messages of one publisher.
+/// The queues that apply back-pressure to one publisher because they have too many unanswered commands.
 ///
-/// That usually passes within milliseconds, so the connection is simply not read. If a queue stays behind, it is
-/// *stalled*: the connection is read again, and only the publisher waits.
+/// Congestion usually ends within milliseconds, so the gateway just stops reading the connection. A queue that stays
+/// congested is *stalled*: reading resumes, and only the publisher waits.
 package struct Congestion {
     fileprivate var queues: [ObjectIdentifier: QueueHandle] = [:]
     fileprivate var holdsReading = false
     package fileprivate(set) var hasStalledQueue = false
-    /// The number of messages that went to a queue that was too far behind.
+    /// The number of messages sent to a congested queue.
     package fileprivate(set) var messageCount: UInt64 = 0
 }
 
@@ -27,10 +27,10 @@ extension Publisher {
         }
     }
 
-    /// A message of `size` bytes has gone to a queue that is too far behind.
+    /// Applies back-pressure after a message of `size` bytes was sent to a congested queue.
     func block(on handle: QueueHandle, size: Int) {
         congestion.messageCount &+= 1
-        // A client may use a new channel for each message. That of the stream protocol has only one.
+        // Counted per connection, because a client may open a channel per message. A stream client has only one.
         if handle.isOverfull && channel.streams == nil {
             connection.heldInput.overdraft += size + 256
             let allowance = connection.limitsPublishersByCredit ? LargeBodies.least : 0

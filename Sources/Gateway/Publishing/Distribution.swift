@@ -21,7 +21,7 @@ final class Distribution {
     fileprivate let settle: (() -> Void)?
     /// How many messages have their publish numbers, which are consecutive.
     fileprivate var numbered = 0
-    /// The publish number of the first message; 0 when nobody waits for answers.
+    /// The publish number of the first message; 0 if publishes are not confirmed.
     fileprivate var firstTag: UInt64 = 0
     private var next = (share: 0, run: 0, offset: 0)
 
@@ -55,8 +55,8 @@ final class Distribution {
 }
 
 extension Publisher {
-    /// Stores a message that has several targets, or begins a distribution if its copies are too much for one turn or
-    /// for the loop's room.
+    /// Stores a message that has several targets. Starts a `Distribution` instead if the copies would exceed the turn
+    /// budget or the event loop's memory budget.
     func fanOut(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let size = head.count + body.count
         let (bytes, work) = (size * targets.count, TurnBudget.copy(of: size) * targets.count)
@@ -67,12 +67,12 @@ extension Publisher {
             return
         }
         broker.flushing.turn.charge(work)
-        // The sessions count large bodies at once themselves.
+        // `QueueSession.publish` accounts for large bodies immediately.
         if body.count < LargeBodies.least { broker.largeBodies.unflushed += bytes }
         store(targets, body)
     }
 
-    /// Continues the distribution under way until it is complete, the turn is spent or the room is used up.
+    /// Continues the current distribution until it completes, the turn budget is spent or memory runs short.
     func distribute() {
         // The channel may end in one of the steps, and has to outlive them.
         withExtendedLifetime(channel) {

@@ -9,11 +9,11 @@ package struct ExchangeTally: Sendable {
     /// Copies that went to queues.
     package fileprivate(set) var routed: UInt64 = 0
     package fileprivate(set) var unroutable: UInt64 = 0
-    /// The routing key of the first of those.
+    /// The routing key of the first unroutable message.
     package fileprivate(set) var lostKey: String?
 }
 
-/// The tallies of an event loop, each at a place that a cached route remembers: counting a message looks nothing up.
+/// An event loop's per-exchange counters. Cached routes store an index into them, so counting needs no lookup.
 struct ExchangeTallies {
     private struct Name: Hashable {
         var vhost: Bytes
@@ -23,12 +23,12 @@ struct ExchangeTallies {
     private var tallies: [ExchangeTally] = []
     private var places: [Name: Int] = [:]
     private var freePlaces: [Int] = []
-    /// The places again, by what is quicker to find; for one state of the topology.
+    /// A faster lookup of the indices by exchange reference, valid for one topology generation.
     private var known = (places: [ExchangeRef: Int](), generation: UInt64(0))
-    /// At so many places, those of deleted exchanges are freed.
+    /// The number of entries at which those of deleted exchanges are freed.
     private var sweepAt = 64
 
-    /// Holds until the exchange is deleted.
+    /// Returns the index of an exchange's counters, which is valid until the exchange is deleted.
     mutating func place(
         of exchange: ExchangeRef, named name: String, vhost: String, in topology: Topology, generation: UInt64
     ) -> Int {
@@ -68,7 +68,7 @@ struct ExchangeTallies {
         if tallies[place].lostKey == nil { tallies[place].lostKey = key() }
     }
 
-    /// What was counted since the last call.
+    /// Returns and resets the counters of the exchanges that were published to since the last call.
     mutating func take() -> [ExchangeTally] {
         places.values.filter { tallies[$0].published > 0 }.map { place in
             defer { tallies[place] = ExchangeTally(vhost: tallies[place].vhost, name: tallies[place].name) }

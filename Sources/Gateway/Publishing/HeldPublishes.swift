@@ -18,7 +18,7 @@ struct HeldPublishes {
         var size: Int { head.count + body.count }
     }
 
-    /// What one queue is to get.
+    /// The messages and settlements for one queue.
     struct Share {
         let session: QueueSession
         /// Positions in `messages`, ascending; no range is empty.

@@ -1,20 +1,20 @@
 import Primitives
 
-/// Bounds the memory that large messages take between the clients' sockets and the queues.
+/// Bounds the memory that large messages use between the clients' sockets and the queues.
 ///
-/// A body that is being received reserves at most twice what has arrived of it, so slow senders take little. Its
-/// connection is not read while those reservations and the unanswered commands leave no room for the next step. A step
-/// always fits while no more than half of the limit is in use, and none waits for ever.
+/// An incoming body reserves at most twice the bytes received so far, so slow senders use little. Its connection is not
+/// read while reservations and unanswered commands leave too little memory to extend the reservation. An extension
+/// always fits while at most half of the limit is in use, and every wait has a timeout.
 struct LargeBodies {
-    /// Bodies of this size and more wait for room; smaller ones are bounded by what their connections are read for.
+    /// Bodies of at least this size need a reservation. Smaller ones are bounded by the connections' read limits.
     static let least = 256 << 10
-    /// How long a body waits for room at most.
+    /// The longest time that a body waits for a reservation.
     static let timeout = Interval.seconds(30)
-    /// The share of the memory limit, and its bounds.
+    /// The divisor that derives `limit` from the node's memory limit, and the bounds of the result.
     private static let share: UInt64 = 8
     private static let bounds: ClosedRange<UInt64> = (16 << 20)...(256 << 20)
 
-    /// Bytes for bodies being received and for commands without an answer.
+    /// The byte budget for incoming bodies and unanswered commands.
     let limit: Int
     /// The reservations of the bodies that are being received.
     private(set) var receiving = 0
@@ -22,7 +22,7 @@ struct LargeBodies {
     var unanswered = 0 { didSet { precondition(unanswered >= 0) } }
     /// Bytes of copies for several queues that were made in this turn, and that the flush will add to `unanswered`.
     var unflushed = 0
-    /// Publishers with a body that waits for room, in order.
+    /// Publishers that wait for a reservation, oldest first.
     private var waiters = Ring<(publisher: Publisher, since: Instant)>()
     /// The one publisher that may exceed the limit. Incomplete bodies that fill it could otherwise never be finished.
     private var favoured: Publisher?
@@ -40,7 +40,7 @@ struct LargeBodies {
     /// Whether the unanswered commands alone exceed the limit.
     var isFull: Bool { unanswered &+ unflushed > limit }
 
-    /// Whether so many more bytes of commands stay within the limit.
+    /// Whether `bytes` more bytes of commands fit within the limit.
     func hasRoom(forCopies bytes: Int) -> Bool { unanswered + unflushed + bytes <= limit }
 
     private func hasRoom(for size: Int) -> Bool {
@@ -68,14 +68,14 @@ struct LargeBodies {
         if favoured === publisher { favoured = nil }
     }
 
-    /// The next publisher whose body has room, or has waited long enough. Its bytes are reserved.
+    /// Reserves memory for the next waiting publisher and returns it, if its request fits or may exceed the limit.
     mutating func nextAdmitted(now: Instant) -> Publisher? {
         while let first = waiters.first {
             let size = first.publisher.room.wanted
             if size > 0 && now - first.since > LargeBodies.timeout {
                 first.publisher.room.isOverdue = true
             } else if size > 0 && !hasRoom(for: size) {
-                // A favoured publisher is among the waiters only after the queues were behind.
+                // A favoured publisher waits only if unanswered commands exceeded the limit when it asked.
                 guard !isFull, receiving > 0, favoured?.room.wanted != 0 else { return nil }
                 favoured = first.publisher
             }
@@ -93,7 +93,7 @@ struct BodyRoom {
     fileprivate(set) var taken = 0
     /// The connection is not read until this much more is reserved.
     fileprivate var wanted = 0
-    /// The body has waited as long as it may, so its further steps do not wait.
+    /// The wait timed out, so further reservations for this body are granted immediately.
     fileprivate var isOverdue = false
 }
 
@@ -112,7 +112,7 @@ extension Publisher {
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
         guard room.wanted == 0, size > room.taken else { return }
         room.wanted = size - room.taken
-        // A channel that waits would keep the body of another channel from being finished.
+        // Waiting would stop reading the connection, so another channel's reserved body could not complete.
         let isForced = room.isOverdue || connection.reservedRoom > room.taken
         guard broker.largeBodies.admit(room.wanted, for: self, isForced: isForced, now: broker.now) else {
             connection.holdReading()
@@ -126,7 +126,7 @@ extension Publisher {
         (room.taken, room.wanted) = (room.taken + room.wanted, 0)
     }
 
-    /// The body is complete, or will not be.
+    /// Releases the reservation when the body is complete or abandoned.
     func giveRoomBack() {
         let old = room
         guard old.taken + old.wanted > 0 else { return }
@@ -139,7 +139,7 @@ extension Publisher {
 }
 
 extension BrokerLoop {
-    /// Goes on reading large bodies as far as there is room.
+    /// Resumes reading large bodies while memory is available.
     @inline(__always)
     func admitBodies() {
         while largeBodies.hasWaiters, let publisher = largeBodies.nextAdmitted(now: now) {

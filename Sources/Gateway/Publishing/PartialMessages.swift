@@ -9,10 +9,10 @@ package struct PartialMessages {
 
     package init() {}
 
-    /// Counts a further part of a message. Once the connection holds much, the channel reserves its share of the memory
-    /// for large messages, which may stop the reading until there is room.
+    /// Counts another part of a message. From `LargeBodies.least` bytes on, the channel reserves memory for large
+    /// messages, which may pause reading until memory is available.
     ///
-    /// - Throws: if the messages together would be too large. The part is not counted then.
+    /// - Throws: if the incomplete messages would exceed the limit. The part is then not counted.
     package mutating func add(_ count: Int, on channel: GatewayChannel) throws(Refusal) {
         let (publisher, largest) = (channel.publisher, channel.broker.configuration.maxMessageSize)
         let limit = max(PartialMessages.leastLimit, PartialMessages.limitInMessages * largest)

@@ -19,10 +19,10 @@ package final class PooledPublisher {
         fileprivate let ways: UInt64
         fileprivate var queues: [GroupID] = []
         fileprivate var histories: [GroupID] = []
-        /// The exchange's place in `ExchangeTallies`; nil if the exchange does not exist.
+        /// The exchange's index in `ExchangeTallies`; nil if the exchange does not exist.
         fileprivate var tally: Int?
         fileprivate var isCacheable = true
-        /// What finding the route has cost, in about microseconds. Selectors can make that considerable.
+        /// The cost of routing, in approximate microseconds. Selectors can make it considerable.
         package fileprivate(set) var work = 0
 
         package var queueCount: Int { queues.count }
@@ -84,7 +84,7 @@ package final class PooledPublisher {
             || (broker.tracing.isCopying && broker.tracing.isCopying(route.vhost) && route.key.count <= 255)
     }
 
-    /// Whether publishers on this route have to wait, because a queue or the event loop has too much unanswered.
+    /// Whether publishers on this route must wait, because a queue or the event loop has too many unanswered commands.
     package func isBlocked(_ route: Route) -> Bool {
         route.queues.contains { group in
             guard let handle = broker.queues[group] else { return false }
@@ -139,7 +139,7 @@ package final class PooledPublisher {
                     // Waiting for the answers of the other queues would let later wills overtake this one.
                     if let resend, target.hasExpired { return resend(group) }
                     guard result == .refused(.queueDeleted) else { return answer(result) }
-                    // The node-local queue of a subscriber who has left was no target.
+                    // The node-local queue of a departed subscriber does not count as a target.
                     guard !target.isTransient else { return answer(.unroutable) }
                     answerForDeletedQueue(routedAt: ways, answer)
                 }

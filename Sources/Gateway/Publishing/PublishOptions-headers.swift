@@ -3,18 +3,18 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// What headers ask of the queues:
+/// Publish options that are set by message headers:
 ///
 /// - `x-delay`: milliseconds until the message can be delivered, as for RabbitMQ's delayed message exchange. It may be
-///   a number of any type, or decimal text; other values are ignored;
-/// - `x-publisher-name` and `x-publishing-id`: a queue drops, and confirms, what does not have a higher id than all
-///   before it of that name, so that a publisher may send again what it does not know the fate of, even after a crash.
-///   The number is stored negative, and a negative one asks for nothing.
+///   a number of any type, or decimal text. Other values are ignored.
+/// - `x-publisher-name` and `x-publishing-id`: a queue confirms but drops a message whose ID is not above all earlier
+///   IDs of that publisher name. A publisher can therefore resend unconfirmed messages, even after a crash. The ID is
+///   stored negated, and a negative ID disables deduplication.
 extension PublishOptions {
-    /// Reads the publish options among the headers.
+    /// Reads the publish options from the headers.
     ///
-    /// - Parameter trace: gets the name of the message's trace, if there is one.
-    /// - Throws: for one half of a publisher's name and id, or another type than string and whole number.
+    /// - Parameter trace: set to the name of the message's trace, if it has one.
+    /// - Throws: if only one of the publisher name and ID is present, or if they are not a string and an integer.
     init(
         headers scan: PropertyScan, in properties: UnsafeRawBufferPointer, trace: inout String?
     ) throws(Refusal) {
@@ -22,7 +22,7 @@ extension PublishOptions {
         var name: FieldValue?
         var id: FieldValue?
         func note(_ header: UnsafeRawBufferPointer, _ value: HeaderValue) {
-            // Most headers are somebody else's: their length says so.
+            // Comparing the name's length first skips most unrelated headers cheaply.
             switch header.count {
             case 7 where header.elementsEqual("x-delay".utf8):
                 if let delay = value.decoded?.milliseconds, delay > 0 { self.delay = UInt64(delay) }
@@ -34,7 +34,7 @@ extension PublishOptions {
         }
         do { try scan.forEachHeader(in: properties, note) } catch { throw .malformed(error.text) }
         guard name != nil || id != nil else { return }
-        // As a queue stores it: the message comes back with the headers that it was delivered with.
+        // A negative ID is the stored form: the client is republishing a delivered message with its headers.
         if name?.text != nil, let number = id?.integer, number < 0 { return }
         guard let name = name?.text, let number = id?.integer, number >= 0 else {
             throw .invalid(

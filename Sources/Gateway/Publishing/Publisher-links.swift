@@ -13,7 +13,7 @@ extension Publisher {
         linkRound = round
     }
 
-    /// Marks the message whose properties `describe` has just taken as one of the round.
+    /// Marks the message that was just passed to `describe` as part of the current round.
     package func mark(fingerprint: UInt64, mayRepeat: Bool) throws(Refusal) {
         guard let linkRound else { throw .invalid("a link must begin a round before it publishes") }
         // A link of version 0.2.0 may send hashes of content, which two different messages can share. The queue

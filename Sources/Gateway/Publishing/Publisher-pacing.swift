@@ -7,7 +7,7 @@ struct PublisherPace {
     var distribution: Distribution?
     /// Set while the channel waits. The publisher then holds the connection's reading, once.
     fileprivate var continuation: (() -> Void)?
-    /// The bytes that the publisher has handed over while the loop had no room, and the sessions that took them.
+    /// The bytes sent to queues while the event loop's memory budget was exhausted, and the sessions that took them.
     fileprivate var overdraft = 0
     fileprivate var overdrawn: [QueueSession] = []
     fileprivate var lastProgress = Instant.zero
@@ -57,7 +57,7 @@ extension Publisher {
         if pace.distribution == nil { done() } else { whenReady(done) }
     }
 
-    /// Records bytes that were handed to a queue although the loop had no room.
+    /// Records bytes that were sent to a queue while the event loop's memory budget was exhausted.
     func overdraw(_ bytes: Int, at session: QueueSession) {
         pace.overdraft += bytes
         if pace.overdrawn.last !== session { pace.overdrawn.append(session) }
@@ -65,7 +65,7 @@ extension Publisher {
 
     /// Returns whether memory allows the publisher to go on, and clears its overdraft if that is repaid.
     func mayContinue() -> Bool {
-        // A commit may have returns to write.
+        // A commit may have to write returned messages to the client.
         if pace.distribution != nil && connection.output.isBehindOnReplies { return false }
         guard pace.overdraft >= LargeBodies.least else { return true }
         if broker.largeBodies.isFull {

@@ -6,7 +6,7 @@ import Topology
 
 // Routing of the messages that the route cache does not cover.
 extension Publisher {
-    /// Whether the header table may hold `CC` or `BCC`: a look at the bytes, which may say yes for no reason.
+    /// Scans the encoded properties for a `CC` or `BCC` header. False positives are possible.
     func hasExtraKeys() -> Bool {
         head.withParts { _, _, properties in
             guard properties.count > 6 else { return false }
@@ -104,7 +104,7 @@ extension Publisher {
 }
 
 extension BasicProperties {
-    /// What a consistent hash exchange may look at.
+    /// The value of a property that a consistent hash exchange can hash.
     subscript(property: HashedProperty) -> TopologyValue? {
         switch property {
         case .correlationID: self[bytes: .correlationID].map { TopologyValue(.longString($0)) }

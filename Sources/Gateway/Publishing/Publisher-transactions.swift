@@ -6,12 +6,12 @@ import Topology
 extension Publisher {
     /// The most bytes of heads and bodies in one transaction.
     private static let byteLimit = 256 << 20
-    /// The most messages in one transaction; a queue remembers as many refusals.
+    /// The maximum number of messages in a transaction, which equals the number of refusals that a queue remembers.
     private static let countLimit = 65_536
 
-    /// Keeps the complete message for the commit.
+    /// Holds the complete message until the commit.
     ///
-    /// - Throws: when this transaction, or all of the node together, would be too large.
+    /// - Throws: if this transaction, or all transactions on the node together, would be too large.
     func hold(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
         precondition(pace.distribution == nil, "nothing is published during a commit")
         try checkTransaction(messages: held.messages.count, bytes: held.byteCount, adding: head.count + body.count)
@@ -23,7 +23,7 @@ extension Publisher {
             held.namedQueues.insert(session.handle.group)
         }
         broker.clientMemory.addTransactionBytes(bytes)
-        // Noting a queue is several times cheaper than copying a message for it.
+        // Recording a target queue is several times cheaper than copying a message for it.
         broker.flushing.turn.charge(targets.count / 8)
     }
 
@@ -51,15 +51,14 @@ extension Publisher {
         channel.traced.forgetSettlements()
     }
 
-    /// Sends what is held back on its way; the answers come as confirms.
+    /// Sends the held messages to their queues. The results arrive as confirms.
     ///
-    /// What goes to one queue is one entry. Of several, one may refuse or not answer: what was taken from another is
-    /// to be settled when everything is stored, so that a message that moves is in both rather than in none.
+    /// The commands for one queue form one log entry if they fit. With several queues, one may refuse or not answer, so
+    /// acknowledgements wait until all messages are stored. A moved message can then be duplicated, but not lost.
     ///
-    /// - Parameters:
-    ///   - settlements: the session of each command that `settle` gives.
-    ///   - settle: settles what the transaction has acknowledged; called only where that can happen at once.
-    ///   - done: called when all is on its way, unless the channel has ended.
+    /// - Parameter settlements: the session of each command that `settle` issues.
+    /// - Parameter settle: settles the transaction's acknowledgements. Called only if they need not wait.
+    /// - Parameter done: called when everything has been sent, unless the channel has ended.
     func commit(settlements: [QueueSession], settle: @escaping () -> Void, done: @escaping () -> Void) {
         precondition(pace.distribution == nil, "one commit at a time")
         for session in settlements { held.addSettlement(at: session) }
@@ -73,13 +72,13 @@ extension Publisher {
             return commit(isOne: broker.planted(.settlesBeforeStored))
         }
         guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isOne: true) }
-        // While older nodes remain, a queue cannot be forbidden to refuse the result of a settled job.
+        // Older nodes cannot force a queue to accept the messages that share an entry with the acknowledgements.
         guard broker.node.topology.isEnabled(.orderedRetries) else { return commit(isOne: false) }
-        // The settlements also wait for a queue that may refuse, which this node may not have heard yet.
+        // Settlements must also wait if the queue may reject messages, which stale metadata might not show.
         broker.confirmMetadata { [self, channel] isKnown in
             guard !channel.hasEnded else { return }
             let isOne = isKnown && !shares.contains { mayRefuse($0.session.handle.group) }
-            // A policy that reaches the queue before the entry would otherwise refuse the result of a settled job.
+            // A policy applied before the entry could otherwise reject the messages while the settlements succeed.
             if isOne { held.admitAll() }
             commit(isOne: isOne)
         }

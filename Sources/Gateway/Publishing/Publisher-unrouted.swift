@@ -3,19 +3,19 @@ package import Primitives
 import QuorumQueue
 import Topology
 
-// A node's copy of the metadata may be behind: where it knows no way for a message, there may be one since a moment.
-// Nobody is told that a message went nowhere before that is sure.
+// The local metadata replica may lag and lack a recently added route. A message is therefore reported as unroutable
+// only after a metadata check.
 extension Publisher {
-    /// Whether somebody relies on hearing where the message went that is complete, and this node may not know.
+    /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
     func mustConfirmNowhere(_ age: MetadataAge?) -> Bool {
         (mode != .unconfirmed || publish.mandatory) && !broker.certainty.covers(age ?? broker.metadataAge)
             && !broker.planted(.trustsOwnMetadata)
     }
 
-    /// Routes the message again, once the user's backend has answered and the metadata are as new as the message.
+    /// Routes the message again, once the login backend has answered and the metadata is as recent as the message.
     ///
-    /// - Parameter done: called when it is on its way or refused, unless the channel has ended; the next message must
-    ///   not begin before.
+    /// - Parameter done: called when the message is sent or refused, unless the channel has ended. The next message
+    ///   must not begin before that.
     package func finishWhenSure(_ body: Bytes, _ done: @escaping (Refusal?) -> Void) {
         finishWhenSure(body, rounds: Access.roundLimit, done)
     }
@@ -81,7 +81,7 @@ extension Publisher {
     }
 }
 
-/// What a queue's deletion has to know of the publishes that it took along.
+/// Routing state that decides how unconfirmed publishes are answered if their queue is deleted.
 struct RoutingMark: Hashable {
     /// `MetadataCertainty.openedWays` when they were routed.
     var ways: UInt64

@@ -5,37 +5,37 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The publish under way on a channel: from the method to the last octet of the body.
+/// The state of a channel's current publish, from the method frame to the last byte of the body.
 struct PublishState {
     var mandatory = false
     var bodySize = 0
     var options = PublishOptions()
     /// The message has a header table.
     var hasHeaders = false
-    /// The name of its trace; nil for nearly all.
+    /// The name of the message's trace; nil if it is not traced.
     var trace: String?
     /// `MetadataCertainty.openedWays` when it was routed.
     var ways: UInt64 = 0
-    /// Its exchange's place in `ExchangeTallies`, once it is routed.
+    /// The exchange's index in `ExchangeTallies`, set by routing.
     var tally = 0
 }
 
-/// A channel's way for messages into queues: checks, marks, routes, confirms and back-pressure.
+/// Validates, annotates, routes and confirms a channel's messages, and applies back-pressure.
 ///
 /// An adapter that reads a message in parts calls `begin`, `checkSize`, `describe` and `finish`, and then `whenReady`
 /// if `mustWait` is true. Other adapters call `publish`. A message for one queue allocates nothing, and its head and
 /// body are copied once, into the batch for the queue's leader.
 package final class Publisher {
-    /// What the client hears of its messages.
+    /// How publishes are acknowledged to the client.
     package enum Mode: Sendable {
         case unconfirmed
-        /// An answer for each, by its number from 1.
+        /// Each message is confirmed by its publish number, starting at 1.
         case confirming
-        /// They are held back until `commit`, and answered from then on.
+        /// Messages are held until `commit`, and answered after it.
         case transactional
     }
 
-    /// It owns this; what calls back later holds both.
+    /// The channel owns the publisher, so deferred callbacks must capture both.
     unowned let channel: GatewayChannel
     let connection: GatewayConnection
     let broker: BrokerLoop
@@ -56,7 +56,7 @@ package final class Publisher {
     var held = HeldPublishes()
     var pace = PublisherPace()
     var publishedCount: UInt64 = 0
-    /// The publish whose way to its confirm is timed, and when it came; 0 for none.
+    /// The publish that is sampled for confirm latency, and its start time. The tag is 0 if there is none.
     private var timed = (tag: UInt64(0), since: Instant.zero)
     /// The adapter knows that there are confirms to take.
     private var isAdapterNotified = false
@@ -78,18 +78,17 @@ package final class Publisher {
         routes.removeAll()
     }
 
-    // MARK: A message
+    // MARK: Publishing
 
-    /// Publishes a message that is at hand as a whole.
+    /// Publishes a complete message.
     ///
-    /// - Parameters:
-    ///   - properties: flags and list, as in AMQP 0-9-1.
-    ///   - done: called when it is on its way or refused; the next one must not come before.
+    /// - Parameter properties: the property flags and property list, encoded as in AMQP 0-9-1.
+    /// - Parameter done: called when the message is sent or refused. The next message must not begin before that.
     package func publish(
         _ body: Bytes, to exchange: String, key: String, properties: Bytes, mandatory: Bool = false,
         format: MessageFormat = .amqp091, _ done: @escaping (Refusal?) -> Void
     ) {
-        // Such an adapter has one message under way at a time, which bounds its memory.
+        // Callers publish one message at a time, which already bounds their memory.
         pace.forgetOverdraft()
         do throws(Refusal) {
             guard exchange.utf8.count <= 255, key.utf8.count <= 255 else {
@@ -113,7 +112,7 @@ package final class Publisher {
         }
     }
 
-    /// Both names have at most 255 bytes.
+    /// Starts a message. The exchange name and the routing key must not exceed 255 bytes each.
     package func begin(
         exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool,
         format: MessageFormat = .amqp091
@@ -130,10 +129,10 @@ package final class Publisher {
         }
     }
 
-    /// Of the message under way, in bytes.
+    /// The body size of the current message, in bytes.
     package var bodySize: Int { publish.bodySize }
 
-    /// Takes the properties. A large body may have to wait for room: the connection is not read then.
+    /// Validates and records the properties. Reading pauses if a large body has to wait for a memory reservation.
     ///
     /// - Parameter hasBody: false if the body is still to come. The adapter then calls `reserve` as it arrives.
     package func describe(
@@ -159,13 +158,13 @@ package final class Publisher {
         if bodySize >= LargeBodies.least { takeRoom(hasBody ? bodySize : LargeBodies.least) }
     }
 
-    /// Some headers are the broker's to set.
+    /// Finishes the envelope head with the headers that the broker sets or rewrites.
     private func finishMarkedHead(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer) throws(Refusal) {
         var marks: [(name: StaticString, value: Int64)] = []
-        // As RabbitMQ's plugin does it: who publishes the message again, with the headers that it came with, does not
-        // mean to delay it again.
+        // As in RabbitMQ's plugin, the delay is negated, so a message republished with its headers is not delayed
+        // again.
         if let delay = publish.options.delay { marks.append(("x-delay", -Int64(clamping: delay))) }
-        // Nor that it is the same message.
+        // The ID is negated too, so a republished message is not dropped as a duplicate.
         if let id = publish.options.publishingID {
             marks.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
         }
@@ -200,9 +199,9 @@ package final class Publisher {
         )
     }
 
-    /// Takes the body, and sends the message on its way.
+    /// Routes the message with its complete body and passes it to its targets.
     ///
-    /// - Parameter age: when the message came; nil for now.
+    /// - Parameter age: when the message arrived; nil for now.
     /// - Returns: false if routing has to wait for current metadata or for the user's login backend. The adapter then
     ///   calls `finishWhenSure`.
     package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
@@ -213,7 +212,7 @@ package final class Publisher {
     @inline(__always)
     func route(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
-        // A body that is being distributed keeps its room until the last queue has it.
+        // A body that is being distributed keeps its memory reservation until the last queue has it.
         defer { if publish.bodySize >= LargeBodies.least && pace.distribution == nil { giveRoomBack() } }
         let generation = broker.topologyGeneration
         let known = head.withAddress { routes.find($0, generation: generation) }
@@ -268,7 +267,7 @@ package final class Publisher {
         if publish.trace != nil { channel.follow(targets, tag: tag) }
     }
 
-    /// Gives the present message its publish number; 0 when nobody waits for an answer.
+    /// Assigns the current message its publish number; 0 if publishes are not confirmed.
     @inline(__always)
     func nextTag(targets: Int) -> UInt64 {
         let tag = mode == .unconfirmed ? 0 : ledger.publish(targets: targets)
@@ -316,7 +315,6 @@ package final class Publisher {
         channel.confirmsAreDue()
     }
 
-    /// Publishes without an answer.
     package var unconfirmed: Int { ledger.unconfirmed }
 
     /// Emits the outcomes of the publishes that have become complete since the last call.

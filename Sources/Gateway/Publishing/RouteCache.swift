@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-/// Where a channel's publishes to one exchange and key go, resolved down to the object that takes them.
+/// One resolved destination of a channel's publishes to an exchange and routing key.
 enum RouteTarget {
     case queue(QueueSession)
     /// A channel that waits for direct replies.
@@ -10,17 +10,16 @@ enum RouteTarget {
     case bridge
 }
 
-/// One resolved route.
 struct Route {
-    /// Version, exchange and key as in an envelope: what the route is found by.
+    /// The cache key: version, exchange and routing key, encoded as in an envelope.
     var address: [UInt8]
     var targets: [RouteTarget]
-    /// The exchange's place in `ExchangeTallies`.
+    /// The exchange's index in `ExchangeTallies`.
     var tally: Int
 }
 
-/// The routes a channel used last, found by comparing bytes: no string and no hash per publish. They hold for one state
-/// of the topology.
+/// A channel's recent routes, valid for one topology generation. Lookups compare bytes, so a publish needs no string
+/// and no hash.
 struct RouteCache {
     private static let capacity = 16
     private var routes: [Route] = []
@@ -28,7 +27,7 @@ struct RouteCache {
     private var last = 0
     private var victim = 0
 
-    /// The place of the route with this address in the topology's state `generation`.
+    /// Returns the index of the route with this address, if it is cached for this topology generation.
     @inline(__always)
     mutating func find(_ address: UnsafeRawBufferPointer, generation: UInt64) -> Int? {
         guard generation == self.generation else { return nil }

@@ -29,8 +29,8 @@ final class SubscriptionFilters {
         }
     }
 
-    /// The steps that all selectors together may take for one message, and the least that each of them gets. The
-    /// least is comparable to the cost of storing a copy.
+    /// The evaluation steps that all selectors together may use for one message, and the minimum for each selector. The
+    /// minimum is comparable to the cost of storing a copy.
     private static let steps = (total: 8 * MessageSelector.stepLimit, least: 4_096)
     /// How many steps make one unit of `TurnBudget`.
     private static let stepsPerUnit = 256

@@ -32,7 +32,7 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
         _ message: MessageView, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
     )
 
-    /// Takes ticks, changes of leaders and links, and the payloads that `GatewayPayload` addresses to the bridge.
+    /// Handles ticks, leader and peer link changes, and the payloads that `GatewayPayload` addresses to the bridge.
     func take(_ news: NodeNews)
     func topologyChanged(_ changes: [TopologyChange])
     /// Called at the end of each tick, after the connections have been flushed.

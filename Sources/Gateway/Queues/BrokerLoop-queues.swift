@@ -4,7 +4,7 @@ import Replication
 package import Topology
 
 extension BrokerLoop {
-    /// For what is asked of a queue besides the clients' channels; nil when the queue is gone.
+    /// Returns a queue's handle for requests made outside a client's channel; nil if the queue was deleted.
     func existing(_ group: GroupID) -> QueueHandle? {
         node.topology.queue(group: group).map { _ in handle(for: group) }
     }
@@ -18,7 +18,7 @@ extension BrokerLoop {
         handle.requestCounts(deadline: now + BrokerConfiguration.countsTimeout, isDemand: asDemand, answer)
     }
 
-    /// What must not happen later than its asker waits for it is said to a queue only once that answers.
+    /// Runs `action` once the queue responds, so that a command is not left pending after its caller stops waiting.
     func whenAnswered(
         by record: QueueRecord, while isAwaited: @escaping () -> Bool, _ action: @escaping () -> Void
     ) {
@@ -28,7 +28,7 @@ extension BrokerLoop {
         }
     }
 
-    /// One event loop of the cluster says yes.
+    /// True on one event loop in the cluster: the main loop of the queue's preferred leader or owner.
     func isFirstHome(of queue: QueueRecord) -> Bool {
         guard isHome else { return false }
         switch queue.placement {
@@ -37,7 +37,7 @@ extension BrokerLoop {
         }
     }
 
-    /// A connection with exclusive queues has ended. `completion` runs when they are gone, or will be in a while.
+    /// Deletes a closed connection's exclusive queues. `completion` runs when they are deleted or a retry is queued.
     func connectionGone(_ owner: ConnectionOwner, completion: @escaping () -> Void) {
         let queues = node.topology.exclusiveQueues(of: owner)
         afterDeadLetters(queues, within: BrokerLoop.shortDeadLetterTimeout) { [self] in
@@ -64,7 +64,7 @@ extension BrokerLoop {
         }
     }
 
-    /// Proposes a change again and again until it is made.
+    /// Proposes a change, and queues it for a retry if it fails. `completion` runs after the first attempt.
     private func cleanUp(_ command: TopologyCommand, completion: @escaping () -> Void = {}) {
         node.propose(command) { [self] result in
             if case .failure = result { metadataWork.cleanups.append(command) }
@@ -79,14 +79,14 @@ extension BrokerLoop {
         for command in due { cleanUp(command) }
     }
 
-    /// The members of a new quorum queue: this node, then the others that are up, then the rest. The first leader is
-    /// this node, where the client is, or on request the member that is to lead the fewest queues.
+    /// Chooses the members of a new quorum queue: this node, then other nodes that are up, then the rest. The preferred
+    /// leader is this node, where the client is, or with `isBalanced` the member that the fewest queues prefer.
     package func placeQuorumQueue(size: Int, isBalanced: Bool) -> QueuePlacement {
         let topology = node.topology
         let here = node.nodeID
         var candidates = node.members
         if !candidates.contains(here) { candidates.append(here) }
-        // Rotated, so that the queues of a cluster larger than a group spread.
+        // Rotation spreads the replicas when the cluster has more nodes than a group.
         let start = Int(nextNumber() % UInt64(candidates.count))
         let rotated = candidates[start...] + candidates[..<start]
         let others = rotated.filter { $0 != here }

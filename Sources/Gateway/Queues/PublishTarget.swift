@@ -3,9 +3,9 @@ import Primitives
 import QueueClient
 import QuorumQueue
 
-/// The queues that the broker itself publishes to, with a session at each until it was not used for a while.
+/// The broker's own publishing sessions, one for each target queue. Idle sessions are closed.
 final class PublishTargets {
-    /// Sessions end when they were not used for so long.
+    /// A session is closed after being idle for this long.
     static let idleLimit = Interval.seconds(10)
 
     fileprivate var targets: [GroupID: PublishTarget] = [:]
@@ -23,7 +23,6 @@ final class PublishTargets {
 
     func hasUnconfirmed(_ group: GroupID) -> Bool { targets[group]?.unconfirmed.isEmpty == false }
 
-    /// Ends what is not used.
     func endIdle(now: Instant) {
         for (group, target) in targets.filter({ $0.value.isIdle(now) }).sorted(by: { $0.key < $1.key }) {
             targets[group] = nil
@@ -43,7 +42,7 @@ final class PublishTarget: QueueUser {
     fileprivate let handle: QueueHandle
     fileprivate let session: SessionID
     private let all: PublishTargets
-    /// Those that somebody waits for, in order.
+    /// The publishes that have a callback and no answer yet, in sequence order.
     fileprivate private(set) var unconfirmed = Ring<Publish>()
     private var lastUse: Instant
     /// The sequence number of the last message that the queue refused.
@@ -58,7 +57,7 @@ final class PublishTarget: QueueUser {
         lastUse = handle.broker.now
     }
 
-    /// Whether the queue's client has too much unanswered for more messages.
+    /// Whether the queue client has too many unanswered commands to accept more messages.
     var isBlocked: Bool { handle.client.isBlocked }
     var isTransient: Bool { handle.isTransient }
 
@@ -67,8 +66,8 @@ final class PublishTarget: QueueUser {
     /// Whether the queue has refused a message whose sender has yet to be told.
     var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
 
-    /// - Parameter answer: hears later whether the queue has the message.
-    /// - Returns: false when the queue or the session is gone: there is no answer, and the next message begins anew.
+    /// - Parameter answer: called later with the outcome, unless this returns false.
+    /// - Returns: false if the queue or the session is gone. The next message then opens a new session.
     @discardableResult
     func publish(
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions = PublishOptions(),

@@ -1,4 +1,4 @@
-/// What a queue holds.
+/// A queue's message and consumer counts.
 package struct QueueCounts: Hashable, Sendable {
     package var ready: UInt64
     package var unacknowledged: UInt64
@@ -7,15 +7,15 @@ package struct QueueCounts: Hashable, Sendable {
     package static let empty = QueueCounts(ready: 0, unacknowledged: 0, consumers: 0)
 }
 
-/// What comes of asking a queue's leader for its counts.
+/// The result of asking a queue's leader for its counts.
 package enum CountsAnswer: Hashable, Sendable {
     case counts(QueueCounts)
     /// The queue was deleted.
     case queueGone
-    /// Nobody answered within `countsTimeout`.
+    /// The leader did not answer within `countsTimeout`.
     case timeout
 
-    /// A queue that is gone holds nothing; nil when nobody answered.
+    /// The counts, which are zero for a deleted queue; nil after a timeout.
     package var counts: QueueCounts? {
         switch self {
         case .counts(let counts): counts

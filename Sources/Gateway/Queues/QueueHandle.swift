@@ -4,35 +4,35 @@ import QuorumQueue
 import StreamLog
 import Topology
 
-/// One queue as this event loop uses it: the queue client and those who have sessions there.
+/// An event loop's access to one queue: the queue client and the delegates of its sessions.
 final class QueueHandle {
     private static let stallTime = Interval.milliseconds(200)
 
     let group: GroupID
     let broker: BrokerLoop
     var client: QueueClient
-    /// By session number, without those that are closing.
+    /// Session delegates by session number, excluding sessions that are closing.
     private var users: [UInt64: any QueueUser] = [:]
     /// Listed in `Flushing.dirtyQueues`.
     var isDirty = false
     /// Listed in `Flushing.heldUp`.
     var isHeldUp = false
-    /// Listed in `Flushing.deferring`, since commands of the client's round wait for others.
+    /// For each kind of deferral, the batch that was open when it began. Set while listed in `Flushing.deferring`.
     var deferredRounds = PerDeferral<UInt64?>(nil)
-    /// They have waited long enough.
+    /// Whether the deferred commands are due to be sent.
     var isDeferralOver = false
-    /// The client's unanswered bytes as the broker's sum has them.
+    /// This queue's contribution to `LargeBodies.unanswered`.
     private var noted = 0
-    /// Messages that the leader is to follow, in order.
+    /// Traced messages to announce to the leader, in order.
     var followed: [FollowedMessage] = []
-    /// Publishers that wait until the client is relieved; see `Congestion`.
+    /// Publishers that wait for the queue to catch up; see `Congestion`.
     var waiters: [Publisher] = []
-    /// Connections that are not read until then, whatever becomes of their channels.
+    /// Connections that are not read until the queue catches up, even if their channels close.
     private var heldConnections: [GatewayConnection] = []
     /// When a sweep first saw publishers waiting for this queue.
     private var congestedSince: Instant?
     private(set) var isStalled = false
-    /// Who waits for the queue's counts, by request.
+    /// Pending count requests, by request ID.
     private var countRequests: [UInt64: CountRequest] = [:]
 
     private struct CountRequest {
@@ -40,7 +40,7 @@ final class QueueHandle {
         var answer: (CountsAnswer) -> Void
     }
 
-    /// Commands that must not come later than somebody waits for them.
+    /// Commands that are withdrawn if their callers stop waiting.
     private var awaited: [AwaitedCommand] = []
 
     private struct AwaitedCommand {
@@ -50,7 +50,7 @@ final class QueueHandle {
         let withdrawn: () -> Void
     }
 
-    /// Whether the queue ends with the one node that has it.
+    /// Whether the queue is node-local and ends with its node.
     let isTransient: Bool
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
@@ -68,10 +68,10 @@ final class QueueHandle {
 
     // MARK: Sessions
 
-    /// Opens a session for the user that `make` returns.
+    /// Opens a session for the delegate that `make` returns.
     func open<User: QueueUser>(_ make: (SessionID) -> User) -> User {
         let session = client.openSession(number: broker.nextNumber())
-        // The leader's metadata may not have the stream's record yet, and it would take the messages for a queue's.
+        // The leader's metadata may lack the stream's record, in which case it would treat the stream as a queue.
         if let initialOffset { client.perform(session, .create(initialOffset: initialOffset)) }
         let user = make(session)
         users[session.number] = user
@@ -79,7 +79,7 @@ final class QueueHandle {
         return user
     }
 
-    /// Ends a session behind its commands; its user hears nothing more.
+    /// Closes a session after its pending commands. Its delegate receives no further events.
     func close(_ session: SessionID) {
         guard users.removeValue(forKey: session.number) != nil else { return }
         client.closeSession(session)
@@ -112,7 +112,7 @@ final class QueueHandle {
         if waiters.isEmpty { (congestedSince, isStalled) = (nil, false) }
     }
 
-    /// Whether even the messages that were on their way when the queue stalled should have arrived by now.
+    /// Whether the unanswered commands exceed what messages already in flight at the time of a stall can explain.
     var isOverfull: Bool {
         client.unansweredBytes >= 3 * QueueClient.byteLimit || client.unansweredCommands >= 3 * QueueClient.commandLimit
     }
@@ -124,7 +124,7 @@ final class QueueHandle {
         connection.holdReading()
     }
 
-    /// Lets the connections of the waiters go on once the queue has been behind for a while.
+    /// Marks the queue as stalled after `stallTime` of congestion, so that the waiters' connections are read again.
     func checkWaiters(now: Instant) {
         guard !waiters.isEmpty, !isStalled else { return }
         guard let since = congestedSince else { return congestedSince = now }
@@ -132,7 +132,7 @@ final class QueueHandle {
         for publisher in waiters where isStalled { publisher.updateCongestion() }
     }
 
-    /// To be called when the client may have less unanswered.
+    /// Unblocks publishers if the queue has caught up or is gone. Call it when commands may have been answered.
     func relieve() {
         guard !waiters.isEmpty || !heldConnections.isEmpty, client.isRelieved || client.isGone else { return }
         while let connection = heldConnections.popLast() {
@@ -144,10 +144,10 @@ final class QueueHandle {
         for publisher in relieved { publisher.unblock(from: self) }
     }
 
-    // MARK: Commands that somebody waits for
+    // MARK: Withdrawing commands
 
-    /// Has a command come in time or without effect. The link may be cut before the queue has heard of it; hours later
-    /// it would take what others have published since.
+    /// Withdraws a command if its caller stops waiting. Otherwise a purge delayed by a broken peer link could arrive
+    /// hours later and remove messages published since.
     func limit(
         _ sequence: UInt64, of session: SessionID, while isAwaited: @escaping () -> Bool,
         withdrawn: @escaping () -> Void = {}
@@ -155,7 +155,7 @@ final class QueueHandle {
         awaited.append(AwaitedCommand(session: session, sequence: sequence, isAwaited: isAwaited, withdrawn: withdrawn))
     }
 
-    /// To be called before anything is sent.
+    /// Withdraws the commands whose callers no longer wait. Must be called before commands are sent.
     func withdrawUnawaited() {
         guard !awaited.isEmpty else { return }
         let open = awaited.filter { !client.isAnswered($0.sequence, of: $0.session) }
@@ -168,7 +168,6 @@ final class QueueHandle {
 
     // MARK: Counts
 
-    /// Asks the leader.
     func requestCounts(deadline: Instant, isDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
         guard !client.isGone else { return answer(.queueGone) }
         let request = broker.nextNumber()
@@ -179,7 +178,7 @@ final class QueueHandle {
 
     var hasCountRequests: Bool { !countRequests.isEmpty }
 
-    /// Gives up on counts that did not come in time.
+    /// Answers overdue count requests with a timeout.
     func expireCounts(now: Instant) {
         for (request, waiting) in countRequests.sorted(by: { $0.key < $1.key }) where waiting.deadline <= now {
             countRequests[request] = nil

@@ -3,24 +3,24 @@ import QueueClient
 package import QuorumQueue
 package import Topology
 
-/// A message that somebody looks at where it waits.
+/// A message that was peeked at and remains in its queue.
 package struct SeenMessage: Sendable {
-    /// As the queue stores it; `MessageView` reads it.
+    /// The stored envelope, which `MessageView` parses.
     package let message: Bytes
     package let history: MessageHistory
-    /// Messages that wait behind it.
+    /// The number of ready messages after this one.
     package let remaining: UInt64
 }
 
-/// Messages on their way to somebody who looks at them.
+/// A session that collects the messages of one peek request.
 private final class QueueLook: QueueUser {
     private let handle: QueueHandle
     private let session: SessionID
     private let range: (skipped: Int, count: Int)
-    /// Of the command that asks for them; 0 when the queue is gone.
+    /// The sequence number of the peek command; 0 if the queue is gone.
     private let sequence: UInt64
     private var messages: [SeenMessage] = []
-    /// How many there will be, and how many wait behind them; nil before the queue has said it.
+    /// The number of messages to expect and the number after them; nil until the queue reports both.
     private var expected: (count: UInt64, remaining: UInt64)?
     /// Gets nil when the queue is gone.
     private let answer: ([SeenMessage]?) -> Void
@@ -46,7 +46,7 @@ private final class QueueLook: QueueUser {
         answer(nil)
     }
 
-    /// What is shown comes before this. When the leader was lost in between, nobody has it.
+    /// The messages precede this event. If they are incomplete, they were lost with the leader, so the peek is retried.
     func applied(through: UInt64) {
         guard through >= sequence else { return }
         handle.close(session)
@@ -78,8 +78,8 @@ private final class QueueLook: QueueUser {
 }
 
 extension BrokerLoop {
-    /// Shows messages that wait in a queue, in the order in which consumers will get them: up to `count` behind the
-    /// first `skipped`. They stay there. The answer is nil when the queue is gone.
+    /// Peeks at up to `count` ready messages after the first `skipped`, in delivery order, without removing them. The
+    /// answer is nil if the queue is gone.
     package func look(
         at record: QueueRecord, skipping skipped: Int, count: Int, _ answer: @escaping ([SeenMessage]?) -> Void
     ) {
@@ -87,7 +87,7 @@ extension BrokerLoop {
         QueueLook.run(at: handle, (skipped, count), answer)
     }
 
-    /// Whether one consumer at a time gets a queue's messages, so that nobody else is to take any.
+    /// Whether the queue has a single active consumer, so that no other client may take its messages.
     package func isOrdered(_ record: QueueRecord) -> Bool {
         !record.isTransient && node.topology.isEnabled(.orderedQueueCommands)
             && node.topology.effectiveArguments(of: record)["single-active-consumer"] == .bool(true)

@@ -5,21 +5,21 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// A consumer, as its queue's session knows it.
+/// The interface through which a queue session calls a consumer.
 protocol QueueConsumer: AnyObject {
-    /// Envelopes, numbered from `firstNumber` on.
+    /// Delivers envelopes with consecutive delivery numbers, starting at `firstNumber`.
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
     /// For a link's consumer: a message's position in the queue is its delivery number plus this, modulo 2⁶⁴.
     var positionOffset: UInt64? { get set }
     /// See `LeaderEvent.creditStatus`.
     func creditStatus(skippedThrough: UInt64, isActive: Bool)
-    /// The queue was deleted, or has given the consumer up.
+    /// The queue was deleted, or has removed the consumer.
     func endedByQueue()
 }
 
-/// One channel's use of one queue.
+/// One channel's session with one queue.
 final class QueueSession: QueueUser {
-    /// What a numbered command other than a publish came to.
+    /// The result of a sequenced command other than a publish.
     enum Result {
         case done
         case outcome(Outcome)
@@ -42,17 +42,17 @@ final class QueueSession: QueueUser {
     let id: SessionID
     /// Publishes in confirm mode without an answer.
     private var publishes = PublishRuns()
-    /// How they were routed, from a sequence number on.
+    /// The routing state of those publishes. Each mark applies from sequence number `first` on.
     private var marks = Ring<(first: UInt64, mark: RoutingMark)>()
-    /// By their numbers, from 1; 0 is that of gets.
+    /// Consumers by number, starting at 1. Number 0 is reserved for gets.
     private var consumers: [UInt32: any QueueConsumer] = [:]
     private var hasGets = false
     /// A get that was given a message which has not arrived yet.
     private var pendingGet: (remaining: UInt64, answer: (Got) -> Void)?
     private var nextConsumer: UInt32 = 1
-    /// Until then nothing more is said of messages that the client cannot read.
+    /// Log messages about undeliverable messages are suppressed until this time.
     private var silentUntil = Instant.zero
-    /// Commands with somebody waiting, in order of their sequence numbers.
+    /// Commands with a pending callback, in sequence order.
     private var waiting = Ring<Waiting>()
     /// The round of the channel's link that the queue was last told of.
     private var round: LinkRound?
@@ -64,7 +64,7 @@ final class QueueSession: QueueUser {
     }
 
     func close() {
-        // What a get has taken and nobody has seen yet is as good as new.
+        // Messages that a get took but the client never saw are requeued without counting as delivered.
         if hasGets { handle.client.return(id, consumer: 0, 1...CommandLimits.number, .unused) }
         consumers.removeAll()
         pendingGet = nil
@@ -79,7 +79,7 @@ final class QueueSession: QueueUser {
 
     // MARK: Commands
 
-    /// Stores the publisher's message, head and body. `tag` is its publish number, 0 where nobody waits for it.
+    /// Sends the publisher's current message to the queue. `tag` is its publish number, or 0 if it needs no confirm.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
         if publisher.publish.options.isLinked && round != publisher.linkRound { beginRound(publisher.linkRound) }
@@ -118,7 +118,7 @@ final class QueueSession: QueueUser {
         return consumer
     }
 
-    /// Deliveries may come until the queue has heard of it. A second call does nothing.
+    /// Cancels a consumer. Deliveries may arrive until the queue applies the command. A second call does nothing.
     func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
         let isInTurn = channel.access.topology.isEnabled(.orderedQueueCommands)
         let sequence = handle.client.detach(id, consumer: consumer, isInTurn: isInTurn)
@@ -129,12 +129,12 @@ final class QueueSession: QueueUser {
         }
     }
 
-    /// - Parameter heard: called when the queue has heard of it: all that was sent before has come by then.
+    /// - Parameter heard: called when the queue has applied the change. All earlier deliveries have arrived by then.
     func setPrefetch(_ consumer: UInt32, _ prefetch: UInt32, _ heard: @escaping () -> Void) {
         wait(for: handle.client.setPrefetch(id, consumer: consumer, prefetch)) { _ in heard() }
     }
 
-    /// How the queue knows a consumer of this session.
+    /// The ID by which the queue identifies a consumer of this session.
     func name(of consumer: UInt32) -> ConsumerID { ConsumerID(session: id, number: consumer) }
 
     /// Whether every node understands `setPaused`.
@@ -170,8 +170,8 @@ final class QueueSession: QueueUser {
         }
     }
 
-    /// Calls `done` when everything that the session has said so far is committed, or the queue is deleted. If the
-    /// session is lost instead, its channel is closed and `done` is not called.
+    /// Calls `done` when all of the session's commands so far are committed, or the queue is deleted. If the session is
+    /// lost instead, its channel is closed and `done` is not called.
     func whenCommitted(_ done: @escaping () -> Void) {
         guard let sequence = handle.client.lastUnanswered(id) else { return done() }
         wait(for: sequence) { _ in done() }
@@ -245,7 +245,7 @@ final class QueueSession: QueueUser {
         if publisher.mode != .transactional {
             publishes.applied(through: through) { tags in publisher.confirm(tags) }
         } else {
-            // The end of one commit may be the beginning of the next, with publishes of its own.
+            // Completing one commit may start the next, which appends to `publishes`.
             for tags in takePublishes(through: through) { publisher.confirm(tags) }
         }
         while marks.count > 1, marks[1].first <= through { marks.popFirst() }
@@ -300,7 +300,7 @@ final class QueueSession: QueueUser {
     }
 
     func locate(_ consumer: UInt32, offset: UInt64) {
-        // The group's number tells the queue from an earlier one of the same name.
+        // The group ID distinguishes the queue from an earlier one with the same name.
         consumers[consumer]?.positionOffset = offset &+ handle.group.rawValue &* 0x9E37_79B9_7F4A_7C15
     }
 
@@ -317,8 +317,8 @@ final class QueueSession: QueueUser {
         }
     }
 
-    /// The queue no longer knows the session: nobody can say which of its publishes were stored. Who has nothing there
-    /// begins another one.
+    /// Handles a session that the queue no longer knows. The outcome of its publishes is unknown, so the channel fails.
+    /// If the session was idle, the channel instead opens a new one when needed.
     private func lost(_ loss: SessionLoss) {
         channel.sessions[handle.group] = nil
         let isIdle =
@@ -360,15 +360,15 @@ final class QueueSession: QueueUser {
 
     /// Why a client cannot read a message.
     enum Obstacle {
-        /// It has so many bytes of properties, which is more than `GatewayConnection.propertiesRoom`.
+        /// The size of its properties in bytes, which exceeds `GatewayConnection.propertiesRoom`.
         case tooLarge(Int)
-        /// It has so many bytes, which is more than the consumer accepts.
+        /// Its size in bytes, which exceeds the consumer's limit.
         case exceedsSizeLimit(Int)
         /// It was stored by a newer release, or is damaged.
         case unreadable(UnreadableMessage)
     }
 
-    /// Says in the log that a message stays in its queue, once a minute at most.
+    /// Logs that a message stays in its queue, at most once a minute.
     func tell(_ obstacle: Obstacle, in queue: String) {
         let (broker, connection) = (channel.broker, channel.connection)
         guard broker.now >= silentUntil else { return }

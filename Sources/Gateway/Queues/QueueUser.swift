@@ -2,12 +2,12 @@ import Primitives
 import QueueClient
 import QuorumQueue
 
-/// Whoever has a session at a queue: a client's channel, the publisher of dead letters, an errand. It hears of ranges
-/// of commands and runs of messages, never of each.
+/// The delegate of a queue session, such as a client's channel, the dead-letter publisher or a one-shot command.
+/// Applied commands and deliveries are reported in ranges.
 protocol QueueUser: AnyObject {
-    /// All commands up to this number are on disk at a majority; their outcomes came before.
+    /// All commands up to this sequence number are durable on a majority. Their outcomes were reported earlier.
     func applied(through: UInt64)
-    /// What a command came to beyond plain success.
+    /// Reports a command's result, if it is more than plain success.
     func outcome(_ outcome: Outcome, of sequence: UInt64)
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
     /// See `QueueClientEvent.positions`.
@@ -16,7 +16,7 @@ protocol QueueUser: AnyObject {
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// Another consumer has taken the place of this one.
     func consumerGone(_ consumer: UInt32)
-    /// The session is over without being asked to; nothing follows.
+    /// The session has ended without being closed by its delegate. No further events follow.
     func ended(_ end: SessionEnd)
 }
 
@@ -29,12 +29,12 @@ extension QueueUser {
 }
 
 enum SessionEnd {
-    /// Nobody can say which of its unanswered commands took effect.
+    /// It is unknown which of the session's unanswered commands took effect.
     case lost(SessionLoss)
     case queueGone
 }
 
-/// One command for somebody who has no channel, in a session of its own.
+/// Runs one command in its own session, for a caller without a channel.
 final class OneShotCommand: QueueUser {
     private let handle: QueueHandle
     private let session: SessionID
@@ -46,9 +46,8 @@ final class OneShotCommand: QueueUser {
         self.answer = answer
     }
 
-    /// - Parameters:
-    ///   - command: gives it to the client and returns its sequence number.
-    ///   - answer: gets nil when the outcome is not known; nothing once nobody waits.
+    /// - Parameter command: submits the command to the queue client and returns its sequence number.
+    /// - Parameter answer: receives nil if the outcome is unknown. It is not called after the command is withdrawn.
     static func run(
         at handle: QueueHandle, while isAwaited: @escaping () -> Bool,
         _ command: (inout QueueClient, SessionID) -> UInt64, _ answer: @escaping (Outcome?) -> Void

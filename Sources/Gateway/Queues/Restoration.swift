@@ -5,15 +5,13 @@ import QueueClient
 package import QuorumQueue
 import Topology
 
-/// A message from a backup, which goes into a queue as it was in one: with the exchange and the routing key that it was
-/// published with.
+/// A message from a backup. It is restored with its original exchange and routing key.
 package struct RestoredMessage: Sendable {
     fileprivate var message: Bytes
     fileprivate var options: PublishOptions
-    /// The number of its format, if this release cannot read that.
+    /// The format number, if this release cannot read the format.
     fileprivate var unknownFormat: UInt8?
 
-    /// In bytes.
     fileprivate var bodyLength: Int { message.count - Int(options.headLength) }
 
     /// Prepares a stored message for another queue. Its TTL starts again, and its delivery count is not kept.
@@ -45,7 +43,7 @@ package struct RestoredMessage: Sendable {
 }
 
 extension RestoredMessage {
-    /// The message without further keys, which nodes of older releases cannot read.
+    /// Returns the message without its additional routing keys, which nodes of older releases cannot read.
     ///
     /// - Parameter knowsDeaths: whether those nodes can read the origin of a dead letter.
     fileprivate func older(knowsDeaths: Bool) -> RestoredMessage {
@@ -71,7 +69,7 @@ extension RestoredMessage {
     }
 }
 
-/// A message that an operator brings to another queue, as that queue is to store it.
+/// A message that an operator moves to another queue, encoded for that queue.
 package struct MovedMessage: Sendable {
     package let envelope: Bytes
 
@@ -97,25 +95,25 @@ package struct MovedMessage: Sendable {
     }
 }
 
-/// What became of messages of a backup.
+/// The result of restoring messages from a backup.
 package enum RestorationOutcome: Hashable, Sendable {
-    /// A majority has them on disk, but for those that the queue refused.
+    /// The messages are durable on a majority, except those that the queue refused.
     case stored(refused: Int)
-    /// The queue is gone, or did not say what it has.
+    /// The queue is gone or the session was lost, so it is unknown which messages were stored.
     case unknown
-    /// Nothing was tried: publishers have to wait, for this reason.
+    /// Nothing was sent: a resource alarm with this reason blocks publishers.
     case alarm(String)
-    /// Nothing was tried: a body has more bytes than a message may have.
+    /// Nothing was sent: a body exceeds the maximum message size.
     case tooLarge(limit: Int)
-    /// Nothing was tried: a message has this unknown format, and nodes of an older release might discard it.
+    /// Nothing was sent: a message has this format, which nodes of an older release might discard.
     case unknownFormat(UInt8)
 }
 
-/// Messages of a backup on their way into a queue, in a session of their own.
+/// A session that publishes messages from a backup to a queue.
 private final class Restoration: QueueUser {
     private let handle: QueueHandle
     private let session: SessionID
-    /// The number of the last one's command.
+    /// The sequence number of the last publish.
     private var last: UInt64 = 0
     private var refused = 0
     private let answer: (RestorationOutcome) -> Void
@@ -146,7 +144,7 @@ private final class Restoration: QueueUser {
 }
 
 extension BrokerLoop {
-    /// Puts messages into a queue, behind those that are there.
+    /// Appends messages from a backup to a queue.
     package func restore(
         _ messages: [RestoredMessage], into group: GroupID, _ answer: @escaping (RestorationOutcome) -> Void
     ) {

@@ -13,21 +13,21 @@ struct Alarms {
     var monitor: ResourceMonitor
     /// Keeps slow clients from raising a memory alarm.
     let clientBudget: ClientBudget
-    /// What the nodes that can be reached have told of theirs.
+    /// The last resource report of each reachable peer.
     var peerResources: [NodeID: NodeResources] = [:]
-    /// When the other nodes were last told of this one's.
+    /// When this node last reported its resources to its peers.
     var lastReport = Instant.zero
     /// When blocked transactions are next considered; nil while this node has no memory alarm.
     var nextRelief: Instant?
 }
 
-/// Memory and disk alarms. An alarm of any node keeps the publishers of all nodes waiting, as in RabbitMQ: what is
-/// published here may be stored there.
+/// Memory and disk alarms. As in RabbitMQ, an alarm on any node blocks the publishers on all nodes, because their
+/// messages may be stored on that node.
 extension BrokerLoop {
-    /// How often the other nodes are told without a change: a message may have been lost with its link.
+    /// The interval at which a report is repeated, because one may be lost when a peer link fails.
     private static let reportInterval = Interval.seconds(1)
 
-    /// Takes a measurement of this node, and tells the other nodes. To be called a few times a second.
+    /// Records a measurement of this node, and reports to its peers when due. Call it a few times a second.
     package func observe(_ reading: ResourceReading) {
         let changed = alarms.monitor.observe(reading)
         clientMemory.isShort = alarms.monitor.state.alarms.contains(.memory)
@@ -36,7 +36,7 @@ extension BrokerLoop {
         tellResources()
     }
 
-    /// The node log begins or ceases to lack space: the alarm does not wait for the next measurement.
+    /// Updates the disk alarm as soon as the node log runs out of space or recovers, without waiting for a measurement.
     func observe(logSpace space: LogSpace) {
         let changed = alarms.monitor.observe(logSpace: space)
         guard !changed.isEmpty else { return }
@@ -44,7 +44,7 @@ extension BrokerLoop {
         tellResources()
     }
 
-    /// Alarms of this node were raised, or are over.
+    /// Logs and announces the alarms of this node that were raised or cleared.
     private func note(_ changed: ResourceAlarms) {
         let raised = alarms.monitor.state.alarms.resources
         for alarm in changed.resources {
@@ -64,26 +64,25 @@ extension BrokerLoop {
         applyAlarms()
     }
 
-    /// A node's last measurement and its alarms; nil when it has not told since it could be reached.
+    /// A node's last measurement and its alarms; nil if it has not reported since it became reachable.
     package func resources(of node: NodeID) -> NodeResources? {
         node == self.node.nodeID ? alarms.monitor.state : alarms.peerResources[node]
     }
 
-    /// Nodes with an alarm, this one among them, in order.
+    /// The nodes that have an alarm, including this one if it does, sorted by ID.
     package var alarmedNodes: [NodeID] {
         let peers = alarms.peerResources.filter { !$0.value.alarms.isEmpty }.map(\.key)
         return (alarms.monitor.state.alarms.isEmpty ? peers : peers + [node.nodeID]).sorted()
     }
 
-    /// Tells another node of this one's resources.
     func reportResources(to other: NodeID) {
         post(.resources(alarms.monitor.state), to: GatewayID(node: other, shard: 0))
     }
 
-    /// Another node told of its resources.
+    /// Handles a peer's resource report.
     func take(_ resources: NodeResources, of sender: NodeID) {
         let known = alarms.peerResources.updateValue(resources, forKey: sender)
-        // It has only now become reachable, and may not have heard of this node yet.
+        // The peer has just become reachable, and may not have this node's report yet.
         if known == nil { reportResources(to: sender) }
         guard known?.alarms ?? [] != resources.alarms else { return }
         logger.warning(
@@ -92,7 +91,7 @@ extension BrokerLoop {
         applyAlarms()
     }
 
-    /// A node is gone, and its alarms with it.
+    /// Discards the usage and the alarms of an unreachable node.
     func forgetResources(of lost: NodeID) {
         if isHome { usage.learn(nil, of: lost) }
         guard let known = alarms.peerResources.removeValue(forKey: lost), !known.alarms.isEmpty else { return }
@@ -105,10 +104,10 @@ extension BrokerLoop {
         setAlarm(all.reason)
     }
 
-    /// Raises or lowers the alarm that keeps publishers away: a connection that publishes under the alarm is not read
-    /// any further and told why, if it wants to know.
+    /// Raises or clears the alarm that blocks publishers. A connection that publishes during the alarm is no longer
+    /// read, and is sent the reason if its client supports that.
     ///
-    /// - Parameter reason: nil when publishing may go on.
+    /// - Parameter reason: nil to clear the alarm.
     func setAlarm(_ reason: String?) {
         guard alarms.reason != reason else { return }
         let wasRaised = alarms.reason != nil
@@ -133,9 +132,9 @@ extension BrokerLoop {
     private static let reliefDelay = Interval.seconds(10)
     private static let reliefInterval = Interval.seconds(2)
 
-    /// Ends transactions that may be what keeps this node's memory alarm raised. Their connections are not read, so
-    /// their commits cannot arrive. A round frees this loop's part of a sixteenth of the limit, the largest first, and
-    /// nothing if they hold less than that.
+    /// Aborts transactions that may keep this node's memory alarm raised. Their connections are not read, so their
+    /// commits cannot arrive. Each round frees this loop's share of a sixteenth of the memory limit, largest
+    /// transaction first. Nothing is aborted if the transactions hold less than that.
     func relieveMemoryAlarm() {
         guard clientMemory.isShort else { return alarms.nextRelief = nil }
         guard let due = alarms.nextRelief else { return alarms.nextRelief = now + BrokerLoop.reliefDelay }

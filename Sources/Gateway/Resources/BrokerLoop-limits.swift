@@ -3,20 +3,20 @@ import QuorumQueue
 import Topology
 
 struct UsageReport {
-    /// What has a limit, as of an access generation of the topology.
+    /// The usage counters that have a limit, as of the topology's access generation `generation`.
     fileprivate var limited: [Usage] = []
     fileprivate var generation: UInt64?
-    /// What the other nodes were told, and when.
+    /// The last report sent to the other nodes, and its time.
     fileprivate var told: [Usage: Int] = [:]
     fileprivate var toldAt = Instant.zero
 }
 
-/// Limits of users and virtual hosts. A node counts what it has, and the others what it tells them: when several
-/// clients come to several nodes within a tenth of a second, a limit may be passed by as many.
+/// Limits of users and virtual hosts. Each node adds its peers' reported usage to its own. Clients that connect to
+/// different nodes within a tenth of a second can therefore exceed a limit by their number.
 extension BrokerLoop {
-    /// Counts a connection that opens.
+    /// Counts a new connection.
     ///
-    /// - Throws: when its user or virtual host has as many as they may.
+    /// - Throws: if its user or virtual host has reached the connection limit.
     func admit(_ name: String, to vhost: String) throws(Refusal) {
         let topology = node.topology
         let host = Usage(.connections, of: .virtualHost(vhost))
@@ -36,9 +36,9 @@ extension BrokerLoop {
         }
     }
 
-    /// Counts a channel that opens.
+    /// Counts a new channel.
     ///
-    /// - Throws: when the user has as many as may be.
+    /// - Throws: if the user has reached the channel limit.
     func admitChannel(of user: String) throws(Refusal) {
         let limit = node.topology.limits(of: .user(user)).most(.channels)
         guard usage.enter(Usage(.channels, of: .user(user)), most: limit) else {
@@ -48,7 +48,7 @@ extension BrokerLoop {
         }
     }
 
-    /// Tells the other nodes what this one has of everything that is limited, when it has changed and once a second.
+    /// Reports this node's usage of all limited resources to its peers, after a change and once a second.
     func tellUsage() {
         let topology = node.topology
         if topology.accessGeneration != mail.usageReport.generation {

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Messages for one client that exist only in this node's memory, and that its adapter may give up.
+/// Messages for one client that exist only in this node's memory, and that its adapter may drop.
 package protocol VolatileBacklog: AnyObject {
     var volatileBytes: Int { get }
     /// Drops the messages, or closes the connection if the client must not miss them unnoticed.
@@ -10,9 +10,9 @@ package protocol VolatileBacklog: AnyObject {
 /// One event loop's view of the bytes that the node holds for its clients, in all protocols: unread output, messages
 /// that wait for credit or for an acknowledgement, and input that waits behind a publish.
 ///
-/// From half of the budget on, each connection gets less room. Beyond the budget, deliveries to slow clients return to
-/// their queues, and the largest volatile backlogs are given up. Only during a memory alarm is a client closed for
-/// what is already in its output.
+/// Above half of the budget, each connection may buffer less. Above the budget, deliveries to slow clients are
+/// requeued, and the largest volatile backlogs are dropped. A client is disconnected because of its buffered output
+/// only during a memory alarm.
 package final class ClientBudget {
     private let memory: ClientMemory
     private let limit: Int
@@ -21,7 +21,7 @@ package final class ClientBudget {
     private var holders: [UInt64: GatewayConnection] = [:]
     /// The newest shared body of each fingerprint. A body removes itself when its last receiver has it.
     private var bodies: [SharedBody.Fingerprint: Unmanaged<SharedBody>] = [:]
-    /// The growth since volatile backlogs were last looked at.
+    /// The bytes charged since `shedIfExhausted` last examined the backlogs.
     private var growth = 0
     /// The bytes that dropping all volatile backlogs would free.
     package var volatileBytes = 0
@@ -64,12 +64,12 @@ package final class ClientBudget {
         bodies[body.fingerprint] = nil
     }
 
-    /// A socket does not report that it has taken some of its output, so the charges are renewed regularly.
+    /// Recomputes the charges. This runs periodically, because a socket does not report partial writes.
     func recount() {
         for connection in holders.values.sorted(by: { $0.id < $1.id }) { connection.output.updateCharge() }
     }
 
-    /// Gives up the largest volatile backlogs, if the budget is exhausted and they have a large part in that.
+    /// Drops the largest volatile backlogs, if the budget is exhausted and they use over half of this loop's share.
     func shedIfExhausted() {
         guard growth > limit / 64, isExhausted, volatileBytes > limit / 2 / loops else { return }
         growth = 0
@@ -103,7 +103,7 @@ package final class SharedBody {
     package let bytes: Bytes
     fileprivate let fingerprint: Fingerprint
     private let budget: ClientBudget
-    /// The number of places that it has in volatile backlogs.
+    /// The number of references to this body in volatile backlogs.
     package var volatileUses = 0 {
         didSet { budget.volatileBytes += bytes.count * (volatileUses.signum() - oldValue.signum()) }
     }

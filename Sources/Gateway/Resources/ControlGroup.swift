@@ -3,7 +3,7 @@ package struct ControlGroup {
     let directory: String
     let isSecondVersion: Bool
 
-    /// Returns the process's own groups of a controller and the groups around them, because each of them binds.
+    /// Returns the process's groups for a controller and their ancestors, because the limits of all of them apply.
     ///
     /// - Parameter read: returns the text of a file, or nil if it does not exist.
     static func all(of controller: String, _ read: (String) -> String?) -> [ControlGroup] {
@@ -14,7 +14,7 @@ package struct ControlGroup {
             guard isSecondVersion || parts[1].split(separator: ",").contains(controller[...]) else { return [] }
             let root = isSecondVersion ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
             let names = parts[2].split(separator: "/")
-            // In a container the path may lead out of what is mounted there.
+            // In a container, the path may point outside the mounted hierarchy.
             let depth = names.contains("..") ? 0 : names.count
             return (0...depth).map { count in
                 let directory = ([root] + names.prefix(count).map(String.init)).joined(separator: "/")

@@ -1,26 +1,25 @@
-/// How many clients a node may serve with the files and sockets that its process may have open.
+/// Derives connection limits from the process's file descriptor limit.
 ///
-/// The rest is the node's: its log, the other nodes, HTTP, and what the system's libraries open when they please.
-/// `libdispatch` ends the process when it cannot.
+/// The remaining descriptors are reserved for the log, peer links, HTTP and system libraries. `libdispatch` aborts the
+/// process if it cannot open one.
 package enum DescriptorBudget {
-    /// What clients leave, a hundred of them included that are let in to be told that there are too many.
+    /// Descriptors withheld from clients, including 100 for connections accepted only to be told of the limit.
     private static let reserve = 300
-    /// What HTTP has of that.
+    /// The part of the reserve for HTTP connections.
     private static let management = 100
-    /// What an event loop opens for itself.
+    /// The descriptors that each event loop uses itself.
     private static let perLoop = 3
 
-    /// The connections to serve at most; 1 at least.
+    /// Returns the maximum number of client connections, at least 1.
     ///
-    /// - Parameters:
-    ///   - limit: files and sockets of the process.
-    ///   - loops: its event loops, those for HTTP included.
+    /// - Parameter limit: the process's file descriptor limit.
+    /// - Parameter loops: the number of event loops, including those for HTTP.
     package static func clients(limit: Int, loops: Int) -> Int {
-        // Where that is next to nothing, clients get a quarter, and those who are turned away as much again.
+        // With a very low limit, clients get a quarter of it, and connections being rejected get another quarter.
         max(limit - reserve - perLoop * loops, limit / 4, 1)
     }
 
-    /// The connections to serve at most by HTTP, where there are so many clients; 1 at least.
+    /// Returns the maximum number of HTTP connections for the given client limit, at least 1.
     package static func management(limit: Int, clients: Int) -> Int {
         max(limit - clients - reserve + management, limit / 8, 1)
     }

@@ -1,17 +1,16 @@
-/// Decides, once a second, whether the memory that was freed and that the allocator keeps goes back to the system.
+/// Decides once a second whether the allocator should return freed memory to the operating system.
 ///
-/// That locks the heap for as long as there is something to give back. So it is done where memory is short, whatever
-/// else goes on, and otherwise when the process has little to do and has grown since the last time: what a flood of
-/// clients took is given back when they have gone.
+/// Trimming locks the heap while it runs. It is therefore done only near the memory limit, or when the process is
+/// almost idle and has grown since the last trim, as after a burst of clients.
 package struct HeapTrimming: Sendable {
-    /// Growth that is worth the trouble, in bytes.
+    /// The minimum growth in bytes that justifies a trim.
     private static let step: UInt64 = 1 << 20
 
     private let limit: UInt64
-    /// Resident bytes after the last time, or the fewest seen since.
+    /// The lowest resident size in bytes since the last trim.
     private var floor = UInt64.max
 
-    /// - Parameter limit: resident bytes at which publishers have to wait.
+    /// - Parameter limit: the resident size in bytes that raises the memory alarm.
     package init(limit: UInt64) { self.limit = limit }
 
     /// - Parameters:
@@ -23,6 +22,6 @@ package struct HeapTrimming: Sendable {
         return load < 0.1 && resident >= floor + HeapTrimming.step
     }
 
-    /// Takes note of what is left.
+    /// Records the resident size after a trim.
     package mutating func trimmed(resident: UInt64) { floor = resident }
 }

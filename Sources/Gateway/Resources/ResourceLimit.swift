@@ -1,6 +1,6 @@
 /// A limit as it is configured: a share of the memory, or bytes.
 package enum ResourceLimit: Hashable, Sendable {
-    /// Times the memory available to the process; finite, from 0.
+    /// A multiple of the memory available to the process; finite and not negative.
     case relative(Double)
     /// Bytes.
     case absolute(UInt64)
@@ -52,12 +52,12 @@ package enum ResourceLimit: Hashable, Sendable {
 
 /// A node's limits in bytes.
 package struct ResourceLimits: Hashable, Sendable {
-    /// Resident bytes of the process at which publishers have to wait.
+    /// The resident size of the process that raises the memory alarm.
     package var memory: UInt64
-    /// Free bytes of the data directory's file system at which publishers have to wait.
+    /// The free space on the data directory's file system at which the disk alarm is raised.
     package var diskFree: UInt64
 
-    /// Limits that nothing reaches but a disk without a free byte.
+    /// With the defaults, only a completely full disk raises an alarm.
     package init(memory: UInt64 = .max, diskFree: UInt64 = 0) {
         self.memory = memory
         self.diskFree = diskFree

@@ -1,19 +1,16 @@
 package import LogStore
 package import Replication
 
-/// What a node has run low on.
+/// The set of resources for which a node has an alarm.
 package struct ResourceAlarms: OptionSet, Hashable, Sendable {
-    /// One bit a resource.
     package let rawValue: UInt8
-    /// The process takes as much memory as it may.
+    /// The process has reached its memory limit.
     package static let memory = ResourceAlarms(rawValue: 1)
-    /// The data directory's file system has as little space as it may.
+    /// The data directory's file system is low on free space.
     package static let disk = ResourceAlarms(rawValue: 2)
 
-    /// Alarms by their bits.
     package init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// The alarms one by one.
     package var resources: [NodeAlarm] { (contains(.memory) ? [.memory] : []) + (contains(.disk) ? [.disk] : []) }
 
     /// RabbitMQ's reason in `connection.blocked`; nil without an alarm.
@@ -22,25 +19,24 @@ package struct ResourceAlarms: OptionSet, Hashable, Sendable {
     }
 }
 
-/// One measurement; what could not be measured is nil and changes nothing.
+/// One measurement. A value that could not be measured is nil and leaves its alarm unchanged.
 package struct ResourceReading: Hashable, Sendable {
     /// Resident bytes of the process.
     package var memoryUsed: UInt64?
-    /// Bytes that the data directory's file system still takes.
+    /// Free bytes on the data directory's file system.
     package var diskFree: UInt64?
 
-    /// One measurement.
     package init(memoryUsed: UInt64?, diskFree: UInt64?) {
         self.memoryUsed = memoryUsed
         self.diskFree = diskFree
     }
 }
 
-/// What a node has and what it has run low on, in bytes.
+/// A node's resource measurements and limits in bytes, and its alarms.
 package struct NodeResources: Hashable, Sendable {
     /// The last measurement of each resource.
     package var reading: ResourceReading
-    /// What the measurements are held against.
+    /// The alarm thresholds.
     package var limits: ResourceLimits
     /// The alarms in effect.
     package var alarms: ResourceAlarms
@@ -54,9 +50,9 @@ package struct NodeResources: Hashable, Sendable {
 
 /// Decides from measurements when a node's alarms are raised and cleared.
 ///
-/// An alarm is raised when its limit is reached and cleared only some way back from it (5 % of the memory limit, 10 %
-/// of the disk limit), so that a figure at the limit does not stop and start the publishers with every measurement.
-/// While the node log lacks space, there is a disk alarm whatever was measured.
+/// An alarm is raised at its limit and cleared with hysteresis (5 % of the memory limit, 10 % of the disk limit), so
+/// that a value near the limit does not repeatedly block and unblock publishers. While the node log lacks space, the
+/// disk alarm is raised regardless of the measurements.
 package struct ResourceMonitor: Sendable {
     /// The last measurements and the alarms that follow.
     package private(set) var state: NodeResources
@@ -67,9 +63,7 @@ package struct ResourceMonitor: Sendable {
         state = NodeResources(reading: ResourceReading(memoryUsed: nil, diskFree: nil), limits: limits)
     }
 
-    /// Takes a measurement.
-    ///
-    /// - Returns: the alarms that were raised or cleared by it.
+    /// Records a measurement, and returns the alarms that it raised or cleared.
     package mutating func observe(_ reading: ResourceReading) -> ResourceAlarms {
         let before = state.alarms
         if let used = reading.memoryUsed {
@@ -94,9 +88,7 @@ package struct ResourceMonitor: Sendable {
         return before.symmetricDifference(state.alarms)
     }
 
-    /// Takes what the node log says of its disk.
-    ///
-    /// - Returns: the alarms that were raised or cleared by it.
+    /// Records whether the node log has enough disk space, and returns the alarms that this raised or cleared.
     package mutating func observe(logSpace space: LogSpace) -> ResourceAlarms {
         let before = state.alarms
         logSpace = space

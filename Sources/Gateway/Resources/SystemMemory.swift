@@ -1,4 +1,4 @@
-/// What Linux tells of memory, read from the texts of its files.
+/// Parses memory figures from Linux's `/proc` and control group files.
 package enum SystemMemory {
     /// Bytes that the process can have: the machine's memory, or less where a control group of either version limits
     /// it; nil when neither is known.
@@ -8,7 +8,7 @@ package enum SystemMemory {
         var least = read("/proc/meminfo").flatMap(total)
         for group in ControlGroup.all(of: "memory", read) {
             let path = group.directory + (group.isSecondVersion ? "/memory.max" : "/memory.limit_in_bytes")
-            // `max` in version 2: no number, no limit.
+            // Version 2 reports `max` instead of a number if there is no limit.
             guard let limit = read(path).flatMap({ UInt64($0.trimmed) }), limit > 0 else { continue }
             least = min(least ?? limit, limit)
         }

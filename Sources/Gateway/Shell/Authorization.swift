@@ -4,8 +4,8 @@ import Synchronization
 
 /// The decisions of an external backend for one login.
 ///
-/// Permission checks cannot wait. A check whose answer is not known yet is denied and noted. The operation then calls
-/// `askUndecided`, and starts again when the answers are there. Code that does not do that fails closed.
+/// Permission checks are synchronous. A check without a cached answer is denied and recorded. The operation then calls
+/// `askUndecided`, and restarts when the answers arrive. Code that omits this call fails closed.
 package final class Authorization: Hashable, Sendable {
     /// How long a publisher can go on after the answer that allowed it has expired.
     static let recheckInterval = Interval.seconds(5)
@@ -13,7 +13,7 @@ package final class Authorization: Hashable, Sendable {
     private static let retryDelay = Interval.seconds(1)
     /// The shortest time between two log lines about failures for one login.
     private static let warningInterval = Interval.seconds(60)
-    /// The most questions that are asked together, and the most bytes of their names.
+    /// The maximum number of backend queries in one batch, and the maximum total size of their names in bytes.
     private static let questionLimit = (count: 1_024, bytes: 512 << 10)
 
     private typealias Decisions = [(question: AccessQuestion, decision: AccessDecision)]
@@ -101,7 +101,7 @@ package final class Authorization: Hashable, Sendable {
                 return done()
             }
             record(decisions.filter { $0.decision != .unavailable }, on: broker)
-            // A denial is asked for again too, because it would expire during the wait.
+            // Denied queries are repeated too, because the denials would expire during the wait.
             let remaining = decisions.filter { $0.decision != .allowed }.map(\.question)
             broker.node.schedule(after: Authorization.retryDelay) { [self] in
                 decide(remaining, for: user, on: broker, retryingWhile: mayWait, done)
