@@ -3,13 +3,13 @@ package import Primitives
 import QuorumQueue
 import Topology
 
-/// Where direct replies go (RabbitMQ's direct reply-to): to the channel that consumes from the pseudo-queue
-/// `amq.rabbitmq.reply-to`, wherever it is. There is no queue; a reply is delivered once or not at all.
+/// The address of a channel, on any node, that consumes from `amq.rabbitmq.reply-to` (RabbitMQ's direct reply-to). No
+/// queue is involved, and a reply is delivered at most once.
 ///
-/// The name that a requester's messages carry in `reply-to` holds the address: node, the channel's serial number, and a
-/// secret, without which nobody else can write to the channel.
+/// The `reply-to` property of a request encodes the node, the channel's serial number and a secret. Only a client that
+/// knows the secret can send replies to the channel.
 package struct ReplyAddress: Hashable, Sendable {
-    /// What requesters consume from, and name in `reply-to`.
+    /// The pseudo-queue that requesters consume from and name in `reply-to`.
     package static let queue = "amq.rabbitmq.reply-to"
     private static let prefix = "amq.rabbitmq.reply-to."
 
@@ -30,7 +30,7 @@ package struct ReplyAddress: Hashable, Sendable {
         ReplyAddress.prefix + "\(node.rawValue)." + String(channel, radix: 16) + "." + secret
     }
 
-    /// Reads the address out of a name; nil for every other name.
+    /// Parses a `reply-to` name. Returns nil if it is not a direct reply address.
     package init?(name: UnsafeRawBufferPointer) {
         guard name.count > ReplyAddress.prefix.utf8.count, name.starts(with: ReplyAddress.prefix.utf8) else {
             return nil
@@ -50,14 +50,14 @@ package struct ReplyAddress: Hashable, Sendable {
     }
 }
 
-/// What brokers say to each other about direct replies. Layout, within a ``GatewayMessage``: a kind octet, numbers as
-/// varints, bytes with a varint length.
+/// A direct reply-to message between gateways. Its layout within a ``GatewayMessage`` is a kind byte and the fields.
+/// Numbers are varints, and byte strings have a varint length prefix.
 package enum DirectReplyMessage: Sendable {
     /// An envelope whose routing key is the requester's name.
     case deliver(channel: UInt64, message: Bytes)
-    /// Asks whether the requester is there.
+    /// Asks whether the requester still exists.
     case find(request: UInt64, channel: UInt64, name: String)
-    /// The answer.
+    /// The response to `find`.
     case found(request: UInt64, Bool)
 
     func encode(into writer: inout ByteWriter) {
@@ -94,14 +94,14 @@ package enum DirectReplyMessage: Sendable {
     }
 }
 
-/// Somebody who asked another event loop whether a requester is there.
+/// A pending request that asks another event loop whether a requester exists.
 struct RequesterQuery {
     var node: NodeID
     var answer: (Bool) -> Void
 }
 
 extension BrokerLoop {
-    /// Brings a reply, an envelope, to the requester's channel. Nobody hears whether it is still there.
+    /// Sends a reply envelope to the requester's channel. It is dropped silently if the channel no longer exists.
     func deliverReply(_ message: Bytes, to address: ReplyAddress) {
         if address.gateway == gateway {
             channels[address.channel]?.takeReply(message)
@@ -125,7 +125,7 @@ extension BrokerLoop {
         channels[channel]?.replyNames.contains(name) ?? false
     }
 
-    /// Whether the node is one of the cluster: names come from clients.
+    /// Whether a node is a cluster member. Reply addresses come from clients, so they can name any node.
     func isMember(_ other: NodeID) -> Bool { other == node.nodeID || node.topology.nodes.contains { $0.id == other } }
 
     func take(_ message: DirectReplyMessage, from sender: NodeID) {
@@ -141,7 +141,7 @@ extension BrokerLoop {
         }
     }
 
-    /// The link to a node was lost: nobody there answers.
+    /// Answers the pending queries to a node with false, after the peer link to it was lost.
     func forgetRequesterQueries(at lost: NodeID) {
         for (request, query) in mail.requesterQueries.sorted(by: { $0.key < $1.key }) where query.node == lost {
             mail.requesterQueries[request] = nil
@@ -151,7 +151,7 @@ extension BrokerLoop {
 }
 
 extension GatewayChannel {
-    /// Has the channel take direct replies under a new name, until that is removed from `replyNames`.
+    /// Returns a new reply name. The channel accepts direct replies to it until it is removed from `replyNames`.
     @discardableResult package func takeReplies() -> String {
         let name = ReplyAddress(node: broker.node.nodeID, channel: serial).name(secret: broker.node.newSecret())
         replyNames.append(name)

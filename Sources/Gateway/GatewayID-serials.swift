@@ -1,18 +1,18 @@
 import Primitives
 import QuorumQueue
 
-/// Numbers that are unique on a node in one incarnation of it (of connections, channels, requests) say which of its
-/// event loops gave them out, so that an answer finds the way back.
+/// The serial numbers of connections, channels and requests are unique within one incarnation of a node. Each encodes
+/// the event loop that issued it, so that a response can be routed to that loop.
 extension GatewayID {
-    /// Event loops that a node may have; their number is all that is read from another node's serial numbers.
+    /// The most event loops of a node. The loop index is the only part of a serial number that other nodes interpret.
     package static let limit = 1 << 8
     private static let shift: UInt64 = 48
 
-    /// The event loop that gave out a serial number.
+    /// The event loop that issued a serial number.
     init(of serial: UInt64, on node: NodeID) {
         self.init(node: node, shard: UInt16(UInt8(truncatingIfNeeded: serial >> GatewayID.shift)))
     }
 
-    /// The serial number made of a number of this loop's own.
+    /// Combines this loop's index and a loop-local number into a serial number.
     func serial(_ number: UInt64) -> UInt64 { UInt64(shard) << GatewayID.shift | number }
 }

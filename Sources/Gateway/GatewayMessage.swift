@@ -2,33 +2,32 @@ package import Primitives
 import Replication
 import Topology
 
-/// What brokers say to each other past the queues: about their nodes' memory and disk, and direct replies.
+/// A message that gateways exchange directly instead of through a queue, such as a resource report or a direct reply.
 ///
-/// Layout, little-endian, version 1: a payload is a version octet and messages one after another, each a kind octet and
-/// its fields: numbers as varints.
+/// Layout (version 1, little-endian): a payload is a version byte followed by messages. Each message is a kind byte
+/// followed by its fields. Numbers are varints.
 package enum GatewayMessage: Sendable {
-    /// Memory and disk of the sender.
+    /// The sender's memory and disk readings, limits and alarms.
     case resources(NodeResources)
     case directReply(DirectReplyMessage)
-    /// What the sender has of what is limited.
+    /// The sender's counts towards the limits of virtual hosts and users.
     case usage([Usage: Int])
     case question(NodeQuestion)
-    /// To a queue's leader, behind the commands that hold the message: it is traced.
+    /// Tells a queue's leader that a message is traced. It is sent after the commands that contain the message.
     case trace(String, in: GroupID)
 }
 
 extension GatewayMessage {
     package static let version = GatewayPayload.messages.rawValue
-    /// Most bytes of one stored message.
+    /// The maximum size in bytes of one stored message.
     static let messageLimit = 1 << 30
 
-    /// Appends kind and fields.
     package func encode(into writer: inout ByteWriter) {
         switch self {
         case .resources(let resources):
             writer.write(UInt8(14))
             writer.writeVarint(UInt64(resources.alarms.rawValue))
-            // The highest number stands for what could not be measured.
+            // The maximum value means that a measurement is unavailable.
             let (reading, limits) = (resources.reading, resources.limits)
             for number in [reading.memoryUsed ?? .max, limits.memory, reading.diskFree ?? .max, limits.diskFree] {
                 writer.writeVarint(number)
@@ -55,7 +54,6 @@ extension GatewayMessage {
         }
     }
 
-    /// Reads one message.
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let kind = try reader.read(UInt8.self)
         switch kind {

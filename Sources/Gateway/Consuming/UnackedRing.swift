@@ -1,16 +1,16 @@
 import Primitives
 
-/// What was delivered on one channel and not acknowledged, by delivery tag from 1.
+/// The unacknowledged deliveries of one channel, by delivery tag. Tags start at 1.
 ///
-/// A tag names a source (the slot of a subscription) and the number that its queue gave the delivery. Tags
-/// are consecutive, so a tag is an index; acknowledged ones stay as gaps until everything before them is acknowledged
-/// too. When most of the ring is gaps, the remaining deliveries move to a list that is searched by tag. Memory is
-/// therefore proportional to the deliveries that the client has not acknowledged, however old they are.
+/// A tag identifies a source (a subscription's slot) and the queue's delivery number. Tags are consecutive, so a tag is
+/// an index; acknowledged ones stay as gaps until everything before them is acknowledged too. When most of the ring is
+/// gaps, the remaining deliveries move to a list that is searched by tag. Memory is therefore proportional to the
+/// deliveries that the client has not acknowledged, however old they are.
 package struct UnackedRing: Sendable {
     private struct Item: Sendable {
         /// A slot, or one of the values below.
         var source: UInt32
-        /// When it was delivered, in the unit of whoever calls.
+        /// The time of delivery, in a unit that the caller chooses.
         var time: UInt32
         var number: UInt64
 
@@ -20,9 +20,9 @@ package struct UnackedRing: Sendable {
 
     /// Set in a source whose delivery was acknowledged by a transaction that is not committed.
     private static let held: UInt32 = 1 << 31
-    /// Acknowledged, or not to be acknowledged.
+    /// Marks a delivery that is acknowledged or needs no acknowledgement.
     private static let gap = UInt32.max
-    /// Stands for the source of a delivery that was given up: its tag can be acknowledged, and nothing comes of it.
+    /// Replaces the source of a delivery that has timed out. Acknowledging its tag is valid and has no effect.
     package static let expired: UInt32 = (UInt32.max >> 1) - 1
 
     /// The ring is not compacted below this length.
@@ -35,7 +35,7 @@ package struct UnackedRing: Sendable {
     private var older = Ring<(tag: UInt64, item: Item)>()
     /// The length of `items` at which its gaps are counted next.
     private var nextCompaction = UnackedRing.leastCompaction
-    /// The tags that the open transaction has taken.
+    /// The tags that the open transaction has acknowledged.
     private(set) var heldTags: [UInt64] = []
     /// Every tag up to this one is taken, so that a multiple acknowledgement need not look at them again.
     private var takenThrough: UInt64 = 0
@@ -71,10 +71,10 @@ package struct UnackedRing: Sendable {
         return tag
     }
 
-    /// Takes out `tag`, or with `multiple` everything up to it (all for tag 0), as runs of consecutive numbers of one
-    /// source, oldest first.
-    /// - Parameter isHeld: `giveHeldBack` may bring them back, until `dropHeld`.
-    /// - Returns: false when the tag is not outstanding; nothing was taken then.
+    /// Removes `tag`, or with `multiple` all tags up to it (every tag for 0). Emits the deliveries as runs of
+    /// consecutive numbers of one source, oldest first.
+    /// - Parameter isHeld: whether `giveHeldBack` can restore the deliveries until `dropHeld` is called.
+    /// - Returns: false, without removing anything, if the tag is not outstanding.
     package mutating func take(
         tag: UInt64, multiple: Bool, isHeld: Bool = false,
         _ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void
@@ -87,7 +87,7 @@ package struct UnackedRing: Sendable {
         return true
     }
 
-    /// Takes out the outstanding deliveries in a range of tags, or only those of one source.
+    /// Removes the outstanding deliveries in a range of tags, optionally only those of one source.
     package mutating func take(
         tags: ClosedRange<UInt64>, of source: UInt32?, isHeld: Bool = false,
         _ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void
@@ -123,7 +123,6 @@ package struct UnackedRing: Sendable {
             + (0..<items.count).filter { items[$0].source & ~UnackedRing.held == source }.map { base + UInt64($0) }
     }
 
-    /// Takes out everything.
     package mutating func takeAll(_ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void) {
         _ = take(tag: 0, multiple: true, emit)
     }
@@ -138,17 +137,17 @@ package struct UnackedRing: Sendable {
         heldTags = []
     }
 
-    /// What was taken with `isHeld` does not come back.
+    /// Permanently removes the deliveries that were taken with `isHeld`.
     package mutating func dropHeld() {
         for tag in heldTags { self[held: tag] = UnackedRing.gap }
         heldTags.removeAll(keepingCapacity: heldTags.capacity <= UnackedRing.leastCompaction)
         dropGaps()
     }
 
-    /// Gives up what was delivered too long ago. Times may wrap around.
+    /// Marks overdue deliveries as expired and emits them. Times may wrap around.
     /// - Parameters:
-    ///   - least: an age that nothing overdue is below.
-    ///   - isOverdue: asked with a source and an age.
+    ///   - least: the minimum age of an overdue delivery.
+    ///   - isOverdue: decides whether a delivery of this source and age has timed out.
     package mutating func expire(
         now: UInt32, least: UInt32, _ isOverdue: (_ source: UInt32, _ age: UInt32) -> Bool,
         _ emit: (_ source: UInt32, _ number: UInt64) -> Void
@@ -207,7 +206,7 @@ extension UnackedRing {
         return place < older.count && older[place].tag == tag ? older[place].item.source : nil
     }
 
-    /// The place of the first item in `older` whose tag is not below `tag`.
+    /// The index of the first item in `older` whose tag is not below `tag`.
     private func olderPlace(of tag: UInt64) -> Int {
         var low = 0
         var high = older.count

@@ -1,9 +1,9 @@
 import Primitives
 import Topology
 
-/// Blocked letters on their way from their queue's log to being routed again.
+/// A batch of blocked dead letters that is being read from its queue's log to be routed again.
 struct BacklogFetch {
-    /// The queue that has room for them; nil for a scan.
+    /// The target queue that the batch is fetched for; nil for a scan.
     let target: GroupID?
     let startedAt: Instant
     /// The letters that have not been routed yet.
@@ -11,7 +11,7 @@ struct BacklogFetch {
     /// The number of the letter for each delivery number of a copy.
     var originals: [UInt64: UInt64] = [:]
     var copies: [UInt64: UnsettledLetter] = [:]
-    /// The last command that asks for copies; nil once it is answered.
+    /// The sequence number of the last command that requests copies; nil once it is applied.
     var sequence: UInt64?
 }
 

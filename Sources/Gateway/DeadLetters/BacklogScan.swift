@@ -2,8 +2,8 @@ import Primitives
 
 /// The progress of routing all blocked letters of a queue again after the topology has changed.
 ///
-/// A queue that has gained a route may be owed any of them, so it gets no letter that the scan has not reached. Other
-/// queues do not wait for the scan.
+/// Any blocked letter may match a queue that has gained a route. To preserve order, that queue gets no letter that the
+/// scan has not reached. Other queues do not wait for the scan.
 struct BacklogScan {
     /// The queues that may have gained a route.
     enum Gain: Hashable {
@@ -18,7 +18,7 @@ struct BacklogScan {
     /// Changes that seem unrelated cause a scan after this time, because MQTT subscriptions are routes too.
     private static let refreshInterval = Interval.seconds(300)
 
-    /// The oldest generation of the topology by which a letter was routed that the present scan will not visit.
+    /// The oldest topology generation that was used to route a letter outside the rest of the current scan.
     var routedIn = UInt64.max
     /// The letters that the present scan has yet to route.
     private(set) var remaining = RangeSet<UInt64>()

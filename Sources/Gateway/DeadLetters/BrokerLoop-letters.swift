@@ -3,14 +3,14 @@ import QueueClient
 import QuorumQueue
 package import Topology
 
-// A queue that somebody deletes may have dead letters on their way: these get out first, if that takes moments only.
+// Delays the deletion of a queue briefly, so that its pending dead letters can be forwarded first.
 extension BrokerLoop {
-    /// How long a deletion waits for dead letters that nobody takes.
+    /// The longest time that a deletion waits for dead letters to be forwarded.
     package static let deadLetterTimeout = Interval.seconds(2)
-    /// The same when a connection has gone: its client may be back already, and declare its exclusive queues again.
+    /// The timeout after a connection has closed. It is short because the client may redeclare its exclusive queues.
     static let shortDeadLetterTimeout = Interval.milliseconds(200)
     private static let letterPause = Interval.milliseconds(50)
-    /// How long somebody who deletes an empty queue waits for messages that are with consumers.
+    /// How long a deletion with `ifEmpty` waits for consumers to settle their deliveries.
     private static let settlementTimeout = Interval.milliseconds(200)
 
     private func mayHaveLetters(_ record: QueueRecord) -> Bool {
@@ -18,13 +18,13 @@ extension BrokerLoop {
             && node.topology.effectiveArguments(of: record)["dead-letter-exchange"] != nil
     }
 
-    /// Has a queue take nothing any more, if the conditions hold while somebody waits for it. The answer is the
-    /// outcome, nil when the queue is gone.
+    /// Seals a queue against new messages if the conditions hold. Gives up when `isAwaited` returns false. `answer`
+    /// receives the outcome, or nil if the queue no longer exists.
     func seal(
         _ record: QueueRecord, _ conditions: SealConditions, while isAwaited: @escaping () -> Bool,
         _ answer: @escaping (Outcome?) -> Void
     ) {
-        // Who asks for an empty queue hears of letters, too. What its consumers have just read may not be settled yet.
+        // `ifEmpty` also covers dead letters. It waits briefly because recent deliveries may not be settled yet.
         let timeout: Interval =
             if conditions.contains(.ifEmpty) { BrokerLoop.settlementTimeout } else {
                 mayHaveLetters(record) ? BrokerLoop.deadLetterTimeout : .zero
@@ -44,7 +44,7 @@ extension BrokerLoop {
             OneShotCommand.run(at: handle, while: isAwaited, { $0.seal($1, all) }) { [self] outcome in
                 switch outcome {
                 case nil where node.topology.queue(group: record.group) != nil:
-                    // Only its session is lost: whether the conditions hold is not known.
+                    // The queue exists but the session was lost, so the outcome is unknown. Retry.
                     break
                 case .inUse(ready: 0, let others, consumers: 0)? where waits && others > 0: break
                 default: return answer(outcome)
@@ -56,7 +56,7 @@ extension BrokerLoop {
         }
     }
 
-    /// As for one queue, for several: they wait together.
+    /// Waits for the dead letters of several queues concurrently, and then calls `action`.
     func afterDeadLetters(_ records: [QueueRecord], within timeout: Interval, _ action: @escaping () -> Void) {
         let records = records.filter { mayHaveLetters($0) }
         var waiting = records.count
@@ -69,8 +69,7 @@ extension BrokerLoop {
         }
     }
 
-    /// Calls `action` when a queue that is to be deleted whatever it has has no letters on their way, or does not get
-    /// rid of them.
+    /// Precedes an unconditional deletion: calls `action` once the queue has no pending dead letters, or on timeout.
     package func afterDeadLetters(
         _ record: QueueRecord, within timeout: Interval = deadLetterTimeout, _ action: @escaping () -> Void
     ) {
@@ -81,7 +80,7 @@ extension BrokerLoop {
             waiting = nil
         }
         node.schedule(after: timeout) { end() }
-        // Without letters it takes nothing any more, so that none comes before it is deleted.
+        // Sealing the queue prevents new dead letters between this check and the deletion.
         seal(record, .ifDeadLettersForwarded, until: node.instant + timeout, while: { waiting != nil }) { _ in end() }
     }
 }

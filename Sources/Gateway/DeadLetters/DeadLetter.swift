@@ -3,33 +3,32 @@ import Messages
 import Primitives
 import QuorumQueue
 
-/// A message on its way from a queue to the dead letter exchange, with the headers that tell its story as RabbitMQ's
-/// do.
+/// A message that is sent to a dead-letter exchange, with the same death headers as in RabbitMQ.
 struct DeadLetter {
-    /// The virtual host's name for the queue that is done with it.
+    /// The name of the queue that dead-letters the message.
     var queue: String
     var reason: DeathReason
     /// Seconds since 1970.
     var time: UInt64
-    /// With the headers that it gets, for exchanges that look at them.
+    /// The properties including the death headers, for exchanges that route by headers.
     private(set) var properties: BasicProperties
     /// The headers that the broker sets.
     private var story = FieldTable()
-    /// The keys that it was published with, those of its `CC` header included.
+    /// The routing keys that the message was published with, including those of its `CC` header.
     private let keys: [Bytes]
-    /// Those of its `BCC` header.
+    /// The routing keys of the `BCC` header.
     private let hiddenKeys: [Bytes]
-    /// It came by a key that a queue had named.
+    /// Whether an earlier queue's dead-letter routing key has replaced the `CC` keys.
     private let isRerouted: Bool
     /// Entries of `x-death`, which are tables unless a publisher sent them.
     private var deaths: [FieldValue]
-    /// How many of them, from the first on, the broker saw itself.
+    /// The number of leading entries of `deaths` that the broker wrote itself.
     private(set) var ownDeaths: Int
 
     /// - Parameters:
-    ///   - history: nil when the letter is not to tell how often it was given back.
-    ///   - isMarked: queues know the broker's record of a message's deaths from what a publisher sent.
-    /// - Throws: when what the queue holds is no message.
+    ///   - history: nil to set no delivery count headers.
+    ///   - isMarked: whether stored messages record how many `x-death` entries the broker wrote.
+    /// - Throws: if the stored properties are malformed.
     init(
         _ envelope: MessageView, queue: String, reason: DeathReason, history: MessageHistory?, time: UInt64,
         isMarked: Bool
@@ -49,7 +48,7 @@ struct DeadLetter {
         ownDeaths = isMarked ? min(envelope.deaths, deaths.count) : deaths.count
         record(exchange: String(decoding: envelope.exchange, as: UTF8.self))
         guard let history else { return }
-        // Who rejects a message had it, and gave it back for the last time.
+        // The history does not include the delivery that ended in the rejection.
         let last = reason == .rejected ? 1 : 0
         for (name, count) in [
             ("x-acquired-count", Int(history.acquiredCount) + last),
@@ -57,8 +56,7 @@ struct DeadLetter {
         ] where count > 0 { set(name, .int64(Int64(count))) }
     }
 
-    /// Flags and list of the letter made from `envelope`: what the broker has nothing to say of is as the publisher
-    /// sent it.
+    /// Encodes the property flags and list. Properties that the broker does not change keep the publisher's encoding.
     func encodedProperties(from envelope: MessageView) -> Bytes {
         guard let scan = try? PropertyScan(envelope.properties) else { return properties.encoded() }
         var writer = ByteWriter()
@@ -81,7 +79,7 @@ struct DeadLetter {
         story[header] = value
     }
 
-    /// Notes this death: newest first, one entry for each queue and reason, which counts.
+    /// Records this death in `x-death`, which has one entry with a count for each queue and reason, newest first.
     private mutating func record(exchange: String) {
         var death = FieldTable()
         if let known = deaths.firstIndex(where: { $0.isDeath(in: queue) && $0.table?["reason"]?.text == reason.name }) {
@@ -105,22 +103,22 @@ struct DeadLetter {
             if properties.headers?[first] == nil { set(first, .string(value)) }
             set("x-last-death-\(part)", .string(value))
         }
-        // Or it would expire again where it comes to rest.
+        // Otherwise the message would expire again in the target queue.
         properties.expiration = nil
     }
 
-    /// The keys to route it with: the one that the queue names, or its own.
+    /// Returns `override` if it is set, or else the message's own routing keys.
     /// - Parameter override: the queue's `x-dead-letter-routing-key`.
     func routingKeys(override: Bytes?) -> [Bytes] { override.map { [$0] } ?? keys + hiddenKeys }
 
-    /// What the next queue has to know to route it as `routingKeys` does; nil where its headers say it.
+    /// The data that the target queue stores to reproduce `routingKeys` later; nil if the headers are sufficient.
     func furtherKeys(override: Bytes?) -> FurtherKeys? {
         let replaceCopies = isRerouted || override != nil && properties.headers?["CC"] != nil
         let hidden = override == nil ? hiddenKeys : []
         return replaceCopies || !hidden.isEmpty ? FurtherKeys(hidden: hidden, replaceCopies: replaceCopies) : nil
     }
 
-    /// Whether it would go round for ever: it was in that queue before, and no consumer has had it since.
+    /// Detects a dead-letter cycle: the message was in `target` before, and no consumer has had it since.
     func isCycling(to target: String) -> Bool {
         let own = deaths.prefix(ownDeaths)
         guard !reason.isByConsumers, let last = own.firstIndex(where: { $0.isDeath(in: target) }) else { return false }
@@ -130,7 +128,7 @@ struct DeadLetter {
 }
 
 extension DeathReason {
-    /// In RabbitMQ's words.
+    /// RabbitMQ's name for the reason.
     fileprivate var name: String {
         switch self {
         case .rejected: "rejected"
@@ -156,7 +154,7 @@ extension FieldValue {
         return values.compactMap(\.longString)
     }
 
-    /// Whether it is an entry of `x-death` that tells of this queue.
+    /// Whether this value is an `x-death` entry for `queue`.
     fileprivate func isDeath(in queue: String) -> Bool {
         table?["queue"]?.text?.utf8.elementsEqual(queue.utf8) ?? false
     }

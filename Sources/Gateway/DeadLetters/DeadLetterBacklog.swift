@@ -80,7 +80,7 @@ struct DeadLetterBacklog {
     /// The queues that the letter waits for, in no order.
     func targets(of number: UInt64) -> [GroupID] { numbers.contains(number) ? waiting.keys(with: number) : [] }
 
-    /// The queues that have the letter, in no order.
+    /// The queues that have stored the letter, in no particular order.
     func takers(of number: UInt64) -> [GroupID] { stored.keys(with: number) }
 
     /// Whether no earlier letter waits for the target, or may turn out to do so.
@@ -88,7 +88,7 @@ struct DeadLetterBacklog {
         number <= waiting[target]?.lowest ?? .max && scan.allows(number, to: target)
     }
 
-    /// The first of these letters, as far as they fit into one fetch.
+    /// Returns the longest prefix of `letters` that fits into one fetch.
     func batch(of letters: RangeSet<UInt64>, limit: Int = .max) -> [UInt64] {
         var batch: [UInt64] = []
         var bytes = 0

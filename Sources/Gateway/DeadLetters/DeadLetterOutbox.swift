@@ -10,7 +10,6 @@ import Topology
 ///
 /// While the queue is full or does not answer, its letters wait in the backlogs of their sources instead of here.
 final class DeadLetterOutbox {
-    /// A letter that this queue is to get.
     private struct Item {
         let letter: DeadLetterID
         /// The letter's trace, unless it was routed before.
@@ -88,7 +87,7 @@ final class DeadLetterOutbox {
         lastUse = broker.now
         isStalled = true
         halt()
-        // These cannot be taken back, but as far as memory allows they must not delay the letters for other queues.
+        // Sent letters cannot be recalled. If memory allows, mark them blocked so that they delay no other target.
         let size = (0..<inFlight.count).reduce(0) { $0 + (inFlight[$1].letter.unsettled?.message.count ?? 0) }
         let others = publisher.stalledBytes - stalledBytes
         guard others == 0 || others + size <= DeadLetterOutbox.stalledLimit else { return }
@@ -105,7 +104,7 @@ final class DeadLetterOutbox {
         while inFlight.count < window, let item = waiting.first {
             guard broker.node.topology.queue(group: group) != nil else { return halt() }
             let target = publisher.targets.target(group, broker)
-            // One letter always goes, so that busy publishers cannot starve the dead letters.
+            // One letter may always be in flight, so that busy publishers cannot starve the dead letters.
             if !inFlight.isEmpty && (target.isBlocked || !target.hasReachableLeader) { return }
             // A letter that is sent now could overtake the refused one.
             if target.hasUnreportedRefusal { return }

@@ -7,20 +7,20 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Publishes the dead letters of the queues that this node leads: takes them as a consumer of its own kind, and settles
-/// each when all queues that it was routed to have it. So none is lost; after a failover some may come twice. What only
-/// some of its queues took is published to the others again.
+/// Publishes the dead letters of the queues that this node leads. It receives them as a special consumer, and settles
+/// each once all target queues have stored it. No letter is lost, but a failover can cause duplicates. A letter that
+/// only some targets have stored is retried for the others.
 final class DeadLetterPublisher {
     /// How often idle sources and targets are ended.
     private static let sweepInterval = Interval.seconds(1)
-    /// So many letters are routed before the event loop gets a break of `routingBreak`.
+    /// The number of letters that are routed before yielding the event loop for `routingBreak`.
     private static let routingTurn = 1_024
     private static let routingBreak = Interval.milliseconds(1)
     /// The bytes of letters from all queues at which every source that holds some is paused.
     private static let byteLimit = 32 << 20
-    /// Circles, and letters that cannot be read, are told of at most so often.
+    /// The minimum interval between log messages about cycles, and between those about unreadable letters.
     private static let circleInterval = Interval.seconds(10)
-    /// A queue that calls this long after its last letter has given the consumer up.
+    /// A queue that requests a consumer this long after its last delivery has dropped the existing one.
     private static let timeout = Interval.milliseconds(500)
 
     /// Stands for the topic bridge among a letter's queues.
@@ -37,7 +37,7 @@ final class DeadLetterPublisher {
     var stalledBytes = 0
     /// The sum of the `bridgedBytes` of all sources.
     private var bridgedBytes = 0
-    /// The generation of the topology whose changes the backlogs have been told.
+    /// The last topology generation whose changes were passed to the backlogs.
     private var notedGeneration: UInt64 = 0
     /// The sources with letters to route, in turn.
     private var busy = Ring<DeadLetterSource>()
@@ -50,10 +50,10 @@ final class DeadLetterPublisher {
 
     init(_ broker: BrokerLoop) { self.broker = broker }
 
-    /// Takes the dead letters of a queue from now on.
+    /// Starts consuming the dead letters of a queue.
     func serve(_ group: GroupID) {
         if let known = sources[group] {
-            // It calls although it has one of this node: that one is not served any more.
+            // The queue requests a consumer although this node has one. Replace that consumer if it is stale.
             guard broker.now - known.lastUse >= DeadLetterPublisher.timeout else { return }
             end(known)
         }
@@ -65,7 +65,7 @@ final class DeadLetterPublisher {
         sources[group] = source
     }
 
-    /// A queue's letters have come.
+    /// Handles a delivery of dead letters from a queue.
     func take(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory, of source: DeadLetterSource) {
         guard isCurrent(source) else { return }
         source.lastUse = broker.now
@@ -83,7 +83,7 @@ final class DeadLetterPublisher {
 
     // MARK: Routing
 
-    /// Routes the letters that a source has lined up, now or after a break.
+    /// Routes a source's queued letters, immediately or after the current `routingBreak`.
     func enlist(_ source: DeadLetterSource) {
         guard !source.isListed, !source.unrouted.isEmpty || !source.sure.isEmpty else { return }
         source.isListed = true
@@ -123,16 +123,16 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// Publishes a letter to those of its queues that do not have it.
+    /// Publishes a letter to the target queues that have not stored it yet.
     ///
-    /// - Parameter isSure: the metadata here are as new as the letter.
+    /// - Parameter isSure: whether a metadata check has succeeded since the letter arrived.
     private func publish(_ id: DeadLetterID, isSure: Bool) {
         let source = id.source
         guard let known = id.unsettled, let reason = known.history.death else { return }
-        // The metadata may be behind the queue.
+        // The local metadata may not contain the queue yet.
         guard let record = broker.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
         let arguments = broker.node.topology.effectiveArguments(of: record)
-        // Letters that are not to be published any more stay where they are.
+        // If the dead-letter exchange is no longer configured, the letters stay in the queue.
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { return end(source) }
         let override = arguments["dead-letter-routing-key"]?.key
         let time = broker.node.wallTime.milliseconds / 1_000
@@ -145,7 +145,7 @@ final class DeadLetterPublisher {
                     history: record.hasClassicRules ? nil : known.history, time: time, isMarked: isMarked)
             else { return keepUnreadable(id, in: record) }
             let keys = letter.routingKeys(override: override)
-            // What no message can carry was stored before it was refused.
+            // Stored arguments may predate the length check, and a message cannot carry longer names.
             guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
             let way = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
             let isNowhere = known.takers.isEmpty && known.pending.isEmpty
@@ -225,7 +225,7 @@ final class DeadLetterPublisher {
             // Repeating a letter that a full session has refused would repeat it for all other subscribers too.
             case .stored, .refused: return stored(id, by: DeadLetterPublisher.bridge)
             case .unroutable:
-                // Its queues may have gone since it was routed.
+                // The letter's target queues may have been deleted since it was routed.
                 guard let keys, let letter = id.unsettled, letter.takers.isEmpty, letter.pending.count == 1,
                     !letter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
                 else { break }
@@ -264,7 +264,7 @@ final class DeadLetterPublisher {
         return outbox
     }
 
-    /// There may be a way that this node has not heard of yet.
+    /// Routes a letter again after a metadata check, because the local metadata may lack a route.
     private func publishWhenSure(_ letter: DeadLetterID) {
         let source = letter.source
         source.letters[letter.number]?.open += 1
@@ -272,7 +272,7 @@ final class DeadLetterPublisher {
         if source.unsure.count == 1 { makeSure(of: source) }
     }
 
-    /// One question at a time, for the letters that came before it: the answers to several may overtake each other.
+    /// Runs a metadata check for the letters waiting so far. Only one runs at a time, as answers can be reordered.
     private func makeSure(of source: DeadLetterSource) {
         let asked = source.unsure
         broker.confirmMetadata { [self] isKnown in
@@ -314,7 +314,7 @@ final class DeadLetterPublisher {
         return route
     }
 
-    /// A newer release may have stored it, and its nodes can read it.
+    /// Leaves an unreadable letter in its queue, because a node with a newer release may be able to read it.
     private func keepUnreadable(_ letter: DeadLetterID, in queue: QueueRecord) {
         noteIncomplete(letter)
         guard broker.now >= nextUnreadable else { return }
@@ -340,7 +340,7 @@ final class DeadLetterPublisher {
 
     // MARK: Answers
 
-    /// A queue has answered, or the letter's routing is over. With the last answer it is settled or blocked.
+    /// Records a target's answer, or the end of routing. After the last one, the letter is settled or blocked.
     private func answered(_ letter: DeadLetterID, by queue: GroupID? = nil) {
         let source = letter.source
         guard var known = letter.unsettled else { return }
@@ -398,7 +398,7 @@ final class DeadLetterPublisher {
 
     // MARK: Time
 
-    /// Retries blocked letters, and ends what is not used.
+    /// Retries blocked letters, and releases idle sources, outboxes and targets.
     func tick(now: Instant) {
         guard !sources.isEmpty || !outboxes.isEmpty || !targets.isEmpty || !fetcher.sources.isEmpty else { return }
         notedGeneration = broker.node.topology.generation
@@ -418,7 +418,7 @@ final class DeadLetterPublisher {
         targets.endIdle(now: now)
     }
 
-    /// Takes no more letters of the queue; those that are not settled stay there.
+    /// Stops consuming the dead letters of a queue. Unsettled letters stay in that queue.
     func end(_ source: DeadLetterSource) {
         if isCurrent(source) { sources[source.handle.group] = nil }
         source.removeAll()

@@ -8,9 +8,9 @@ import Topology
 final class DeadLetterSource {
     /// The number of the consumer in its session.
     static let consumer: UInt32 = 1
-    /// The fewest letters under way from one queue, which applies as long as their size is not known.
+    /// The minimum prefetch count. It also applies until the size of the letters is known.
     static let leastPrefetch: UInt32 = 8
-    /// The bytes of letters that one queue is to have under way.
+    /// The target size in bytes of one queue's letters in flight.
     private static let bytesUnderWay = 16 << 20
     /// The bytes at which deliveries are paused. The leader may send as much again before it sees the pause.
     private static let pauseBytes = bytesUnderWay / 2
@@ -25,18 +25,17 @@ final class DeadLetterSource {
     var bridgedBytes = 0
     /// Letters that are to be routed, in order.
     var unrouted = Ring<UInt64>()
-    /// Letters that are to be routed by metadata that are known to be current. They go before `unrouted`.
+    /// Letters whose metadata check has succeeded. They are routed before `unrouted`.
     var sure = Ring<UInt64>()
     /// Whether the publisher has it among the sources with letters to route.
     var isListed = false
-    /// Letters of which it is not sure yet whether they have a way, in their order.
+    /// Letters that wait for a metadata check, in order.
     var unsure: [UInt64] = []
-    /// Traced letters that are not settled, with their numbers: of those that are tried again nothing more is said.
+    /// The delivery numbers of unsettled traced letters, by trace ID, so that a retry is not traced again.
     private var traces: [String: UInt64] = [:]
     var lastUse: Instant
-    /// Letters that the queue sends before it hears of them.
     private var prefetch = DeadLetterSource.leastPrefetch
-    /// Bytes of the largest so far.
+    /// The size in bytes of the largest letter so far.
     private var largest = 1
     private var isPaused = false
 
@@ -50,7 +49,7 @@ final class DeadLetterSource {
     private(set) var nextFetch = Instant.zero
     /// The delivery number for the next copy.
     private var nextCopy: UInt64 = 1
-    /// Whether the `BacklogFetcher` lists it, and the target for which that fetched last.
+    /// Whether the `BacklogFetcher` lists this source. `lastTurn` is the target of the source's last fetch.
     var isAtFetcher = false
     var lastTurn = GroupID.topology
 
@@ -60,10 +59,10 @@ final class DeadLetterSource {
         lastUse = now
     }
 
-    /// Whether a letter with this trace comes for the first time.
+    /// Records a trace ID, and returns whether it was new.
     func isNew(_ trace: String, _ number: UInt64) -> Bool { traces.updateValue(number, forKey: trace) == nil }
 
-    /// Keeps a letter that the queue has delivered, and lines it up for routing.
+    /// Stores a delivered letter and queues it for routing.
     func add(_ message: Bytes, number: UInt64, _ history: MessageHistory) {
         let known = letters.updateValue(UnsettledLetter(message, history), forKey: number)
         precondition(known == nil, "the queue client lets each delivery through once")
@@ -71,7 +70,7 @@ final class DeadLetterSource {
         unrouted.append(number)
     }
 
-    /// Has the queue send as many as fit into memory.
+    /// Adjusts the prefetch count to the number of letters of the largest size that fit into `bytesUnderWay`.
     func adaptPrefetch(to size: Int) {
         largest = max(largest, size)
         let fitting = UInt32(clamping: DeadLetterSource.bytesUnderWay / largest)
@@ -187,7 +186,7 @@ final class DeadLetterSource {
         fetch = BacklogFetch(target: fetched.target, startedAt: fetched.startedAt, numbers: [])
         for number in fetched.numbers.sorted() {
             guard var letter = letters[number] ?? fetched.copies[number] else {
-                // The copy was lost with a leader. The letter keeps its place, and is fetched again after a tick.
+                // The copy was lost in a leader change. The letter keeps its position and is refetched after a tick.
                 nextFetch = handle.broker.now + .milliseconds(1)
                 continue
             }
@@ -213,7 +212,7 @@ final class DeadLetterSource {
     }
 }
 
-/// Names a dead letter under way. Its number alone is not enough, because each session counts from 1.
+/// Identifies a dead letter in flight. The number alone is not unique, because each session counts from 1.
 struct DeadLetterID {
     let source: DeadLetterSource
     let number: UInt64
@@ -234,7 +233,7 @@ extension DeadLetterSource: QueueUser {
         if let sequence = fetch?.sequence, sequence <= through { routeFetched() }
     }
 
-    /// A refused consumer, like one that is gone, means that another node does it.
+    /// If the consumer is refused or removed, another node publishes this queue's dead letters.
     func outcome(_ outcome: Outcome, of sequence: UInt64) { if case .consumerRefused = outcome { publisher.end(self) } }
     func consumerGone(_ consumer: UInt32) { publisher.end(self) }
     func ended(_ end: SessionEnd) { publisher.end(self) }

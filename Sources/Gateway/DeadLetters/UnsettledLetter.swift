@@ -2,16 +2,16 @@ import Messages
 import Primitives
 import QuorumQueue
 
-/// A dead letter that its queue still has.
+/// A dead letter that has not been settled with its source queue.
 struct UnsettledLetter {
     /// A letter below this size is copied, because as a slice it would keep its whole log entry in memory.
     private static let copiedSize = 512 << 10
 
     let message: Bytes
     let history: MessageHistory
-    /// Queues that have not answered; one more while it is being routed.
+    /// The number of outstanding answers from target queues, plus one while the letter is being routed.
     var open = 1
-    /// Queues that have it.
+    /// The target queues that have stored the letter.
     var takers: [GroupID] = []
     /// A queue was left out of its route because of a cycle.
     var hasCircled = false
@@ -54,14 +54,14 @@ struct LetterRoute {
 struct RoutedLetter {
     let head: Bytes
     let addressEnd: Int
-    /// The body is the end of the message as its queue had it.
+    /// The length of the body, which is a suffix of the original stored message.
     let bodyLength: Int
     let priority: UInt8?
-    /// The exchanges on its way that remember their last messages. They get it once it is settled, because until then
-    /// it may be routed again.
+    /// The history queues of the recent-history exchanges on the route. They get the letter only when it is settled,
+    /// because until then it may be routed again.
     let histories: [GroupID]
 
-    /// - Parameter message: the letter as its queue had it.
+    /// - Parameter message: the message as the source queue stored it.
     func storeInHistories(_ message: Bytes, _ notices: NoticePublisher) {
         guard !histories.isEmpty else { return }
         var head = EnvelopeHead()

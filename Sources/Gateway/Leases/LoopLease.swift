@@ -57,7 +57,7 @@ package final class LoopLease {
 
     /// Returns whether the commands that clients have sent so far may go to their queues.
     package func admitsCommands() -> Bool {
-        // The time of the last tick will not do, because the process may have been paused since.
+        // Read the clock, because the process may have been paused since the last tick.
         if status.expiry == .distantFuture || broker.node.instant < status.expiry { return true }
         hasHeldCommands = true
         return broker.planted(.ignoresLease)

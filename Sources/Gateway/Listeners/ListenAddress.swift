@@ -1,14 +1,13 @@
 /// A host and a port, as in `listeners.tcp.default`.
 package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
-    /// Stands for every address of the machine, IPv6 and IPv4.
+    /// The wildcard address, for both IPv6 and IPv4.
     package static let everywhere = "::"
 
-    /// Numeric, or a name to resolve.
+    /// An IP address or a host name.
     package var host: String
     /// 0...65,535.
     package var port: Int
 
-    /// Names a place.
     package init(host: String, port: Int) {
         self.host = host
         self.port = port
@@ -17,7 +16,7 @@ package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
     /// `host:port`, an IPv6 host in brackets.
     package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
-    /// Whether the host has this name, one of the two perhaps without its domain.
+    /// Whether `name` matches the host. Either of the two may omit its domain.
     package func isAt(_ name: String) -> Bool {
         let (own, other) = (host.lowercased(), name.filter { $0 != "[" && $0 != "]" }.lowercased())
         if own == other { return true }

@@ -24,7 +24,7 @@ package struct ProxyHeader: Hashable, Sendable {
     /// The longest header of version 1, including its CR LF.
     private static let textLimit = 107
 
-    /// Parses the beginning of a connection. Returns nil if more bytes are needed, which ends at 65,551 bytes.
+    /// Parses the start of a connection. Returns nil if more bytes are needed. A header has at most 65,551 bytes.
     package static func parse(_ bytes: UnsafeRawBufferPointer) throws(Failure) -> ProxyHeader? {
         if bytes.starts(with: textSignature) { return try parseText(bytes) }
         if bytes.starts(with: binarySignature) { return try parseBinary(bytes) }

@@ -1,34 +1,33 @@
-/// `ssl_options`, `management.ssl`, `cluster.ssl_options`: what the node shows to whoever speaks TLS with it, and what
-/// it wants of them.
+/// The certificate and peer verification settings of `ssl_options`, `management.ssl` or `cluster.ssl_options`.
 package struct TLSOptions: Hashable, Sendable {
-    /// What the keys begin with, for messages.
+    /// The prefix of the configuration keys, for diagnostics.
     package var section: String
-    /// `certfile`: PEM, the node's own certificate first, then those between it and the authority.
+    /// `certfile`: a PEM file with the node's certificate, followed by any intermediate certificates.
     package var certificateFile: String?
-    /// `keyfile`: PEM.
+    /// `keyfile`: a PEM file with the private key.
     package var keyFile: String?
-    /// `password`: of the key file.
+    /// `password`: the password of the key file.
     package var password: String?
-    /// `cacertfile`: PEM, the authorities that the others' certificates are verified with.
+    /// `cacertfile`: a PEM file with the CAs that peer certificates are verified against.
     package var authorityFile: String?
     /// `verify`: whether clients are asked for a certificate.
     package var verifiesPeer = false
-    /// `fail_if_no_peer_cert`: whether they must have one.
+    /// `fail_if_no_peer_cert`: whether clients must present a certificate.
     package var requiresCertificate = false
     /// `depth`: the most intermediate CAs between a client's certificate and the root; nil for no limit.
     package var depth: UInt8?
     /// The client certificates that are accepted in addition to those that the authorities have signed.
     package var trustStore: TrustStoreOptions?
-    /// `versions.N`; the first and the last of them hold.
+    /// `versions.N`: the lowest and the highest of these bound the accepted versions.
     package var versions: Set<TLSVersionName> = [.tls12, .tls13]
     /// `ciphers.N`: OpenSSL's names of the suites for TLS 1.2 and older; empty for the default.
     package var ciphers: [String] = []
-    /// `versions.N` were given.
+    /// Whether `versions.N` was set explicitly.
     package var hasVersions = false
-    /// `ciphers.N` as they were given.
+    /// The values of `ciphers.N` exactly as configured.
     package var hasCiphers: [String] = []
 
-    /// Without certificate and key nothing can be shown.
+    /// Creates default options. A certificate and a key must be set before they can serve TLS.
     package init(section: String) { self.section = section }
 }
 
@@ -43,11 +42,10 @@ package struct TrustStoreOptions: Hashable, Sendable {
     package init(directory: String) { self.directory = directory }
 }
 
-/// The passwords of key files are in nobody's log.
+/// Keeps the password of the key file out of logs.
 extension TLSOptions: CustomStringConvertible, CustomReflectable {
-    /// Section and certificate.
     package var description: String { "\(section): \(certificateFile ?? "no certificate")" }
-    /// Nothing besides.
+    /// Hides all fields from reflection.
     package var customMirror: Mirror { Mirror(self, children: []) }
 }
 
@@ -58,7 +56,7 @@ package enum TLSVersionName: String, CaseIterable, Comparable, Sendable {
     case tls12 = "tlsv1.2"
     case tls13 = "tlsv1.3"
 
-    /// By age.
+    /// Older versions sort first.
     package static func < (a: TLSVersionName, b: TLSVersionName) -> Bool { a.rawValue < b.rawValue }
 }
 

@@ -24,7 +24,7 @@ package struct AccessAnswers {
     /// operation's wait for a new answer, after which the operation needs its expired answers again.
     private static let delayLimit = Interval.seconds(30)
     private static let countLimit = 4_096
-    /// In bytes of names.
+    /// The limit on the total size in bytes of the names in `answers`.
     private static let sizeLimit = 2 << 20
 
     private var answers: [AccessQuestion: (decision: AccessDecision, time: Instant)] = [:]

@@ -1,7 +1,7 @@
 import Primitives
 package import Topology
 
-/// One thing that a client wants to do, as an external backend is asked about it.
+/// A permission check, in the form in which it is sent to an external backend.
 package enum AccessQuestion: Hashable, Sendable, CustomStringConvertible {
     package enum ResourceKind: String, Sendable {
         case queue, exchange
@@ -29,7 +29,7 @@ package enum AccessQuestion: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The bytes of its names. An MQTT topic can have 65,535.
+    /// The total size in bytes of the names. An MQTT topic can have 65,535 bytes.
     package var size: Int { parts.reduce(0) { $0 + $1.utf8.count } }
 
     /// Names are compared by their bytes. `String` would take differently composed names for the same.

@@ -3,12 +3,12 @@ import CCrypto
 /// The subject of a client's X.509 certificate (RFC 5280, section 4.1).
 package struct CertificateSubject: Hashable, Sendable {
     package struct Attribute: Hashable, Sendable {
-        /// The object identifier in dots.
+        /// The object identifier in dotted notation.
         package var type: String
         package var value: String
     }
 
-    /// In the certificate's order; most sets have one attribute.
+    /// The relative distinguished names, in the certificate's order. Most have one attribute.
     package private(set) var sets: [[Attribute]] = []
 
     /// Reads the subject of a DER-encoded certificate. Returns nil if the certificate is malformed.
@@ -59,7 +59,7 @@ package struct CertificateSubject: Hashable, Sendable {
         return String(decoding: UnsafeBufferPointer(start: content, count: count), as: UTF8.self)
     }
 
-    /// The common name; several with commas between them. Nil when there is none.
+    /// The common names, joined with commas; nil if there is none.
     package var commonName: String? {
         let names = sets.joined().filter { $0.type == "2.5.4.3" }.map(\.value)
         return names.isEmpty ? nil : names.joined(separator: ",")

@@ -1,19 +1,19 @@
 package import Primitives
 
-/// Slows down who guesses passwords: behind some wrong ones, further attempts from the same place at the same user are
-/// refused for a time that doubles with each.
+/// Slows down password guessing. After several wrong passwords, further logins for the same user from the same address
+/// are refused for a period that doubles with each failure.
 ///
-/// Other places and other users go on undisturbed. The same wrong password again is no new guess, so that a program
-/// which nobody told of a new password keeps nobody else out.
+/// Other addresses and users are not affected. Repeating a recent wrong password does not count as a guess, so an
+/// application with an outdated password does not lock out other clients.
 package struct LoginThrottle: Sendable {
-    /// Wrong passwords that have no consequences.
+    /// The number of wrong passwords that cause no lockout.
     package static let freeGuesses = 5
-    /// The pause behind the first guess that has one.
+    /// The duration of the first lockout.
     package static let shortestPause = Interval.seconds(1)
     package static let longestPause = Interval.seconds(60)
-    /// How long after the last guess all are forgotten.
+    /// The failure count is reset this long after the last guess.
     package static let memory = Interval.seconds(600)
-    /// Places and users remembered; the older half makes room for more.
+    /// The most pairs of address and user that are tracked. At the limit, the older half is evicted.
     package static let limit = 10_000
 
     private struct Guesser: Sendable {
@@ -24,19 +24,19 @@ package struct LoginThrottle: Sendable {
         var pausedUntil = Instant.zero
     }
 
-    /// By a hash of place and user, since a name may be long.
+    /// Keyed by a hash of the address and the user, because a name may be long.
     private var guessers: [Int: Guesser] = [:]
     package var count: Int { guessers.count }
 
     package init() {}
 
-    /// How long attempts from `host` at `user` are still refused; nil when one may be made.
+    /// The remaining lockout of `user` from `host`; nil if a login may be attempted.
     package func pause(user: String, host: String, now: Instant) -> Interval? {
         guard let guesser = guessers[LoginThrottle.key(user, host)], guesser.pausedUntil > now else { return nil }
         return guesser.pausedUntil - now
     }
 
-    /// The password was wrong.
+    /// Records a wrong password.
     package mutating func failed(user: String, host: String, password: [UInt8], now: Instant) {
         let key = LoginThrottle.key(user, host)
         var guesser = guessers[key] ?? Guesser(last: now)
@@ -56,7 +56,7 @@ package struct LoginThrottle: Sendable {
         guessers[key] = guesser
     }
 
-    /// The password was right.
+    /// Resets the failure count after a correct password.
     package mutating func succeeded(user: String, host: String) {
         guessers[LoginThrottle.key(user, host)] = nil
     }
@@ -73,7 +73,7 @@ package struct LoginThrottle: Sendable {
         return hasher.finalize()
     }
 
-    /// An IPv4 address itself; of an IPv6 address its first 64 bits, as a single machine may use all of the rest.
+    /// Returns an IPv4 address unchanged, or the /64 prefix of an IPv6 address, as one machine may own a whole /64.
     package static func network(of host: String) -> String {
         guard host.contains(":") else { return host }
         // An IPv4 client of an IPv6 listener.

@@ -42,7 +42,7 @@ package struct Principal: Hashable, Sendable {
         if case .external(let authorization) = grants { authorization } else { nil }
     }
 
-    /// Returns the patterns in a virtual host; nil if it has none there, as a user of an external backend never does.
+    /// Returns the permission patterns in a virtual host, if any. It is always nil for a user of an external backend.
     package func permissions(in vhost: String, _ topology: Topology) -> Permissions? {
         switch grants {
         case .stored: topology.permissions(user: name, vhost: vhost)

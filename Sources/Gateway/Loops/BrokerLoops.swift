@@ -4,30 +4,30 @@ import QueueClient
 package import QueueHost
 import Replication
 
-/// The brokers of all event loops of a node, for what the node learns on the main one: the broker there hears of it at
-/// once, the others at the end of the tick, in the same order.
+/// Distributes a node's events to the gateways of all its event loops. The main loop's gateway receives each event
+/// immediately. The others receive them at the end of the tick, in the same order.
 package final class BrokerLoops {
-    /// The broker of the main loop, which has the node's replicas besides.
+    /// The gateway of the main loop. That loop also hosts replicas.
     package let main: BrokerLoop
     private let mainLoop: any LoopExecutor
-    /// To the other loops; that with the number N stands at N - 1.
+    /// The links to the other loops. Loop N is at index N - 1.
     let links: [LoopLink]
     let connectionCount = ConnectionCount()
-    /// The alarm that the other loops know of.
+    /// The alarm reason that was last sent to the other loops.
     private var toldAlarm: String?
-    /// How many `LoopNews.topology` the other loops were told.
+    /// The number of `LoopNews.topology` events that were sent to the other loops.
     private var toldSteps: UInt64 = 0
-    /// What waits until all loops have taken so many of them.
+    /// Callbacks that wait until all loops have applied `after` topology events.
     private var answers = Ring<(after: UInt64, answer: () -> Void)>()
-    /// Whose commands take the room on the peer links first: in turn, so that nobody takes all of it.
+    /// Whether the other loops send before the main loop. It alternates so that neither monopolizes the peer links.
     private var areOthersFirst = false
     /// The nodes that are down, and whose processes are not known to have ended.
     private var suspects: [NodeID] = []
 
-    /// Called on the main loop, before the node learns anything.
+    /// Must be called on the main loop, before the node produces any event.
     ///
     /// - Parameters:
-    ///   - node: must outlive the brokers.
+    ///   - node: must outlive the gateways.
     ///   - main: the loop that all calls are made on.
     ///   - others: the node's other event loops.
     package init(
@@ -45,8 +45,8 @@ package final class BrokerLoops {
         }
     }
 
-    /// One accessor for the broker of each event loop, the main loop first. Each must be called on its own loop, and
-    /// returns nil only while that loop is being put together.
+    /// One accessor for the gateway of each event loop, the main loop first. Each must be called on its own loop, and
+    /// returns nil only while that loop is being initialized.
     package var accessors: [@Sendable () -> BrokerLoop?] {
         let confined = LoopConfined(main, to: mainLoop)
         let first: @Sendable () -> BrokerLoop? = { confined.value }
@@ -63,7 +63,7 @@ package final class BrokerLoops {
 
     // MARK: Ticks
 
-    /// Everything that the brokers gathered leaves.
+    /// Runs the callbacks that are due, and sends the gateways' buffered output.
     package func flush() {
         while let first = answers.first, haveAllFollowed(first.after) {
             answers.popFirst()
@@ -74,7 +74,7 @@ package final class BrokerLoops {
         if !areOthersFirst { for link in links { link.forward() } }
     }
 
-    /// The tick is over: the other loops hear what it brought.
+    /// Ends the tick by sending its events to the other loops.
     package func flushed() {
         guard !links.isEmpty else { return }
         areOthersFirst.toggle()
@@ -85,9 +85,9 @@ package final class BrokerLoops {
         for link in links { link.flush() }
     }
 
-    // MARK: What the node learns
+    // MARK: Node events
 
-    /// Tells the loops that it is for.
+    /// Dispatches an event to the loops that it concerns.
     package func take(_ news: NodeNews) {
         switch news {
         case .leaderMessage(_, _, _, let loop?):
@@ -104,7 +104,7 @@ package final class BrokerLoops {
             guard !links.isEmpty else { return }
             toldSteps += 1
             tell(.topology(steps, members: main.node.members))
-        // The others have copies of the topology and windows of their own.
+        // Only the main loop needs these. The others have their own topology copies and flow control windows.
         case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataInquiry, .deadLettersWait, .linkDrained,
             .logSpaceChanged:
             main.take(news)

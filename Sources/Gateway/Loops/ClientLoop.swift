@@ -6,25 +6,25 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// One of a node's event loops that serve clients and have no replicas: its broker, and the node as it is known there.
+/// An event loop that serves clients and hosts no replicas. It owns a gateway, and acts as its proxy for the node.
 ///
-/// What it wants of the node, and what the node learns, is gathered and crosses the threads once per tick. The loop has
-/// a copy of the topology of its own, which takes the same steps.
+/// Requests to the main loop and events from it cross threads in batches, once per tick. The loop keeps its own copy of
+/// the topology, and applies the same changes as the main loop.
 final class ClientLoop {
-    /// Bytes for one node that may be under way to the main loop, or wait there for the link. The last
-    /// message may exceed it.
+    /// The most bytes per destination node that may be in transit to the main loop, or wait there for the peer link.
+    /// The last message may exceed this limit.
     static let window = 4 << 20
 
     let nodeID: NodeID
     let incarnation: Incarnation
     private(set) var topology: Topology
     private(set) var members: [NodeID]
-    /// Nil only while the loop is being put together.
+    /// Nil only during initialization.
     private(set) var broker: BrokerLoop?
     private let executor: any LoopExecutor
     private let main: LoopConfined<([LoopRequest]) -> Void>
 
-    /// To leave with the end of the tick.
+    /// The requests to send to the main loop at the end of the tick.
     private var requests: [LoopRequest] = []
     private var isFlushScheduled = false
     private var isFlushing = false
@@ -32,18 +32,18 @@ final class ClientLoop {
     private var lastProposal: UInt64 = 0
     private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
     private var lastQuestion: UInt64 = 0
-    /// Questions about the metadata, by number.
+    /// The completions of pending metadata checks, by request number.
     private var uncertain: [UInt64: (Bool) -> Void] = [:]
     private var nodesUp: Set<NodeID> = []
     private var endedNodes: Set<NodeID> = []
     private var linkAges: [NodeID: LinkAge] = [:]
-    /// Bytes, by the node that they are for, that the main loop has not said to be gone.
+    /// The bytes for each destination node that the main loop has not yet reported as sent or dropped.
     private var waiting: [NodeID: Int] = [:]
 
     /// - Parameters:
-    ///   - gateway: this loop.
-    ///   - topology: the present state; the main loop tells all that follows.
-    ///   - main: takes this loop's requests on the main loop.
+    ///   - gateway: the ID of this loop.
+    ///   - topology: the current state; the main loop sends all later changes.
+    ///   - main: handles this loop's requests on the main loop.
     init(
         gateway: GatewayID, incarnation: Incarnation, topology: Topology, configuration: BrokerConfiguration,
         connectionCount: ConnectionCount, executor: any LoopExecutor, main: LoopConfined<([LoopRequest]) -> Void>,
@@ -60,7 +60,7 @@ final class ClientLoop {
             connectionCount: connectionCount, seed: executor.newSeed(), now: now)
     }
 
-    /// The end of a tick: what was gathered leaves.
+    /// Ends a tick: flushes the gateway, and sends the buffered requests to the main loop.
     private func flush() {
         isFlushScheduled = false
         isFlushing = true
@@ -78,17 +78,17 @@ final class ClientLoop {
         if !isFlushing { setNeedsFlush() }
     }
 
-    // MARK: What the node learns
+    // MARK: Node events
 
     func take(_ news: [LoopNews]) {
-        // What comes of it leaves at once, unless a flush is to come anyway.
+        // Send the resulting requests right after this batch, unless a flush is already scheduled.
         let isFlushDue = isFlushScheduled
         isFlushScheduled = true
         for one in news { take(one) }
         if !isFlushDue { flush() }
     }
 
-    /// The node stops, and hears nothing more.
+    /// Stops sending requests to the main loop, because the node is shutting down.
     func stop() { isStopped = true }
 
     private func take(_ news: LoopNews) {

@@ -6,29 +6,28 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The main loop's end of the way to one client loop: does what that loop wants of the node, and tells it what the node
-/// learns.
+/// The main loop's side of the link to one client loop. It executes that loop's requests and sends it node events.
 final class LoopLink {
     private unowned let node: any BrokerNode
-    /// Empty until the client loop has put itself together.
+    /// Holds nil until the client loop is initialized.
     private let client: LoopConfined<ClientLoop?>
     private var isStopped = false
-    /// To leave with the end of the tick.
+    /// The events to send to the client loop at the end of the tick.
     private var news: [LoopNews] = []
     private var linkAges: [NodeID: LinkAge] = [:]
-    /// What waits for room on the way to another node, in order. Bounded by `ClientLoop.window`.
+    /// The messages that wait for capacity on each peer link, in order. Bounded by `ClientLoop.window`.
     private var held: [NodeID: Ring<LoopParcel>] = [:]
-    /// Bytes that are gone, by the node that they were for, and that the client loop has not been told of.
+    /// The bytes sent or dropped for each destination node that have not been reported to the client loop.
     private var taken: [NodeID: Int] = [:]
-    /// How many `LoopNews.topology` the client loop has taken.
+    /// The number of `LoopNews.topology` events that the client loop has applied.
     private(set) var followed: UInt64 = 0
 
-    /// Puts the client loop together; called on the main loop.
+    /// Creates the client loop. Must be called on the main loop.
     ///
     /// - Parameters:
-    ///   - node: what the client loop is to reach.
+    ///   - node: handles the client loop's requests.
     ///   - shard: the client loop's number within the node, from 1.
-    ///   - executor: the client loop's.
+    ///   - executor: runs the client loop.
     init(
         node: any BrokerNode, shard: UInt16, configuration: BrokerConfiguration, connectionCount: ConnectionCount,
         executor: any LoopExecutor, mainLoop: any LoopExecutor, logger: Logger, now: Instant
@@ -49,13 +48,13 @@ final class LoopLink {
     /// Returns the client loop's broker, and must be called on that loop.
     var accessor: @Sendable () -> BrokerLoop? { { [client] in client.value?.broker } }
 
-    // MARK: Telling
+    // MARK: Events
 
-    /// Tells the client loop at the end of the tick.
+    /// Buffers an event for the client loop until the end of the tick.
     func tell(_ one: LoopNews) {
         switch one {
         case .node(.nodeDown(let node)), .node(.linkReset(let node)):
-            // What the client loop sends there until it hears of it is lost, too.
+            // Messages that the client loop sends to that node before it receives this event are dropped too.
             linkAges[node, default: 0] += 1
             for parcel in held.removeValue(forKey: node) ?? Ring() { count(parcel, for: node) }
         default: break
@@ -63,7 +62,7 @@ final class LoopLink {
         news.append(one)
     }
 
-    /// The end of a tick: everything told leaves.
+    /// Sends the buffered events to the client loop at the end of a tick.
     func flush() {
         guard !isStopped else { return }
         let isDue = !news.isEmpty || taken.contains { $0.value >= ClientLoop.window / 2 }
@@ -75,13 +74,13 @@ final class LoopLink {
         client.execute { $0?.take(batch) }
     }
 
-    /// The node stops: nothing more is done for the client loop, and no more time passes there.
+    /// Called at shutdown. Later requests are ignored, and the client loop gets no more ticks or other events.
     func stop() {
         isStopped = true
         client.execute { $0?.stop() }
     }
 
-    // MARK: Doing what is wanted
+    // MARK: Requests
 
     func take(_ requests: [LoopRequest]) {
         guard !isStopped else { return }
@@ -111,14 +110,14 @@ final class LoopLink {
         }
     }
 
-    /// Sends on what waits for room, as far as there is some now.
+    /// Sends held messages while their peer links have capacity.
     func forward() {
         for receiver in held.keys.sorted() { forward(to: receiver) }
     }
 
     private func forward(to receiver: NodeID) {
         while let first = held[receiver]?.first {
-            // Without room in this tick, the next one goes on; without any, the link says when it has drained.
+            // Nil: the peer link is full and reports when it has drained. Zero: continue in the next tick.
             guard let room = node.commandRoom(to: receiver) else { return }
             guard room > 0 else { return node.setNeedsFlush() }
             held[receiver]?.popFirst()

@@ -5,17 +5,17 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// What the node's main loop tells a client loop, in the order in which the node learned it.
+/// An event from the main loop to a client loop. Events arrive in the order in which the node saw them.
 enum LoopNews: Sendable {
     case node(NodeNews)
     case topology([TopologyStep], members: [NodeID])
-    /// What became of a change that the client loop proposed; behind the topology that has it.
+    /// The result of a client loop's proposal. It follows the topology event that contains the change.
     case proposed(UInt64, Result<TopologyOutcome, ProposeFailure>)
-    /// The answer to a `LoopRequest.confirmMetadata`, behind the topology that it is about.
+    /// The response to a `LoopRequest.confirmMetadata`. It follows the topology events that it confirms.
     case metadataConfirmed(UInt64, Bool)
-    /// Bytes for a node that wait on the main loop no longer.
+    /// The main loop has sent or dropped this many bytes for a node, which frees them in the client loop's window.
     case taken(Int, for: NodeID)
-    /// Why publishers have to wait, or that they need not.
+    /// The reason why publishers are blocked; nil if the alarm has cleared.
     case alarm(String?)
     /// The node's lease. It follows the topology that its grants require.
     case lease(LeaseStatus)
@@ -23,24 +23,24 @@ enum LoopNews: Sendable {
     case nodeEnded(NodeID)
 }
 
-/// What a client loop wants of the node's main loop.
+/// A request from a client loop to the node's main loop.
 enum LoopRequest: Sendable {
     case send(LoopParcel, to: NodeID, LinkAge)
     case propose(UInt64, TopologyCommand)
-    /// One more `LoopNews.topology` was taken.
+    /// Acknowledges that one `LoopNews.topology` was applied.
     case followed
-    /// Whether the topology is as new as what any node has answered; with a number for the answer.
+    /// Requests a check that the topology has every change that any node has acknowledged. Carries a request number.
     case confirmMetadata(UInt64)
     /// The answer is a `leaderChanged`.
     case findLeader(GroupID)
     case expediteElection(GroupID)
 }
 
-/// How often the link to a node was lost, as far as a client loop had heard when it sent something: what it sent before
-/// it heard of the last time is lost with the link.
+/// The epoch of a peer link: the number of times that it was lost. A client loop tags each message with the epoch that
+/// it knows, and the main loop drops messages from an earlier epoch.
 typealias LinkAge = UInt32
 
-/// What a client loop sends to a node, this one or another.
+/// A message from a client loop to this node or another one.
 enum LoopParcel: Sendable {
     /// For the leader of a queue.
     case client(ClientMessage, group: GroupID)

@@ -14,9 +14,9 @@ package struct MetadataWork {
     package var observer: (any TopologyObserver)?
 }
 
-// What changes of the metadata mean for the clients.
+// Applies the effects of metadata changes to the clients.
 extension BrokerLoop {
-    /// The local copy of the topology has changed so.
+    /// Handles changes that were applied to the local copy of the topology.
     package func topologyChanged(_ changes: [TopologyChange]) {
         topologyGeneration += 1
         metadataWork.filters.topologyChanged(changes)
@@ -31,7 +31,7 @@ extension BrokerLoop {
             case .userDeleted(let name): close("user '\(name)' is deleted") { $0.principal.isStoredUser(name) }
             case .permissionsSet(let record): endForbiddenConsumers { $0.isOf(record.user, in: record.vhost) }
             case .permissionsCleared(let user, let vhost): endForbiddenConsumers { $0.isOf(user, in: vhost) }
-            // Many changes at once may have taken rights away.
+            // A snapshot may have revoked any permission.
             case .replaced: endForbiddenConsumers { _ in true }
             case .queueCreated(let record) where record.isMQTTStore, .queueDeleted(let record) where record.isMQTTStore:
                 break
@@ -50,7 +50,6 @@ extension BrokerLoop {
         for connection in sortedConnections(where: isConcerned) { connection.permissionsChanged() }
     }
 
-    /// Closes the connections of this name for a reason.
     package func closeConnections(named name: String, reason: String) {
         close(reason) { $0.endpoints.name == name }
     }

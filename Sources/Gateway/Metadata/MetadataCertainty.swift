@@ -1,17 +1,17 @@
 import Topology
 
-/// When a request came: how many questions about the metadata had been asked by then.
+/// The logical arrival time of a request: the number of metadata checks that had started by then.
 package struct MetadataAge {
     fileprivate let asked: UInt64
 }
 
-/// Which questions about the copy of the metadata were answered. Each says of everything that came before it was asked
-/// that the copy is at least as new.
+/// Tracks the freshness of the local metadata. A successful metadata check proves that the local copy is current for
+/// every request that arrived before the check started.
 struct MetadataCertainty {
-    /// How many were asked.
+    /// The number of metadata checks that have started.
     fileprivate var asked: UInt64 = 0
     private var confirmed: UInt64 = 0
-    /// Grows whenever messages may find a way that they had not before.
+    /// The route generation. It increases whenever a change may have created a new route.
     private(set) var openedWays: UInt64 = 0
     /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
     var takesAnyBytes = false
@@ -20,7 +20,7 @@ struct MetadataCertainty {
         var checked: Binding?
         for change in changes {
             if case .bindingDeleted(let binding) = change {
-                // A deletion removes its bindings in the order of their sources, and the answer depends on the source.
+                // A deletion removes bindings in order of their source exchange, and one check per source is enough.
                 if let checked, checked.source.hasSameBytes(as: binding.source),
                     checked.vhost.hasSameBytes(as: binding.vhost)
                 {
@@ -32,10 +32,10 @@ struct MetadataCertainty {
         }
     }
 
-    /// Whether the copy is known to show what was there then.
+    /// Whether a metadata check that started after `age` has succeeded.
     func covers(_ age: MetadataAge) -> Bool { confirmed > age.asked }
 
-    /// - Returns: the question's number.
+    /// Returns the number of a new metadata check.
     fileprivate mutating func ask() -> UInt64 {
         asked += 1
         return asked
@@ -45,14 +45,14 @@ struct MetadataCertainty {
 }
 
 extension BrokerLoop {
-    /// Of a request that comes now; for adapters that keep it back a while.
+    /// The age of a request that arrives now. An adapter records it if it defers the request.
     package var metadataAge: MetadataAge { MetadataAge(asked: certainty.asked) }
 
     /// Whether this loop's metadata is known to be as new as a request.
     package func isMetadataCurrent(for age: MetadataAge) -> Bool { certainty.covers(age) }
 
-    /// Calls `answer` when the copy of the topology shows all that any node has answered before this call; with false
-    /// when nobody could say so in time.
+    /// Runs a metadata check. Calls `answer` with true once the local topology has every change that any node
+    /// acknowledged before this call, or with false if that cannot be confirmed in time.
     package func confirmMetadata(_ answer: @escaping (Bool) -> Void) {
         let question = certainty.ask()
         node.confirmMetadata { [self] isCurrent in
@@ -74,7 +74,7 @@ extension TopologyChange {
 }
 
 extension Topology {
-    /// Whether an exchange has another queue for what it sent by a binding that is gone.
+    /// Whether the exchange may now route the messages of a deleted binding to another queue.
     fileprivate func turnsElsewhere(without binding: Binding) -> Bool {
         guard let exchange = exchange(binding.source, vhost: binding.vhost) else { return false }
         switch exchange.routingType {

@@ -3,17 +3,17 @@ package import QueueHost
 package import Replication
 package import Topology
 
-/// What the brokers of a node have asked of the cluster's metadata, until the shard's news answer it.
+/// Tracks the metadata proposals and checks of a node's gateways until events from the shard complete them.
 package final class MetadataRequests {
     private let shard: Shard
     private unowned let node: any BrokerNode
     /// Calls its argument when all event loops have what the shard has applied.
     private let whenAllKnow: (@escaping () -> Void) -> Void
-    /// Changes under way, by their counters.
+    /// The completions of pending proposals, by request counter.
     private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
-    /// What the shard was asked, by number.
+    /// The completions of pending metadata queries to the shard, by query number.
     private var questions: [UInt64: (Bool) -> Void] = [:]
-    /// Who waits for the question that leaves with the tick: it is the same for all.
+    /// The callers that share the metadata check that starts at the end of this tick.
     private var uncertain: [(Bool) -> Void] = []
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<BrokerBug>()
@@ -41,7 +41,7 @@ package final class MetadataRequests {
         node.setNeedsFlush()
     }
 
-    /// To be called when the brokers have flushed.
+    /// Starts one metadata check for all waiting callers. Call it after the gateways have flushed.
     package func flush() {
         guard !uncertain.isEmpty else { return }
         let waiting = uncertain
@@ -51,7 +51,7 @@ package final class MetadataRequests {
         }
     }
 
-    /// To be called when the brokers have taken the news.
+    /// Handles a node event. Call it after the gateways have handled that event.
     package func take(_ news: NodeNews) {
         switch news {
         case .topologyApplied(let applied): answer(applied)
@@ -79,7 +79,7 @@ package final class MetadataRequests {
         }
         guard !answers.isEmpty else { return }
         if planted(.answersAlone) { return answers.forEach { $0() } }
-        // What is answered holds everywhere: its client may go on through another node.
+        // Wait for the followers to apply the change, because the client may use another node next.
         questions[shard.metadataQueries.awaitFollowers(now: node.instant)] = { [whenAllKnow] _ in
             whenAllKnow { for answer in answers { answer() } }
         }

@@ -8,7 +8,7 @@ extension TopologyArguments {
 }
 
 extension TopologyValue {
-    /// A field as routing and equivalence see it.
+    /// Converts an AMQP field to the normalized form that routing and equivalence checks use.
     package init(_ field: FieldValue) {
         switch field {
         case .bool(let value): self = .bool(value)

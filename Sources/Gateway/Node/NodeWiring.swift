@@ -3,7 +3,7 @@ package import QueueHost
 import Replication
 package import Topology
 
-/// Passes what a node's shard learns to the brokers and to the node's other metadata clients, in the right order.
+/// Passes the events of a node's shard to the gateways and to the node's other metadata clients, in the right order.
 ///
 /// It is confined to the main event loop. ``WiredNode`` has the calls in the other direction.
 package final class NodeWiring {
@@ -38,7 +38,7 @@ package final class NodeWiring {
         leases.take(news)
     }
 
-    /// Sends what the brokers have gathered. It is called before each flush of the shard.
+    /// Sends the gateways' buffered output. It is called before each flush of the shard.
     package func flush() {
         brokers.flush()
         requests.flush()

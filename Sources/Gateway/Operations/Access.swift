@@ -23,18 +23,18 @@ package struct Access {
     package var user: String { principal.name }
     var topology: Topology { broker.node.topology }
 
-    // MARK: Finding
+    // MARK: Lookup
 
-    /// The name that a queue has, or gets.
+    /// Returns the name under which a queue exists or would be created.
     package func plain(queue name: String) -> String { topology.plainName(queue: name, vhost: vhost) }
     func plain(exchange name: String) -> String { topology.plainName(exchange: name, vhost: vhost) }
 
     /// Whether this node knows a queue of this name. No permission is checked.
     package func hasQueue(named name: String) -> Bool { topology.queue(name, vhost: vhost) != nil }
 
-    /// The queue of this name, which the user may use so. Who may not is not told whether it is there.
+    /// Looks up a queue. The permission is checked first, so an unauthorized user cannot learn whether it exists.
     ///
-    /// - Parameter kind: nil when any right will do.
+    /// - Parameter kind: the required permission; nil if any permission is enough.
     package func queue(named name: String, _ kind: PermissionKind?) throws(Refusal) -> QueueRecord {
         if let kind { try check(kind, queue: name) } else { try checkAny(name, .queue(name, vhost: vhost)) }
         guard let record = topology.queue(name, vhost: vhost) else { throw .missing(.queue(name, vhost: vhost)) }
@@ -42,7 +42,7 @@ package struct Access {
         return record
     }
 
-    /// Exclusive queues are for the connection that declared them.
+    /// Whether the queue is accessible. An exclusive queue is accessible only to the connection that declared it.
     func isOpen(_ record: QueueRecord) -> Bool {
         record.exclusiveOwner == nil || record.exclusiveOwner == connection?.owner
     }

@@ -2,7 +2,7 @@ import AMQP
 import Primitives
 import Topology
 
-/// What an argument of `queue.declare` may be.
+/// The valid values of a `queue.declare` argument.
 enum ArgumentRule {
     case number(ClosedRange<Int64>)
     case text
@@ -13,7 +13,7 @@ enum ArgumentRule {
     /// A `StreamAge`.
     case age
 
-    /// Those that mean something; others are taken as they are, and ignored.
+    /// The rules by argument name. Unknown arguments are accepted and ignored.
     static let all: [String: ArgumentRule] = [
         "x-expires": .number(1...Int64.max),
         "x-message-ttl": .number(0...Int64.max),
@@ -68,7 +68,7 @@ enum ArgumentRule {
         .subtracting(["x-queue-type", "x-max-length-bytes", "x-queue-leader-locator"])
         .union(["x-dead-letter-exchange", "x-max-in-memory-length", "x-max-in-memory-bytes"])
 
-    /// Why it does not take the value; nil for a good one.
+    /// Returns why the value is invalid, or nil if it is valid.
     func problem(_ value: FieldValue) -> String? {
         switch (self, value) {
         case (.number(let range), _):

@@ -4,13 +4,12 @@ import Messages
 import Primitives
 import Topology
 
-// What is bound to an exchange that remembers its last messages gets these first.
+// Replays the messages of a recent-history exchange to a newly bound destination.
 extension BrokerLoop {
-    /// Messages of a history that are in memory at once.
+    /// The most messages of a history that one replay holds in memory.
     private static let historyPortion = 20
 
-    /// Publishes what an exchange remembers to a queue, or through another exchange. `done` is called also when the
-    /// history cannot be had.
+    /// Publishes an exchange's history to a queue or another exchange. Calls `done` even if the history is unavailable.
     func tellHistory(
         of exchange: ExchangeRecord, to destination: BindingDestination, told: Int = 0, _ done: @escaping () -> Void
     ) {

@@ -2,12 +2,12 @@ package import AMQP
 import Primitives
 package import Topology
 
-/// A queue as a client wants it.
+/// The parameters of a client's queue declaration.
 package struct QueueRequest: Sendable {
-    /// Empty for one that the broker makes up.
+    /// Empty if the broker is to generate the name.
     var name: String
     var durable: Bool
-    /// It belongs to the connection that asks.
+    /// Whether the queue belongs to the declaring connection.
     var exclusive: Bool
     var autoDelete: Bool
     var arguments: FieldTable
@@ -22,7 +22,7 @@ package struct QueueRequest: Sendable {
         self.arguments = arguments
     }
 
-    /// For adapters whose names may be of any length, and that make none up.
+    /// Validates a queue name for protocols that have neither a length limit nor server-generated names.
     package static func check(name: String, vhost: String) throws(Refusal) {
         guard (1...255).contains(name.utf8.count) else { throw .invalid("a queue name must be 1 to 255 bytes long") }
         guard ExchangeRecord.isReserved(name) else { return }
@@ -30,15 +30,15 @@ package struct QueueRequest: Sendable {
     }
 }
 
-/// A queue that is there.
+/// The result of a successful queue declaration or lookup.
 package struct DeclaredQueue: Sendable {
     package let record: QueueRecord
-    /// Zeros when it is silent.
+    /// All zero if the queue did not respond in time.
     package let counts: QueueCounts
     package let isNew: Bool
 }
 
-// Finding and making queues.
+// Queue lookup and declaration.
 extension Operations {
     package func findQueue(_ name: String, _ answer: @escaping Answer<DeclaredQueue>) {
         withQueue(name, nil, answer) { record, ifGone in describe(record, answer, ifGone: ifGone) }
@@ -74,7 +74,7 @@ extension Operations {
                     return try declareAgain(request, error, answer)
                 }
             }
-            // Another connection's queue may be gone already, unknown to this node: the cluster decides.
+            // Local metadata may still list another connection's deleted queue, so the cluster decides conflicts.
             guard let existing = topology.queue(request.name, vhost: vhost), access.isOpen(existing),
                 existing.isExclusive == request.exclusive, existing.isTransient == arguments.isTransient,
                 difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments),
@@ -105,11 +105,11 @@ extension Operations {
             switch result {
             case .success(.inequivalent(let difference))
             where difference.argument == "x-queue-type" && request.arguments["x-queue-type"] == nil:
-                // The queue came meanwhile, and whoever names no type takes its.
+                // The queue was created concurrently. A declaration without a type accepts the existing type.
                 var arguments = arguments
                 arguments.arguments = TopologyArguments(request.arguments)
                 make(request, arguments, answer)
-            // A new queue is empty, and whoever uses it waits for its first leader: its declarer need not.
+            // A new queue is empty, so answer before it has a leader. Later operations wait for the election.
             case .success(.queue(let record, created: true)): tell(record, .empty, isNew: true, answer)
             case .success(.queue(let record, created: false)):
                 describe(record, answer) { make(request, arguments, answer) }
@@ -127,8 +127,8 @@ extension Operations {
         return false
     }
 
-    /// A declaration by somebody who could not make the queue. Where it is there already nothing has to be made, so
-    /// that applications with few rights may declare what others have made for them, as in RabbitMQ (`rabbit_channel`).
+    /// Handles a declaration by a user who may not create the queue. It succeeds if an equivalent queue exists, so that
+    /// applications with few permissions can redeclare queues that others created, as in RabbitMQ (`rabbit_channel`).
     private func declareAgain(
         _ request: QueueRequest, _ refusal: Refusal, _ answer: @escaping Answer<DeclaredQueue>
     ) throws(Refusal) {
@@ -141,7 +141,7 @@ extension Operations {
         describe(existing, answer) { answer(.failure(refusal)) }
     }
 
-    /// In what a queue is not as the client asks. Whoever names no type takes the queue's.
+    /// Returns how a queue differs from the request, if at all. A request without a type matches any type.
     private func difference(of record: QueueRecord, from request: QueueRequest) -> Inequivalence? {
         record.difference(
             from: QueueDeclaration(
@@ -149,8 +149,7 @@ extension Operations {
                 arguments: TopologyArguments(request.arguments), placement: record.placement, user: access.user))
     }
 
-    /// - Parameter ifGone: called when the queue is deleted meanwhile, as an auto-delete one is whose last consumer has
-    ///   just left.
+    /// - Parameter ifGone: called if the queue is deleted meanwhile, for example by auto-delete.
     private func describe(
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
     ) {
@@ -164,8 +163,8 @@ extension Operations {
         }
     }
 
-    /// The queue may have been deleted unknown to this node, and what the client publishes next would be confirmed as
-    /// unrouted; a lease is renewed by the queue's leader alone, and a client on a channel counts on that.
+    /// Answers for an unresponsive queue after a metadata check: if it was deleted, later publishes would be confirmed
+    /// as unroutable. On a channel, a queue with `expires` is asked again, as only its leader restarts that timer.
     private func describeSilent(
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
     ) {
