@@ -16,22 +16,22 @@ package struct BrokerConfiguration: Sendable {
 
     /// `cluster_name` of the server properties.
     package var clusterName = Topology.defaultClusterName
-    /// Largest frame offered to clients, in bytes, all of it counted; at least 8,192.
+    /// The maximum frame size offered to clients, in bytes, including the framing; at least 8,192.
     package var frameMax: UInt32 = 131_072
     /// Highest channel number offered to clients.
     package var channelMax: UInt16 = 2_047
     /// Heartbeat offered to clients, in seconds; 0 turns heartbeats off.
     package var heartbeatSeconds: UInt16 = 60
-    /// Time from accepting a socket to `connection.open`.
+    /// The time limit from accepting a socket to `connection.open`.
     package var handshakeTimeout = Interval.seconds(10)
-    /// Time a `connection.close` of ours waits for its answer before the socket is closed, and a socket that is to be
-    /// closed for the client to read what is written.
+    /// How long the broker waits for the reply to its `connection.close` before it closes the socket. It also limits
+    /// how long a closing socket waits for the client to read the remaining output.
     package var closeTimeout = Interval.seconds(5)
     /// Largest message body, in bytes; a larger one closes its channel with 406.
     package var maxMessageSize = 16 << 20
-    /// Time that a consumer has to acknowledge a delivery, unless it or its queue says otherwise; zero for ever.
+    /// The acknowledgement timeout, unless the consumer or its queue sets one; zero for no limit.
     package var consumerTimeout = Interval.seconds(30 * 60)
-    /// Consumers that a channel may have; nil for any number.
+    /// The maximum number of consumers on a channel; nil for no limit.
     package var consumersPerChannel: Int?
     /// How clients log in.
     package var logins = LoginOptions()
@@ -40,21 +40,21 @@ package struct BrokerConfiguration: Sendable {
     package var operationTimeout = Interval.seconds(60)
     /// The bytes of a connection's frames that may wait behind pending operations. Beyond that, it is not read.
     package var deferredLimit = 1 << 20
-    /// Bytes waiting for a socket above which auto-acknowledged deliveries to it are not settled any further.
+    /// While a socket has more unsent bytes than this, its auto-acknowledged deliveries are not settled.
     package var outputHighWater = 1 << 20
-    /// Bytes written to a socket that did not keep up, from which on deliveries to it wait in their queues.
+    /// Once a slow socket has this many unsent bytes, further deliveries to it wait in their queues.
     package var backlogLimit = 16 << 20
-    /// The most dead letters that one queue has under way.
+    /// The maximum number of in-flight dead letters per queue.
     package var deadLetterWindow: UInt32 = 512
-    /// Deliveries to a consumer without acknowledgements that are not yet written to its socket.
+    /// The maximum number of deliveries to an auto-acknowledging consumer that its socket has not accepted yet.
     package var autoAckWindow: UInt32 = 2_000
-    /// Connections accepted at most, on all event loops of the node.
+    /// The maximum number of connections across all event loops of the node.
     package var connectionLimit = 20_000
     /// Whether a node in a minority closes and refuses client connections instead of blocking them.
     package var closesConnectionsInMinority = false
-    /// Event loops of the node that serve clients; they share its memory.
+    /// The number of event loops that serve clients. They share the node's memory.
     package var eventLoops = 1
-    /// Memory and disk space at which publishers have to wait.
+    /// The memory and disk space thresholds at which publishers are blocked.
     package var resourceLimits = ResourceLimits()
 
     /// The settings of the AMQP 1.0 adapter.
@@ -67,21 +67,20 @@ package struct BrokerConfiguration: Sendable {
     /// The settings of the stream protocol.
     package var stream = StreamProtocolOptions()
 
-    /// Where the exchange is that news of the cluster go to.
+    /// The virtual host of the exchange that receives cluster events.
     package var eventVirtualHost = "/"
 
     /// How the server was compiled, which clients learn from its server properties. Nil leaves the property out.
     package var build: BuildKind?
 
     #if TEST_HOOKS
-        /// `test.sabotage`: the delivery fault that the broker commits once.
+        /// `test.sabotage`: the delivery fault that the broker injects once.
         package var sabotage: SabotageKind?
     #endif
 
     /// The product and its release, for protocols that name the server in one string. The server adds the release.
     package var serverName = "Warren"
 
-    /// The defaults.
     package init() {}
 }
 

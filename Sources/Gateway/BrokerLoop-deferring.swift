@@ -31,7 +31,7 @@ struct PerDeferral<Value> {
     }
 }
 
-/// Commands that wait for others to share their entries with. One timer serves all queues: thousands may wait.
+/// Defers commands so that they share log entries. Thousands of queues may wait, so they share one timer per kind.
 extension BrokerLoop {
     func wait(_ handle: QueueHandle, _ deferral: Deferral) {
         guard handle.deferredRounds[deferral] == nil else { return }
@@ -44,8 +44,8 @@ extension BrokerLoop {
         node.schedule(after: deferral.delay) { [self] in end(deferral) }
     }
 
-    /// Sends what has waited since the last time at least. What other commands took along meanwhile may have been
-    /// followed by newer ones: those wait once more, unless that would double the longest wait of a publish.
+    /// Sends the deferred batches when the timer fires. If a batch has already been sent with other commands, a newer
+    /// one waits for another period, unless that would double the maximum delay of a publish.
     private func end(_ deferral: Deferral) {
         let handles = flushing.deferring[deferral]
         flushing.deferring[deferral] = []

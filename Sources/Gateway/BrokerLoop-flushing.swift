@@ -2,17 +2,17 @@ import Primitives
 import QueueClient
 import Topology
 
-/// What waits for the end of the tick, or for a link.
+/// Work that waits for the end of the tick, or for a peer link to drain.
 struct Flushing {
     fileprivate static let sliceLimit = 16 << 20
 
     fileprivate var dirtyConnections: [GatewayConnection] = []
     fileprivate var dirtyQueues: [QueueHandle] = []
-    /// Queues whose commands wait until the link to the leader has drained, or the lease is renewed.
+    /// Queues whose commands wait until the peer link to the leader has drained, or the lease is renewed.
     fileprivate var heldUp: [QueueHandle] = []
-    /// Connections that sent direct replies elsewhere and are not read until a link has drained.
+    /// Connections that sent direct replies to another node and are not read until a peer link has drained.
     var waitingForLink: [GatewayConnection] = []
-    /// Queues whose commands wait for others.
+    /// Queues whose commands are deferred, to be batched with later ones.
     var deferring = PerDeferral<[QueueHandle]>([])
     /// The work that publishers may still cause before the next flush.
     var turn = TurnBudget()
@@ -46,7 +46,7 @@ extension BrokerLoop {
         readOn()
     }
 
-    /// Lets those go on that sent direct replies elsewhere; where there is no room yet, their next one is the last.
+    /// Resumes reading from senders of direct replies. Another reply over a congested peer link pauses them again.
     func readOn() {
         guard !flushing.waitingForLink.isEmpty else { return }
         let waiting = flushing.waitingForLink
@@ -54,7 +54,7 @@ extension BrokerLoop {
         for connection in waiting { connection.linkDrained() }
     }
 
-    /// The end of a tick of the event loop: everything gathered leaves.
+    /// Sends all buffered output at the end of an event loop iteration.
     package func flush() {
         flushing.hasAskedForFlush = false
         clientBudget.shedIfExhausted()
@@ -75,7 +75,7 @@ extension BrokerLoop {
             handle.isDirty = false
             if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.holdUp(handle) }
             handle.noteUnanswered()
-            // What a new leader knows to be applied leaves the client here.
+            // The queue client has dropped the commands that a new leader reports as applied, so publishers may resume.
             handle.relieve()
         }
         endTurn()
@@ -88,8 +88,8 @@ extension BrokerLoop {
         flushGateways()
     }
 
-    /// Sends what the queue's client has, as far as the way to the leader takes it: after an outage many queues have
-    /// all that they keep to send at once.
+    /// Sends a queue client's pending commands, up to the capacity of the peer link to the leader. The limit matters
+    /// after an outage, when many queue clients resend all their commands at once.
     private func flush(_ handle: QueueHandle, _ messages: inout [(NodeID, ClientMessage)]) {
         guard let leader = handle.client.leader else { return }
         handle.withdrawUnawaited()

@@ -4,36 +4,36 @@ import QueueHost
 import QuorumQueue
 import Replication
 
-/// Messages to the broker of one other event loop, gathered until the flush.
+/// Buffers the messages for one other gateway until the next flush.
 final class GatewayOutbox {
     var writer = ByteWriter()
 }
 
-/// What is under way between this broker and others.
+/// The state of this gateway's communication with other gateways.
 package struct GatewayMail {
-    /// To leave with the next flush.
+    /// The messages to send at the next flush, by destination.
     fileprivate var outboxes: [GatewayID: GatewayOutbox] = [:]
-    /// Who waits to hear whether a requester is there, by request.
+    /// Pending checks of whether a direct reply-to requester exists, by request number.
     var requesterQueries: [UInt64: RequesterQuery] = [:]
-    /// What other nodes were asked, by number.
+    /// Pending requests to other nodes, by request number.
     var questions: [UInt64: OpenQuestion] = [:]
     /// The counts of connections and channels that the other nodes were last sent.
     var usageReport = UsageReport()
-    /// When each node that is unreachable was suspected.
+    /// When each unreachable node was first reported down.
     package internal(set) var silentSince: [NodeID: Instant] = [:]
-    /// Answers what another node asks; the answer may be given later, on the event loop.
+    /// Handles a request from another node. It may call `answer` later, on the event loop.
     package var onQuestion: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
 }
 
-// What the brokers of different event loops and nodes say to each other, past the queues.
+// Messages that gateways on different event loops and nodes exchange directly, bypassing the queues.
 extension BrokerLoop {
-    /// Bytes of messages to one broker at which they leave without waiting for the flush.
+    /// An outbox that reaches this many bytes is sent without waiting for the flush.
     private static let outboxLimit = 1 << 20
 
-    /// Whether this is the node's first event loop, which watches its resources.
+    /// Whether this is the main event loop, which monitors the node's resources.
     var isHome: Bool { gateway.shard == 0 }
 
-    /// Sends a message with the next flush; lost with the link.
+    /// Sends a message by the next flush. The message can be lost if the peer link is reset.
     func post(_ message: GatewayMessage, to gateway: GatewayID) {
         let outbox: GatewayOutbox
         if let known = mail.outboxes[gateway] {
@@ -78,7 +78,7 @@ extension BrokerLoop {
 
     private func take(_ message: GatewayMessage, from sender: NodeID) {
         switch message {
-        // What a link brought last may be told behind its loss, and then nothing would take it back.
+        // A report can arrive after its peer link was reset. Nothing would ever clear it, so it is ignored.
         case .resources where !node.isLinked(sender), .usage where !node.isLinked(sender): break
         case .resources(let resources): take(resources, of: sender)
         case .directReply(let message): take(message, from: sender)
@@ -88,7 +88,7 @@ extension BrokerLoop {
         }
     }
 
-    /// The link to another node was lost with what was on its way.
+    /// Discards the unsent messages for a node whose peer link was reset.
     func gatewayLost(_ lost: NodeID) {
         guard lost != node.nodeID else { return }
         mail.outboxes = mail.outboxes.filter { $0.key.node != lost }

@@ -3,7 +3,7 @@ import Primitives
 import QuorumQueue
 package import Topology
 
-/// What operators ask of a broker, besides the snapshots.
+/// Management operations other than snapshots.
 extension BrokerLoop {
     /// The type of queues that are declared in a virtual host without one.
     package func defaultQueueType(in vhost: String) -> QueueType { configuredQueueType(in: vhost) ?? .quorum }
@@ -25,17 +25,17 @@ extension BrokerLoop {
         return needsQueue ? .quorum : type
     }
 
-    /// The declaration of a queue from definitions, checked and placed as a client's is; nobody's rights are looked at.
+    /// Validates and places a queue from imported definitions like a client's queue, but without permission checks.
     ///
     /// - Parameters:
-    ///   - type: what is known of it besides the arguments.
+    ///   - type: the queue's type, if the definitions give it outside the arguments.
     ///   - hasClassicDefaults: the queue had no type where it was exported, and gets none here.
-    /// - Throws: for a reserved name, and arguments that no queue can have.
+    /// - Throws: if the name is reserved or the arguments are invalid.
     package func declaration(
         _ request: QueueRequest, vhost: String, type: QueueType? = nil, hasClassicDefaults: Bool = false, user: String
     ) throws(Refusal) -> QueueDeclaration {
         try QueueRequest.check(name: request.name, vhost: vhost)
-        // Whoever names no type takes the queue's where there is one.
+        // A declaration without a type accepts the type of an existing queue.
         let isNew = node.topology.queue(request.name, vhost: vhost) == nil
         let implied = isNew && !hasClassicDefaults ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
         let arguments = try QueueArguments(request, vhost: vhost, defaultType: implied)
@@ -56,7 +56,7 @@ extension BrokerLoop {
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
         // During an upgrade, a queue gets the behaviour that the older nodes give it, and keeps it. A cluster at the
-        // first level is new, and its nodes have not all met yet.
+        // first feature level is new, and its nodes have not all connected yet.
         declaration.wantsClassicDefaults =
             arguments.wantsClassicDefaults
             && (node.topology.isEnabled(.untypedQueueDefaults) || node.topology.featureLevel == .first)
@@ -75,7 +75,7 @@ extension BrokerLoop {
         return max(node.members.count, configuration.queueDefaults.groupSize)
     }
 
-    /// How many copies a queue should have.
+    /// Returns the target number of replicas of a queue.
     package func intendedCopies(of queue: QueueRecord) -> Int {
         if queue.type == .stream { return streamReplicaCount(node.topology.effectiveArguments(of: queue)) }
         if case .int(let size)? = queue.arguments["x-quorum-initial-group-size"] { return Int(clamping: size) }

@@ -2,28 +2,28 @@ package import Primitives
 import QuorumQueue
 import Topology
 
-/// What one node asks another for people who look at the cluster.
+/// A management request from one node to another, or its response.
 package enum NodeQuestion: Sendable {
     case question(UInt64, Bytes)
     case answer(UInt64, Bytes)
 
-    /// Most bytes of an answer.
+    /// The maximum size of a response, in bytes.
     static let limit = 64 << 20
 }
 
-/// A question that is not answered yet.
+/// A request that awaits its response.
 struct OpenQuestion {
     var node: NodeID
     var deadline: Instant
     var answer: (Bytes?) -> Void
 }
 
-// Only the first event loop of a node asks and is asked.
+// Only a node's main event loop sends and receives these requests.
 extension BrokerLoop {
-    /// Asks another node something that its `onQuestion` understands.
+    /// Sends a request to the `onQuestion` handler of another node.
     ///
     /// - Parameters:
-    ///   - limit: how long to wait, a tenth of a second more at most.
+    ///   - limit: the timeout, which is checked about every 100 ms.
     ///   - answer: gets nil when the other node cannot be reached, runs an older release or does not answer in time.
     package func ask(_ other: NodeID, _ question: Bytes, within limit: Interval, _ answer: @escaping (Bytes?) -> Void) {
         guard node.topology.isEnabled(.nodeQuestions), node.isUp(other) else { return answer(nil) }
@@ -45,7 +45,7 @@ extension BrokerLoop {
         }
     }
 
-    /// Nobody waits for a lost node, or longer than he wanted to.
+    /// Fails the requests that have timed out or were sent to the node `lost`.
     func endQuestions(of lost: NodeID? = nil) {
         guard !mail.questions.isEmpty else { return }
         for (number, question) in mail.questions.sorted(by: { $0.key < $1.key })

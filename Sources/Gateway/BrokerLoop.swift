@@ -8,37 +8,37 @@ import Topology
 
 /// The gateway of one event loop: its client connections of all protocols, and the queue clients that serve them.
 ///
-/// Everything happens on the event loop. The node pushes what it learns (`take`); the broker
-/// answers through `BrokerNode`. Output is gathered and leaves in `flush`, once per tick of the loop.
+/// All methods run on the event loop. The node passes events to `take`, and the gateway calls the node through
+/// `BrokerNode`. Output is buffered and sent by `flush`, once per event loop iteration.
 package final class BrokerLoop {
     package unowned let node: any BrokerNode
     package let configuration: BrokerConfiguration
     package let logger: Logger
-    /// This loop as the queues know it.
+    /// The ID by which queues address this event loop.
     package let gateway: GatewayID
 
-    /// The time of the last tick; a few milliseconds old at most.
+    /// The time of the last timer tick; see `take` for the interval.
     package private(set) var now: Instant
     private var random: SeededRandom
     /// The last serial number, the last generation of a queue client, and the time of the last sweep.
     private var last: (serial: UInt64, generation: UInt32, sweep: Instant) = (0, 0, .zero)
-    /// Grows whenever the topology has changed: cached routes hold for one value.
+    /// Incremented on every topology change. A cached route is valid for one generation.
     package internal(set) var topologyGeneration: UInt64 = 1
-    /// How far the copy of the topology is known to be current.
+    /// Tracks how far the local metadata replica is confirmed to be up to date.
     var certainty = MetadataCertainty()
 
     var alarms: Alarms
-    /// What large messages may take.
+    /// The memory budget for large message bodies.
     var largeBodies: LargeBodies
 
-    /// Of all event loops of the node.
+    /// Shared by all event loops of the node.
     package let connectionCount: ConnectionCount
-    /// What the limits of users and virtual hosts are held against.
+    /// The counts that are checked against the limits of users and virtual hosts.
     var usage: UsageCount { connectionCount.usage }
-    /// By id.
+    /// The client connections, by ID.
     var connections: [UInt64: GatewayConnection] = [:]
     var schedule: ConnectionSchedule
-    /// By serial number.
+    /// The open channels, by serial number.
     var channels: [UInt64: GatewayChannel] = [:]
     /// The queues in use.
     var queues: [GroupID: QueueHandle] = [:]
@@ -58,7 +58,7 @@ package final class BrokerLoop {
 
     var flushing = Flushing()
     package internal(set) var listeners: [Listener] = []
-    /// The node stops: no client is taken any more.
+    /// Whether the node is shutting down and refuses new clients.
     package internal(set) var isShuttingDown = false
     package internal(set) var statistics = Statistics()
 
@@ -67,7 +67,7 @@ package final class BrokerLoop {
     ///   - shard: the loop's number within the node.
     ///   - connectionCount: shared by all loops of the node.
     ///   - seed: entropy for generated names.
-    ///   - now: the present; clients may come before the first tick.
+    ///   - now: the current time, because clients may connect before the first tick.
     package init(
         node: any BrokerNode, configuration: BrokerConfiguration, logger: Logger, shard: UInt16 = 0,
         connectionCount: ConnectionCount = ConnectionCount(), seed: UInt64, now: Instant
@@ -89,9 +89,9 @@ package final class BrokerLoop {
         self.now = now
     }
 
-    // MARK: What the node pushes
+    // MARK: Events from the node
 
-    /// Takes what the node has learned. Ticks have to come every 10 to 100 ms.
+    /// Handles an event from the node. Ticks must arrive every 10 to 100 ms.
     package func take(_ news: NodeNews) {
         switch news {
         case .tick(let now): tick(now: now)
@@ -146,7 +146,7 @@ package final class BrokerLoop {
         if isHome && node != self.node.nodeID { reportResources(to: node) }
     }
 
-    /// In order, so that the same things happen in the same way again.
+    /// The queue handles, sorted so that iteration is deterministic.
     private var handles: [QueueHandle] { queues.values.sorted { $0.group < $1.group } }
 
     private func linkReset(_ node: NodeID) {
@@ -162,7 +162,7 @@ package final class BrokerLoop {
         forgetResources(of: node)
     }
 
-    /// A tick that comes so late finds a process that did not run.
+    /// A longer gap between two ticks means that the event loop was stalled.
     private static let stall = Interval.seconds(1)
 
     private func tick(now: Instant) {
@@ -180,7 +180,7 @@ package final class BrokerLoop {
         takeSample()
         admitBodies()
         clientBudget.recount()
-        // A link that was lost with what it had too much does not drain.
+        // A congested peer link that is reset never reports that it has drained.
         readOn()
         var idle: [QueueHandle] = []
         let due = queues.values.filter {
@@ -198,7 +198,7 @@ package final class BrokerLoop {
                 idle.append(handle)
             }
         }
-        // What waited behind the counts of another queue may have begun to use it.
+        // An operation that waited for another queue's counts may have started to use an idle handle.
         // A handle that is held up stays, so that `Flushing.heldUp` never lists a queue twice.
         for handle in idle where handle.client.isIdle && !handle.isHeldUp { forget(handle) }
         deadLetters.tick(now: now)
@@ -215,13 +215,11 @@ package final class BrokerLoop {
 
     // MARK: Connections
 
-    /// Connections beyond the limit that get as far as `connection.open`, and are refused there.
+    /// How many connections are accepted beyond the limit, so that they can be refused at `connection.open`.
     private static let connectionSpare = 100
 
-    /// Whether the node serves as many connections as it is to.
     package var hasReachedConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit - 1) }
 
-    /// Whether the node has more connections than it is to serve.
     var isOverConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit) }
 
     /// Accepts a client of an adapter's protocol. Returns nil if the node accepts no more clients.
@@ -240,7 +238,7 @@ package final class BrokerLoop {
         if isShuttingDown { return nil }
         let isRemote = transport != nil && transport?.principal == nil
         if isRemote && lease.status.isInMinority && configuration.closesConnectionsInMinority { return nil }
-        // Some more than the limit are let in to be told so.
+        // A few clients beyond the limit are accepted, so that they can be told why they are refused.
         guard connectionCount.admit(limit: configuration.connectionLimit + BrokerLoop.connectionSpare) else {
             logger.warning(
                 "connection refused: connection limit reached", metadata: ["connection": "\(endpoints.name)"])
@@ -254,7 +252,7 @@ package final class BrokerLoop {
         return connection
     }
 
-    /// Sets when a connection next gets a tick; nil for not before its next input or output.
+    /// Schedules a connection's next tick. With a nil deadline, it gets none until its next input or output.
     func reschedule(_ connection: GatewayConnection, at deadline: Instant?) {
         schedule.schedule(connection, at: connections[connection.id] == nil ? nil : deadline)
     }
@@ -280,19 +278,19 @@ package final class BrokerLoop {
         channel.announce("channel.closed")
     }
 
-    /// A number that this loop never gave before.
+    /// Returns a number that is unique on this event loop.
     func nextNumber() -> UInt64 {
         last.serial += 1
         return last.serial
     }
 
-    /// A number never given before on this node in this incarnation; see `GatewayID.init(of:on:)`.
+    /// Returns a number that is unique on this node in this incarnation; see `GatewayID.init(of:on:)`.
     func nextSerial() -> UInt64 { gateway.serial(nextNumber()) }
 
-    /// For choices that nobody foresees.
+    /// Returns a number from the event loop's seeded pseudorandom generator.
     package func randomNumber() -> UInt64 { random.next() }
 
-    /// A name nobody has, as RabbitMQ generates them: the prefix and 22 letters or digits.
+    /// Generates a name in RabbitMQ's format: the prefix and 22 random base64url characters.
     package func uniqueName(_ prefix: String) -> String {
         let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_")
         return prefix + String((0..<22).map { _ in letters[Int(random.next(below: 64))] })
@@ -300,7 +298,7 @@ package final class BrokerLoop {
 
     // MARK: Queues
 
-    /// The queue's client on this loop, made when it is first needed.
+    /// Returns this event loop's handle for a queue, and creates it on first use.
     func handle(for group: GroupID) -> QueueHandle {
         if let known = queues[group] { return known }
         last.generation += 1
@@ -311,15 +309,15 @@ package final class BrokerLoop {
         return handle
     }
 
-    /// Where this node has no replica of the queue, nobody tells it of a new leader: when the one it knows is not heard
-    /// any more, a member that is knows. Nor is it told again of one that was not heard for a while.
+    /// Redirects the queue client to a reachable member if its leader is unreachable. A node without a replica of the
+    /// queue is notified neither of a new leader nor of the old leader's return, so it must ask a member.
     private func askAnother(_ handle: QueueHandle) {
         guard handle.client.mustAskAnother(isUp: node.isUp) else { return }
         let (member, _) = node.leader(of: handle.group)
         if let member, node.isUp(member) { handle.client.turn(to: member) }
     }
 
-    /// A node without a replica of the queue names a member that may know its leader.
+    /// Redirects the queue client to a member that may know the leader. Used on nodes without a replica of the queue.
     private func turn(_ handle: QueueHandle, to member: NodeID?) {
         guard let member, handle.client.mustAskAnother(isUp: node.isUp) else { return }
         handle.client.turn(to: member)

@@ -1,8 +1,6 @@
-/// What is wrong with a configuration; one line that names file, line, key and what is allowed.
+/// An invalid configuration. The one-line message names the file, the line, the key and the allowed values.
 package struct ConfigurationError: Error, Hashable, CustomStringConvertible {
-    /// The whole line.
     package let description: String
 
-    /// An error with its line.
     package init(_ description: String) { self.description = description }
 }

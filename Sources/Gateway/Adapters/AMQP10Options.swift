@@ -1,8 +1,8 @@
 /// The settings that the AMQP 1.0 adapter reads. Frame sizes and idle timeouts follow `frame_max` and `heartbeat`.
 package struct AMQP10Options: Sendable {
-    /// The most sessions of a connection; at least 1.
+    /// The maximum number of sessions per connection; at least 1.
     package var sessionsPerConnection: UInt16 = 64
-    /// The most links of a session; at least 1.
+    /// The maximum number of AMQP 1.0 links per session; at least 1.
     package var linksPerSession: UInt32 = 256
     /// The user of a client that logs in with the mechanism ANONYMOUS or without SASL; nil refuses such clients.
     package var anonymousUser: String? = "guest"

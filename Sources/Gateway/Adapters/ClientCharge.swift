@@ -2,7 +2,7 @@ import Primitives
 
 /// What one connection has charged to the ``ClientBudget``, and whether its client reads.
 struct ClientCharge {
-    /// Smaller amounts are neither worth a query of the socket nor a sign of progress, as heartbeats are none.
+    /// Fewer bytes than this do not justify querying the socket. Nor do they count as progress: they may be heartbeats.
     private static let step = 16 << 10
     /// How long a client may read nothing while the node needs the memory.
     private static let timeout = Interval.seconds(10)
@@ -27,7 +27,7 @@ struct ClientCharge {
     mutating func update(own: Int, unread: Int, accepted total: Int, now: Instant) {
         if !hasUnread || total - accepted >= ClientCharge.step { (accepted, lastProgress) = (total, now) }
         hasUnread = unread >= ClientCharge.step
-        // A charge keeps the connection among those that are recounted.
+        // The budget recounts only connections with a nonzero charge.
         (bytes, drift) = (own == 0 && hasUnread ? 1 : own, 0)
     }
 

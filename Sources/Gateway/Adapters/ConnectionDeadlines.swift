@@ -9,7 +9,7 @@ package struct ConnectionDeadlines: Sendable {
     package var heartbeatAfter: Interval?
     /// The connection is closed after this long without input; nil for never.
     package var silenceLimit: Interval?
-    /// When input last arrived, or when the gateway last could not have read it.
+    /// When input last arrived. It is also advanced while silence is not the client's fault, as when reading is paused.
     var lastReceived: Instant
 }
 

@@ -142,7 +142,7 @@ package final class ConnectionOutput {
         spill()
         if !socket.isEmpty {
             if socket.drain() { connection.markDirty() }
-            // The adapter has flushed before there was room.
+            // The adapter's flush ran before the socket became writable, so it needs another.
             if socket.isWritable && waitsForRoom { connection.markDirty() }
         }
         guard !isFinished else {
@@ -246,8 +246,8 @@ package final class ConnectionOutput {
 
     /// Returns whether more messages from streams may be written. If not, the connection is flushed when they may.
     ///
-    /// They can be read again at any time, so only a few wait here. They are counted apart from other deliveries, which
-    /// may keep the socket busy for good.
+    /// Stream messages can be read again at any time, so only a few are buffered. They are counted separately from
+    /// other deliveries, which may keep the socket busy indefinitely.
     func hasRoomForRecords() -> Bool {
         guard !isBackedUp else { return false }
         guard !socket.isWritable else { return true }

@@ -18,7 +18,7 @@ package protocol ConnectionTransport: AnyObject {
     var waitingBytes: Int { get }
     /// Stops or resumes reading.
     func setReading(_ isOn: Bool)
-    /// Closes the socket once everything written has left.
+    /// Closes the socket once all output has been sent.
     func close()
     /// As `close`, but discards input until the client closes its side too. Closing a socket that has unread input
     /// resets it, and the client may then lose the last frame.
@@ -27,8 +27,8 @@ package protocol ConnectionTransport: AnyObject {
     var certificateSubject: CertificateSubject? { get }
     /// Set for a connection from within this process that needs no login.
     var principal: Principal? { get }
-    /// Set for a connection from within this process that publishes during a memory alarm only what the process holds
-    /// already. Blocking it would keep that memory in use, and with it the alarm.
+    /// True for an in-process connection that, during a memory alarm, publishes only messages that are already in
+    /// memory. Blocking it would keep that memory in use, so the alarm would not clear.
     var freesMemoryByPublishing: Bool { get }
 }
 

@@ -127,7 +127,7 @@ package final class GatewayChannel {
     package func end(isOrderly: Bool = false) {
         guard !hasEnded else { return }
         subscriptions.requeueAll(isOrderly: isOrderly)
-        // The client was working on these.
+        // The client was processing these messages, so they count as failed deliveries.
         settleHeld(.requeue(.failed))
         hasEnded = true
         streams?.end()
@@ -146,7 +146,7 @@ package final class GatewayChannel {
         broker.unregister(self)
     }
 
-    /// The messages since the channel was opened.
+    /// The message counts since the channel was opened.
     var traffic: MessageTraffic {
         var traffic = earlierTraffic
         traffic.received = publisher.publishedCount

@@ -7,7 +7,7 @@ extension GatewayConnection {
     /// The credentials in the HTTP request that opened the connection's WebSocket.
     package var httpCredentials: Credentials? { httpAuthorization.flatMap { Credentials(httpAuthorization: $0) } }
 
-    /// Whether the transport names the client's user, so that any login succeeds. That of a local shovel end does.
+    /// Whether the transport supplies the principal, so that any login succeeds, as for a shovel's local end.
     package var isAuthenticatedByTransport: Bool { output.transport.principal != nil }
 
     /// Authenticates the client.
@@ -59,7 +59,7 @@ extension GatewayConnection {
         return true
     }
 
-    /// Replaces the principal of an open connection by the one that a new secret proves, which must have the same name.
+    /// Reauthenticates an open connection with a new secret, which must belong to the same user.
     /// Credentials that do not expire have nothing to renew, so the secret is then ignored, as in RabbitMQ.
     package func renewCredentials(secret: [UInt8], _ done: @escaping (Refusal?) -> Void) {
         let renew = { [self] (renewed: Principal) in

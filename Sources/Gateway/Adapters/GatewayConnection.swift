@@ -25,7 +25,7 @@ package final class GatewayConnection {
         case unread
     }
 
-    /// What a client may have sent before it learned that its credit was withdrawn, in bytes.
+    /// The bytes that a client may publish during an alarm, because it learns late that its credit was withdrawn.
     private static let creditAllowance = 16 << 20
 
     /// Unique on this node in this incarnation.
@@ -35,7 +35,7 @@ package final class GatewayConnection {
     package let connectedAt: Instant
     package internal(set) var clientProtocol: ClientProtocol
     package var adapter: (any AdapterConnection)?
-    /// The adapter again, if the connection has a socket.
+    /// The same object as `adapter`, if the connection has a socket.
     private(set) var socketAdapter: (any ProtocolAdapter)?
     package private(set) var output: ConnectionOutput!
     package private(set) var heldInput: HeldInput!
@@ -53,7 +53,7 @@ package final class GatewayConnection {
     /// The largest encoded message properties that the client can receive, in bytes.
     package var propertiesRoom = Int.max
     package var deadlines: ConnectionDeadlines
-    /// Whether the metadata must be told when the connection ends.
+    /// Whether the connection's end must be recorded in the metadata, to delete its exclusive queues.
     package internal(set) var ownsExclusiveQueues = false
     /// The open channels, by serial number.
     var channels: [UInt64: GatewayChannel] = [:]
@@ -103,7 +103,7 @@ package final class GatewayConnection {
     package var access: Access { Access(self) }
     /// True from `open` to `close`.
     package var isOpen: Bool { phase == .open }
-    /// An operator who works over HTTP may take messages past a single active consumer.
+    /// Whether this is an operator's HTTP request, which may get messages despite a single active consumer.
     var isOperators: Bool { clientProtocol == .http }
     package var certificateSubject: CertificateSubject? { output.transport.certificateSubject }
 

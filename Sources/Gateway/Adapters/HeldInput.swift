@@ -3,8 +3,8 @@ import Topology
 
 /// The input of one connection that has been read but cannot be executed yet, and the publishes that it waits behind.
 ///
-/// A publish waits during an alarm, and for a queue that has stopped answering. The connection is still read then, so
-/// that its acknowledgements, pings and other channels go on, until too much waits.
+/// A publish waits during an alarm, or for an unresponsive queue. The connection is still read, so that its
+/// acknowledgements, pings and other channels are served, until the buffered input exceeds its limit.
 package final class HeldInput {
     /// The limit while the node is short of memory.
     private static let narrowLimit = 64 << 10
@@ -19,7 +19,7 @@ package final class HeldInput {
 
     init(_ connection: GatewayConnection) { self.connection = connection }
 
-    /// Counts input that an adapter keeps back, or with a negative count, that it has executed or dropped.
+    /// Counts bytes that an adapter has buffered. A negative count stands for bytes that it has executed or dropped.
     package func add(_ count: Int) {
         guard count != 0 else { return }
         bytes += count
@@ -40,7 +40,7 @@ package final class HeldInput {
         connection.wake()
     }
 
-    /// Looks at the waiters again, because an alarm has ended, a queue has caught up or a channel has closed.
+    /// Rechecks the waiters, because an alarm has ended, a queue has caught up or a channel has closed.
     func review() {
         guard isWaiting else { return }
         connection.broker.node.schedule(after: .zero) { [self, connection] in
@@ -49,9 +49,9 @@ package final class HeldInput {
         }
     }
 
-    /// Whether the client is gone, and its messages are no longer kept until they can be executed. They never were
-    /// confirmed. Keeping them would hold up deliveries or the client's successor, or take the place of a consumer that
-    /// can end the alarm.
+    /// Whether the client has disconnected and its blocked publishes must be discarded. They were never confirmed.
+    /// Keeping them would hold up deliveries or the client's next connection, or use up a connection slot that a
+    /// consumer needs to clear the alarm.
     var isAbandoned: Bool {
         guard isWaiting, connection.output.hasLostSocket else { return false }
         // A commit has to reach all of its queues.

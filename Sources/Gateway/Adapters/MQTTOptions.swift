@@ -6,7 +6,7 @@ package struct MQTTOptions: Sendable {
     package var hasListener = false
     /// Whether a client without a user name is logged in as the anonymous user.
     package var allowsAnonymous = true
-    /// Nil if there is none.
+    /// The user for clients that send no user name; nil if there is none.
     package var anonymousUser: String? = "guest"
     package var anonymousPassword = "guest"
     /// The virtual host of a client whose user name and port name none.
@@ -29,14 +29,14 @@ package struct MQTTOptions: Sendable {
     package var topicAliasMaximum: UInt16 = 16
     /// The QoS 1 and 2 messages that a client may have unacknowledged.
     package var receiveMaximum: UInt16 = 1_000
-    /// The unacknowledged deliveries of a client that names no Receive Maximum.
+    /// The maximum number of unacknowledged deliveries to a client that sends no Receive Maximum.
     package var prefetch: UInt16 = 100
-    /// The waiting messages from which QoS 0 messages are dropped for a client whose socket is full.
+    /// Once this many messages wait for a client whose socket is full, its QoS 0 messages are dropped.
     package var mailboxSoftLimit = 200
-    /// The subscriptions of one session, and the estimated memory of their filters in bytes.
+    /// The limits on one session's subscriptions, and on the estimated memory of their filters in bytes.
     package var maxSubscriptions = 100_000
     package var maxFilterMemory = 16 << 20
-    /// The length of all of those filters, which are checked and sent in one turn when the session is resumed.
+    /// The limit on the total length of a session's filters, which are checked and sent in one turn when it resumes.
     package var maxFilterLength = 2 << 20
     /// The messages that may wait for one session, and for all sessions of a virtual host.
     package var maxQueuedMessages = 1_000_000

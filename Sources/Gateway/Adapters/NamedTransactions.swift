@@ -130,7 +130,7 @@ package final class NamedTransactions {
         }
     }
 
-    /// Undoes what can be undone of a commit that was refused, so that the channel can go on.
+    /// Rolls back a refused commit as far as possible, so that the channel stays usable.
     package func rollBack(_ name: Bytes) {
         channel.transaction?.rollBack()
         finish(name)
@@ -152,7 +152,7 @@ package final class NamedTransactions {
                 // An earlier cumulative step may have covered the delivery.
                 guard !channel.subscriptions.unacked.isHeld(tag) else { continue }
                 if isTooLate(tag...tag, settlement) { return done(Transaction.revokedDelivery) }
-                // So may an acknowledgement outside this transaction, and failing now would lose the message's result.
+                // It may also be settled outside this transaction, and failing now would lose the message's result.
                 guard !next.hadTarget || channel.subscriptions.hasUnsettled(in: tag...tag) else { continue }
                 do { try channel.subscriptions.settle(delivery: tag, settlement) } catch { return done(error) }
             case .settleRange(let tags, let settlement, let annotations):

@@ -6,14 +6,14 @@ package import Primitives
 /// pending, are copied. Both are bounded: a large frame takes its share of the memory for large messages, and what
 /// waits counts as ``HeldInput``.
 package final class SerialInput {
-    /// What has become of the first frame in some waiting input.
+    /// The result of trying to execute the first buffered frame ahead of the pending operation.
     package enum Overtaking {
         case incomplete
-        /// It has this size, and was executed out of turn.
+        /// The frame has this size and was executed out of order.
         case executed(Int)
-        /// It has this size and keeps its place, but later frames may pass it.
+        /// The frame has this size and stays buffered, but later frames may overtake it.
         case kept(Int)
-        /// No later frame may pass it.
+        /// No later frame may overtake this frame.
         case barrier
     }
 
@@ -60,7 +60,7 @@ package final class SerialInput {
         (self.overtake, passedBytes) = (overtake, 0)
     }
 
-    /// Removes the executed frames from the buffer, so that they take no room however long the operation lasts.
+    /// Executes the frames that may overtake, and removes them so that they do not accumulate during a long operation.
     private func executeOutOfTurn() {
         let end = start + passedBytes
         var (offset, hasExecuted) = (end, false)

@@ -36,10 +36,10 @@ final class SocketQueue {
         var range = 0..<0
     }
 
-    /// The high-water mark of a transport that is to hold little, and the size of a slice while memory is tight.
+    /// The transport's reduced high-water mark, and the size of a slice while memory is tight.
     private static let narrowSize = 32 << 10
     private static let sliceSize = 256 << 10
-    /// About what a segment takes besides its bytes.
+    /// The approximate memory overhead of a segment, in bytes.
     private static let overhead = 160
 
     let transport: any ConnectionTransport

@@ -10,7 +10,7 @@ package final class Transaction {
     /// The refusal of a commit whose messages are stored, but whose acknowledgements may have come too late.
     package static let uncertainCommit = Refusal.invalid(
         "partial tx completion: a queue replaced a consumer during the commit, and may deliver its messages again")
-    /// The refusal of a commit that would store the result of a message which is delivered again.
+    /// The refusal of a commit that acknowledges a requeued message, which would otherwise be processed twice.
     package static let revokedDelivery = Refusal.invalid(
         "the transaction acknowledges a message that has been requeued, for example after the consumer timeout")
 
@@ -102,7 +102,7 @@ package final class Transaction {
         return queues.contains { topology.queue(group: $0) == nil }
     }
 
-    /// The session of each command that `settle` gives.
+    /// The session of each command that `settle` sends.
     private var settlingSessions: [QueueSession] {
         (settlements.map(\.run) + annotations.map(\.run)).compactMap { channel.subscriptions[slot: $0.slot]?.session }
     }

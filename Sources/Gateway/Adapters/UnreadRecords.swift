@@ -2,7 +2,7 @@ import Primitives
 
 /// The messages from streams that a connection has written and its socket has not accepted yet.
 struct UnreadRecords {
-    /// Fewer bytes than this are no reason to close a connection.
+    /// A connection with fewer unread bytes than this is not closed as stalled.
     private static let least = 64 << 10
     /// How long a client may read nothing while the node needs the memory.
     private static let timeout = Interval.seconds(10)

@@ -9,7 +9,7 @@ package struct ConsumerPace: Sendable {
     private var answered: UInt64 = 0
     /// Acknowledgements a second, over the last five to ten seconds.
     package private(set) var rate = 0.0
-    /// Since when it holds messages and has answered none; nil when it holds none.
+    /// Since when the consumer has held messages without settling any; nil if it holds none.
     package private(set) var quietSince: Instant?
 
     package init() {}

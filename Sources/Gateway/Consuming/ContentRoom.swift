@@ -3,19 +3,19 @@ package import Messages
 package import Primitives
 package import QuorumQueue
 
-/// What fits into one frame. A body is cut into frames, a header table cannot be: one that a publisher with a large
-/// `frame_max` has filled, or that has grown since, may be too large for a reader who agreed on less.
+/// Fits message properties into one frame. Unlike a body, headers cannot be split across frames. They may exceed a
+/// consumer's frame size if the publisher negotiated a larger `frame_max`, or if the broker has added headers.
 package enum ContentRoom {
-    /// Headers that the broker sets, in the order in which a message can do without them.
+    /// The headers that the broker sets, in the order in which they are dropped.
     private static let ownHeaders: [StaticString] = [
         "x-acquired-count", "x-delivery-count", "x-death", "x-first-death-exchange", "x-first-death-queue",
         "x-first-death-reason", "x-last-death-exchange", "x-last-death-queue", "x-last-death-reason", "x-trace",
         "x-opt-amqp-sections",
     ]
 
-    /// Flags and list without as many of the broker's headers as it takes.
+    /// Returns the property flags and list, with enough of the broker's headers removed to fit into `room` bytes.
     ///
-    /// - Returns: nil when what the publisher has sent is too large already.
+    /// - Returns: nil if the properties are malformed, or too large even without those headers.
     package static func shorten(_ properties: UnsafeRawBufferPointer, to room: Int) -> Bytes? {
         guard let scan = try? PropertyScan(properties) else { return nil }
         var sizes = [Int](repeating: 0, count: ownHeaders.count)
@@ -37,10 +37,10 @@ package enum ContentRoom {
 }
 
 extension MessageView {
-    /// The properties for a reader, with `x-acquired-count` and `x-delivery-count`, as RabbitMQ's quorum queues add
-    /// them to messages that came back, and that failed.
+    /// Returns the properties for a consumer. Like RabbitMQ's quorum queues, it adds `x-acquired-count` after a requeue
+    /// and `x-delivery-count` after a failed delivery. The counts are omitted if they do not fit.
     ///
-    /// - Returns: nil when the reader has no room for them.
+    /// - Returns: nil if the properties cannot be shortened to `room` bytes.
     package func properties(_ history: MessageHistory, room: Int) -> Bytes? {
         if history.acquiredCount > 0, let scan = try? PropertyScan(properties) {
             var headers: [(name: StaticString, value: Int64)] = [("x-acquired-count", Int64(history.acquiredCount))]

@@ -3,14 +3,14 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// The part of an adapter that hears of the state of a subscription with credit.
+/// The part of an adapter that is notified of state changes of a subscription with credit.
 package protocol CreditObserver: AnyObject {
     /// A drain is complete: all messages for it have been delivered, and no credit is left.
     ///
     /// - Parameter available: the messages that are still ready, if that is known.
     func drained(available: UInt64?)
-    /// The subscription has become its queue's single active consumer, or is not that. The first call follows the first
-    /// credit.
+    /// Reports whether the subscription is its queue's single active consumer. The first call follows the first grant
+    /// of credit.
     func activityChanged(isActive: Bool)
 }
 
@@ -64,7 +64,7 @@ package final class Credit {
 
     init(_ subscription: Subscription) { (self.subscription, output) = (subscription, subscription.output) }
 
-    /// Whether so many bytes wait here that the queue's leader is to hold the rest back.
+    /// Whether so many bytes are buffered here that the queue's leader must pause deliveries.
     private(set) var isOverfull = false
 
     /// The messages that a stream may deliver now.
@@ -132,7 +132,7 @@ package final class Credit {
     @inline(__always)
     func spend() { remaining -= 1 }
 
-    /// No delivery up to this number is on its way any more.
+    /// Records that no delivery up to this number is still in flight.
     func noteReceived(through number: UInt64) {
         received = max(received, number)
         update()
@@ -171,7 +171,7 @@ package final class Credit {
             granted = limit
             session.setCredit(subscription.consumer, limit: limit)
         case .wanted:
-            // Settled deliveries that the queue has not heard of would count against its prefetch limit.
+            // Settlements that were not sent to the queue yet would leave deliveries counted in its prefetch limit.
             guard waiting.isEmpty, !isHeld, subscription.throttle.flow == .full, !subscription.awaitsSocket else {
                 return
             }
@@ -205,7 +205,7 @@ package final class Credit {
         update()
     }
 
-    /// The queue reports only changes, so a consumer that it has not called active after its first credit is not.
+    /// The queue reports only changes, so a consumer is inactive unless reported active after its first credit.
     private func askForActivity(_ subscription: Subscription, _ session: QueueSession) {
         hasAskedActivity = true
         guard let queue = subscription.queueRecord,
@@ -217,7 +217,7 @@ package final class Credit {
         }
     }
 
-    // MARK: Giving messages back
+    // MARK: Requeueing
 
     /// Requeues the messages that have waited too long: for credit that was withdrawn, or for the gate.
     ///

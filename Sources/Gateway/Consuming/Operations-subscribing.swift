@@ -14,7 +14,7 @@ extension Operations {
         subscribe(to: name, options, for: subscriber, retry: TakeoverRetry(), answer)
     }
 
-    /// Whether some node fell silent so recently that queues still protect its consumers.
+    /// Whether a node became unreachable so recently that queues still protect its consumers from takeover.
     private var isTakeoverPending: Bool {
         broker.mail.silentSince.values.contains { broker.now - $0 < TakeoverRetry.limit }
     }

@@ -1,6 +1,6 @@
-/// The deliveries of a channel that went back to their queues while the client could still acknowledge them in a
-/// transaction: after a timeout, with their link, or because the queue replaced their consumer. Such a transaction must
-/// not commit, because another consumer gets the same message.
+/// The deliveries of a channel that were requeued while the client could still acknowledge them in a transaction: after
+/// a timeout, when their AMQP 1.0 link ended, or because the queue replaced their consumer. Such a transaction must not
+/// commit, because another consumer gets the same message.
 struct RevokedDeliveries {
     /// At this many ranges, the older half is forgotten.
     private static let rangeLimit = 4_096

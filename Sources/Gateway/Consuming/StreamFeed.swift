@@ -18,7 +18,7 @@ final class StreamFeed {
     /// The bytes that one turn reads before other connections are served. A record counts for at least `recordCost`.
     private static let turnBudget = 1 << 20
     private static let recordCost = 256
-    /// An event loop may run a task without a delay before it looks at its sockets again.
+    /// The delay between turns. It is not zero, or the event loop might run the next turn before polling its sockets.
     private static let yieldTime = Interval.microseconds(100)
     /// RabbitMQ's Python client runs its message handler too early if transfers arrive together with the `attach`.
     private static let firstTransferDelay = Interval.milliseconds(25)
@@ -38,14 +38,14 @@ final class StreamFeed {
     /// The envelopes of the run that is being collected.
     private var run = ByteWriter()
     private var lengths: [Int] = []
-    /// What the current turn may still read.
+    /// The bytes that the current turn may still read.
     private var budget = 0
     /// Whether the next turn is scheduled, or waits for the client to read.
     private var isTurnPending = false
     private var hasReportedSkip = false
     /// The records at which a shovel stops, because it must not skip them.
     private var unreadable: Range<UInt64>?
-    /// Counts the client's drains. A cursor without credit does not follow the end of its stream, so each drain asks.
+    /// Counts drains. Each one refreshes the stream's end offset, which a cursor without credit does not track.
     private var drains = (begun: 0, asked: 0, answered: 0)
 
     /// Starts to deliver in a later turn.
@@ -216,8 +216,8 @@ final class StreamFeed {
         }
     }
 
-    /// Delivers a whole message as a body in AMQP 1.0's encoding. A queue would keep such a message for another
-    /// consumer, but here that would leave a gap.
+    /// Delivers a message with oversized properties as a body, in AMQP 1.0's encoding. A queue would keep such a
+    /// message for another consumer, but in a stream that would leave a gap.
     private func wrap(
         _ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, replacingEnvelopeAt start: Int
     ) {
@@ -234,7 +234,7 @@ final class StreamFeed {
         }
     }
 
-    /// Waits until the earlier records are settled, or the shovel would move them again with each attempt.
+    /// Ends the subscription once earlier records are settled, so that the shovel's retries do not move them again.
     private func end(_ subscription: Subscription, at offsets: Range<UInt64>) {
         guard subscription.outstanding == 0 else { return }
         let text =

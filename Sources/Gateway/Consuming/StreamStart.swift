@@ -1,7 +1,7 @@
 import Primitives
 package import Topology
 
-/// What a shovel is told when it begins to consume, so that it can continue at the same place later.
+/// The start position that a shovel receives when it subscribes, so that it can resume there later.
 package struct StreamStart: Hashable, Sendable {
     /// Tells the stream from an earlier or later one of the same name; 0 for a queue.
     package var stream: UInt64
@@ -12,7 +12,7 @@ package struct StreamStart: Hashable, Sendable {
 }
 
 extension QueueRecord {
-    /// Shovels store it, so it must not change between releases. It is not 0.
+    /// A nonzero ID of the stream. Shovels store it, so it must not change between releases.
     package var streamIdentity: UInt64 { max(1, createdAt.milliseconds << 20 ^ id) }
 }
 

@@ -113,7 +113,7 @@ package struct DeliveryRun: ~Copyable {
     }
 
     /// Identifies the message that `next` returned last among all messages of the cluster's queues, across requeues and
-    /// failovers. It is nil unless the subscription is a link's.
+    /// failovers. It is nil unless the subscription belongs to a shovel or a federation link.
     package var identity: UInt64? { subscription.positionOffset.map { $0 &+ firstNumber &+ UInt64(index) &- 1 } }
 
     /// Returns the next delivery in the format of AMQP 0-9-1, skipping messages that the client must not get now.
@@ -167,7 +167,7 @@ package struct DeliveryRun: ~Copyable {
         return nil
     }
 
-    /// Withholds the message instead, and returns nil, if its properties are known not to fit.
+    /// Converts a message to AMQP 0-9-1. If its properties are known not to fit, withholds it and returns nil.
     @inline(never)
     private mutating func convert(_ envelope: MessageView, number: UInt64) -> MessageView? {
         let known = subscription.withheld.knownSize(of: envelope)

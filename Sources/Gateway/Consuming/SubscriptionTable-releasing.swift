@@ -2,7 +2,7 @@ import Primitives
 import QuorumQueue
 import Topology
 
-// Giving back the unsettled deliveries of a subscription or a channel that ends.
+// Requeues the unsettled deliveries of a subscription or a channel that ends.
 extension SubscriptionTable {
     /// Whether the channel has a consumer, or a delivery that it must settle.
     var holdsDeliveries: Bool { slots.contains { $0 != nil } }
@@ -16,7 +16,7 @@ extension SubscriptionTable {
         // Nobody can settle the deliveries that have timed out any more.
         unacked.take(tags: 1...UInt64.max, of: UnackedRing.expired) { _, _ in }
         guard self[slot: subscription.slot] === subscription else { return }
-        // The messages of a stream or a deleted queue do not come again.
+        // The messages of a stream or a deleted queue are not redelivered.
         let requeued = subscription.session == nil ? [] : unacked.tags(of: subscription.slot)
         var runs: [ClosedRange<UInt64>] = []
         for tags in (1...unacked.next).subtracting(kept) {
@@ -29,7 +29,7 @@ extension SubscriptionTable {
     /// Whether a delivery in the range has gone back to its queue, so that a transaction can no longer remove it.
     package func wasRevoked(_ tags: ClosedRange<UInt64>) -> Bool { revoked.overlaps(tags, in: unacked) }
 
-    /// The queue has given the subscription's place to another consumer, and has taken its messages back.
+    /// Records that the queue has replaced this consumer with another and has requeued its messages.
     func noteReplaced(_ subscription: Subscription) {
         guard self[slot: subscription.slot] === subscription else { return }
         revoked.replacedConsumers += 1
