@@ -1,16 +1,16 @@
 import HashTreeCollections
 package import Primitives
 
-/// The state machine of the cluster's metadata, and the router over it.
+/// The state machine of the cluster's metadata, and the router derived from it.
 ///
-/// A value: a copy costs two retains, and the first change after a copy duplicates the whole state, so nobody keeps
-/// copies for long. Determinism: output and state depend on the applied entries only, dictionaries are
-/// read in sorted order.
+/// It is copy-on-write: a copy costs two retains, and the first change after a copy duplicates the whole state, so do
+/// not keep copies for long. It is deterministic: output and state depend only on the applied entries, and dictionaries
+/// are read in sorted order.
 package struct Topology: Sendable {
     private(set) var box: Box
     private var routing: Routing
 
-    /// Changed only by a value that alone holds it.
+    /// Mutated only while uniquely referenced.
     final class Box: @unchecked Sendable {
         var state: TopologyState
         init(_ state: TopologyState) { self.state = state }
@@ -38,7 +38,7 @@ package struct Topology: Sendable {
 }
 
 extension Topology {
-    /// What commands would come to, one after the other, if nobody else changed anything meanwhile. Nothing is changed.
+    /// Dry run: the outcomes that the commands would have if applied in order to the current state.
     package func rehearse(_ commands: [TopologyCommand]) -> [TopologyOutcome] {
         var copy = box.state
         return commands.map { copy.rehearse($0) }
@@ -51,11 +51,11 @@ extension Topology {
     /// The newest entry applied.
     package var lastApplied: LogIndex { box.state.lastApplied }
 
-    /// Grows with every change of state: as long as it stands, cached routes and records hold.
+    /// Increases with every request that reports a change. Cached routes are valid while it is unchanged.
     package var generation: UInt64 { box.state.generation }
 
-    /// Grows with every change of users, permissions, limits and virtual hosts: as long as it stands, cached checks
-    /// hold.
+    /// Increases with every change of users, permissions, limits or virtual hosts. Cached access checks are valid while
+    /// it is unchanged.
     package var accessGeneration: UInt64 { box.state.accessGeneration }
 
     /// Whether the defaults of a new cluster were created.
@@ -76,17 +76,17 @@ extension Topology {
         routing.exchange(name, in: vhost)
     }
 
-    /// The queue of this name, found without making a string: where the default exchange leads.
+    /// Looks up a queue by name without allocating a string, as the default exchange does.
     package func queueTarget(_ name: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> GroupID? {
         routing.queue(name, in: vhost)
     }
 
-    /// The queues that a message reaches, each once, oldest first, into `buffer.targets`.
+    /// Writes the queues that a message reaches to `buffer.targets`, without duplicates and oldest first.
     ///
     /// - Parameters:
-    ///   - headers: looks a header of the message up; called only when an exchange is met that routes by headers.
-    ///   - properties: likewise.
-    /// - Returns: false when the exchange or the virtual host is gone.
+    ///   - headers: looks up a message header; called only for exchanges that route by headers.
+    ///   - properties: looks up a message property; called only for exchanges that hash one.
+    /// - Returns: false if the exchange or the virtual host no longer exists.
     @discardableResult
     package func route(
         _ exchange: ExchangeRef, in vhost: VirtualHostRef, key: UnsafeRawBufferPointer,
@@ -106,10 +106,8 @@ extension Topology {
     /// Sorted by name.
     package var virtualHosts: [VirtualHostRecord] { box.state.sortedHosts.map(\.record) }
 
-    /// The virtual host of this name.
     package func virtualHost(_ name: String) -> VirtualHostRecord? { box.state.hosts[Bytes(name)]?.record }
 
-    /// The exchange of this name.
     package func exchange(_ name: String, vhost: String) -> ExchangeRecord? {
         box.state.hosts[Bytes(vhost)]?.exchanges[Bytes(name)]?.record
     }
@@ -119,7 +117,6 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.sortedExchanges.map(\.record) ?? []
     }
 
-    /// The queue of this name.
     package func queue(_ name: String, vhost: String) -> QueueRecord? {
         guard let record = box.state.hosts[Bytes(vhost)]?.queues[Bytes(name)]?.record else { return nil }
         return record.isMQTTStore ? nil : record
@@ -161,7 +158,7 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.bindings(source: Bytes(source)) ?? []
     }
 
-    /// Whether messages to an exchange may get anywhere: something is bound to it, or it has an alternate exchange.
+    /// Whether an exchange has any outgoing binding or an alternate exchange.
     package func leadsAnywhere(exchange: String, vhost: String) -> Bool {
         guard let host = box.state.hosts[Bytes(vhost)], let exchange = host.exchanges[Bytes(exchange)] else {
             return false
@@ -174,7 +171,7 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.bindings(destination: destination) ?? []
     }
 
-    /// Whether there are queues that `node` alone has.
+    /// Whether `node` owns any transient (node-local) queues.
     package func hasTransientQueues(of node: NodeID) -> Bool { box.state.transients[node] != nil }
 
     /// The exclusive queues of a connection, sorted by id.
@@ -188,7 +185,6 @@ extension Topology {
     /// Sorted by id.
     package var nodes: [NodeRecord] { box.state.sortedNodes }
 
-    /// The node of this id.
     package func node(_ id: NodeID) -> NodeRecord? { box.state.nodes[id] }
 
     /// The newest incarnation of a node that the topology has seen.
@@ -201,11 +197,10 @@ extension Topology {
     /// Sorted by name.
     package var users: [UserRecord] { box.state.sortedUsers }
 
-    /// The user of this name.
     package func user(_ name: String) -> UserRecord? { box.state.users[Bytes(name)]?.record }
 
-    /// The user, when the password is right. An empty one never is, whatever hash is stored: that is how RabbitMQ's
-    /// users are locked out (`rabbit_auth_backend_internal`).
+    /// Returns the user if the password is correct. An empty password is rejected whatever hash is stored, because
+    /// RabbitMQ locks users out that way (`rabbit_auth_backend_internal`).
     package func authenticate(user name: String, password: [UInt8]) -> UserRecord? {
         guard !password.isEmpty, let record = user(name), let hash = record.passwordHash, hash.verify(password) else {
             return nil
@@ -213,7 +208,7 @@ extension Topology {
         return record
     }
 
-    /// What a user may do in a virtual host; nil when the user may not enter it.
+    /// A user's permissions in a virtual host; nil if the user has no access to it.
     package func permissions(user: String, vhost: String) -> Permissions? {
         box.state.users[Bytes(user)]?.permissions[Bytes(vhost)]
     }
@@ -228,12 +223,12 @@ extension Topology {
 }
 
 extension Topology {
-    /// Whether a queue of this group existed and was deleted: its id was given out, and no queue has it any more.
+    /// Whether this group's queue was deleted: the ID counter has reached its ID, and no queue has that ID.
     package func isDeleted(_ group: GroupID) -> Bool {
         group != .topology && group.rawValue <= box.state.lastID && queue(group: group) == nil
     }
 
-    /// Whether a queue, a change of members or a data directory would have this number by now, if any ever had: numbers
-    /// are no lower than the index of their entry.
+    /// Whether this state is recent enough to include the queue, membership change or data directory with this number,
+    /// if there ever was one. Such a number is never lower than the index of the entry that assigned it.
     package func hasGivenOut(_ number: UInt64) -> Bool { number <= max(box.state.lastID, lastApplied.rawValue) }
 }

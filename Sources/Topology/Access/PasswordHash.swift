@@ -1,12 +1,12 @@
 internal import CCrypto
 
-/// How a password becomes a digest, by RabbitMQ's names.
+/// The password hashing algorithms, with RabbitMQ's names.
 package enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
-    /// What new passwords are hashed with.
+    /// The algorithm for new passwords.
     case sha256 = "rabbit_password_hashing_sha256"
     /// An alternative in RabbitMQ's configuration.
     case sha512 = "rabbit_password_hashing_sha512"
-    /// RabbitMQ's up to 3.5.
+    /// Used by RabbitMQ up to 3.5.
     case md5 = "rabbit_password_hashing_md5"
 
     var digestLength: Int {
@@ -41,18 +41,17 @@ package enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
     }
 }
 
-/// A password as RabbitMQ keeps it: base64(salt ‖ digest(salt ‖ password)) with a salt of four bytes, so that
-/// definitions move between the two.
+/// A password hash in RabbitMQ's format, so that definitions are portable between the brokers: base64(salt ‖
+/// digest(salt ‖ password)) with a four-byte salt.
 package struct PasswordHash: Hashable, Sendable {
     static let saltLength = 4
     static let lengthLimit = saltLength + 64
 
     /// Salt and digest; their length tells the algorithm.
     package let bytes: [UInt8]
-    /// How the digest was made.
     package let algorithm: PasswordAlgorithm
 
-    /// Hashes `password` with SHA-256. The salt comes from the caller, who has the randomness.
+    /// Hashes `password` with SHA-256. The caller supplies the salt, because this module is deterministic.
     package init(password: String, salt: UInt32) {
         let prefix = [
             UInt8(truncatingIfNeeded: salt >> 24), UInt8(truncatingIfNeeded: salt >> 16),
@@ -62,7 +61,7 @@ package struct PasswordHash: Hashable, Sendable {
         bytes = prefix + algorithm.digest(prefix + Array(password.utf8))
     }
 
-    /// Takes salt and digest; nil when they have the length of no algorithm.
+    /// Parses a salt followed by a digest; nil if the length matches no algorithm.
     package init?(bytes: [UInt8]) {
         let length = bytes.count - PasswordHash.saltLength
         guard let algorithm = PasswordAlgorithm.allCases.first(where: { $0.digestLength == length }) else { return nil }
@@ -76,7 +75,7 @@ package struct PasswordHash: Hashable, Sendable {
         self.init(bytes: bytes)
     }
 
-    /// The text of RabbitMQ's definitions.
+    /// The hash as it appears in RabbitMQ's definitions.
     package var base64: String { Base64.encode(bytes) }
 
     /// Whether `password` has this hash. The time does not depend on where the digests differ.

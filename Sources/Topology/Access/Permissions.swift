@@ -7,15 +7,13 @@ package enum PermissionKind: String, Hashable, Sendable, CaseIterable, CustomStr
     /// Consume from it, or bind from it.
     case read
 
-    /// The word that refusals have for it.
+    /// The name used in access-refused errors.
     package var description: String { rawValue }
 }
 
 /// What one user may do in one virtual host: three patterns over resource names.
 package struct Permissions: Hashable, Sendable {
-    /// Whose.
     package let user: String
-    /// Where.
     package let vhost: String
     /// What may be created, deleted and altered.
     package let configure: PermissionPattern
@@ -33,7 +31,7 @@ package struct Permissions: Hashable, Sendable {
         self.read = PermissionPattern(read)
     }
 
-    /// Whether the pattern of `kind` finds itself in `resource`. The default exchange is asked for as `amq.default`.
+    /// Whether the pattern of `kind` matches anywhere in `resource`. The default exchange is checked as `amq.default`.
     package func allows(_ kind: PermissionKind, _ resource: String) -> Bool {
         let name = resource.isEmpty ? "amq.default" : resource
         return switch kind {
@@ -58,7 +56,7 @@ package struct PermissionPattern: Hashable, Sendable {
         case pattern(CompiledPattern)
     }
 
-    /// Compiles `text`. A pattern that does not compile matches nothing: whoever takes it from a user asks `isValid`.
+    /// Compiles `text`. An invalid pattern matches nothing, so check user input with `isValid` first.
     package init(_ text: String) {
         self.text = text
         switch text {
@@ -69,26 +67,25 @@ package struct PermissionPattern: Hashable, Sendable {
         }
     }
 
-    /// A pattern that takes upper and lower case for the same; nil for a text that is none.
+    /// Compiles a case-insensitive pattern; nil if `text` is invalid.
     package init?(ignoringCase text: String) {
         guard let pattern = CompiledPattern(text, ignoringCase: true) else { return nil }
         self.text = text
         program = .pattern(pattern)
     }
 
-    /// Whether the patterns are written alike.
+    /// Compares the source texts byte by byte.
     package static func == (a: PermissionPattern, b: PermissionPattern) -> Bool { a.text.hasSameBytes(as: b.text) }
 
-    /// Combines the text.
     package func hash(into hasher: inout Hasher) { hasher.combine(text) }
 
     /// Whether the text did not compile, so that the pattern matches nothing.
     var isBroken: Bool { if case .nothing = program { true } else { false } }
 
-    /// Whether `text` is a pattern.
+    /// Whether `text` compiles.
     package static func isValid(_ text: String) -> Bool { text.isEmpty || CompiledPattern(text) != nil }
 
-    /// The pattern that is found where `text` is.
+    /// Returns a pattern that matches `text` literally.
     static func escape(_ text: String) -> String {
         var pattern = ""
         for character in text.unicodeScalars {

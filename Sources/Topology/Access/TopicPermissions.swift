@@ -1,17 +1,15 @@
 import Primitives
 
-/// With which routing keys one user may publish to a topic exchange and bind from it. Without any, all keys are allowed
-/// to whom the exchange is.
+/// The routing keys with which a user may publish to a topic exchange or bind from it. Without topic permissions, a
+/// user with access to the exchange may use any key.
 package struct TopicPermissions: Hashable, Sendable {
-    /// Whose.
     package let user: String
-    /// Where.
     package let vhost: String
     /// The exchange; empty for the default one, which is no topic exchange.
     package let exchange: String
-    /// With what may be published, as it was set.
+    /// The pattern for publishing, before variable expansion.
     package let write: String
-    /// With what may be bound, as it was set.
+    /// The pattern for binding, before variable expansion.
     package let read: String
     let writePattern: PermissionPattern
     let readPattern: PermissionPattern
@@ -47,7 +45,7 @@ package struct TopicPermissions: Hashable, Sendable {
             user: user, vhost: vhost, exchange: exchange, write: write, read: read, clientID: clientID)
     }
 
-    /// Whether the pattern of `kind` finds itself in the key. Nothing is configured by a key.
+    /// Whether the pattern of `kind` matches anywhere in the key. `configure` has no pattern and is always allowed.
     package func allows(_ kind: PermissionKind, _ key: String) -> Bool {
         switch kind {
         case .configure: true
@@ -72,7 +70,7 @@ extension Topology {
     package var topicPermissions: [TopicPermissions] { sorted(box.state.users).flatMap(\.sortedTopics) }
 }
 
-/// An exchange of any virtual host.
+/// Identifies an exchange by virtual host and name.
 struct TopicPlace: Hashable, Sendable {
     let vhost: Bytes
     let exchange: Bytes

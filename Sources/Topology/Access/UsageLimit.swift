@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a virtual host or a user may have so many of, by RabbitMQ's names.
+/// The resource limits of virtual hosts and users, with RabbitMQ's names.
 package enum UsageLimit: String, Hashable, Sendable, CaseIterable {
     /// Client connections, in the whole cluster.
     case connections = "max-connections"
@@ -12,12 +12,10 @@ package enum UsageLimit: String, Hashable, Sendable, CaseIterable {
 
 /// Whose usage is limited.
 package enum UsageOwner: Hashable, Sendable {
-    /// By name.
     case virtualHost(String)
-    /// By name.
     case user(String)
 
-    /// Names are the same only byte by byte.
+    /// Compares names byte by byte.
     package static func == (a: UsageOwner, b: UsageOwner) -> Bool {
         switch (a, b) {
         case (.virtualHost(let x), .virtualHost(let y)), (.user(let x), .user(let y)): x.hasSameBytes(as: y)
@@ -25,7 +23,6 @@ package enum UsageOwner: Hashable, Sendable {
         }
     }
 
-    /// As `==`.
     package func hash(into hasher: inout Hasher) {
         switch self {
         case .virtualHost(let name): hasher.combine(Bytes(name))
@@ -35,7 +32,7 @@ package enum UsageOwner: Hashable, Sendable {
         }
     }
 
-    /// The limits that it can have.
+    /// The limits that can be set for this kind of owner.
     package var limits: [UsageLimit] {
         switch self {
         case .virtualHost: [.connections, .queues]
@@ -48,19 +45,18 @@ package enum UsageOwner: Hashable, Sendable {
 package struct UsageLimits: Hashable, Sendable {
     private var values: [UsageLimit: Int64] = [:]
 
-    /// None.
     package init() {}
 
-    /// What was set; nil when nothing was.
+    /// The configured value, if any.
     package subscript(limit: UsageLimit) -> Int64? {
         get { values[limit] }
         set { values[limit] = newValue }
     }
 
-    /// How many there may be; nil for any number, as for a negative limit.
+    /// The effective maximum; nil (unlimited) if the limit is unset or negative.
     package func most(_ limit: UsageLimit) -> Int64? { values[limit].flatMap { $0 < 0 ? nil : $0 } }
 
-    /// Those that were set, by name.
+    /// The limits that are set, in the order of `UsageLimit.allCases`.
     package var all: [(limit: UsageLimit, value: Int64)] {
         UsageLimit.allCases.compactMap { limit in values[limit].map { (limit, $0) } }
     }
@@ -76,7 +72,7 @@ extension Topology {
             + sorted(box.state.users).filter { !$0.limits.isEmpty }.map { .user($0.record.name) }
     }
 
-    /// The limits of a virtual host or user; none where there is no such one.
+    /// The limits of a virtual host or user; empty if it does not exist.
     package func limits(of owner: UsageOwner) -> UsageLimits {
         switch owner {
         case .virtualHost(let name): box.state.hosts[Bytes(name)]?.limits ?? UsageLimits()

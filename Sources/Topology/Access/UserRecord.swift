@@ -7,7 +7,6 @@ package struct UserRecord: Hashable, Sendable {
     /// Such as `administrator`, `monitoring`, `management`; at most 64.
     package var tags: [String]
 
-    /// Collects the parts.
     package init(name: String, passwordHash: PasswordHash?, tags: [String] = []) {
         self.name = name
         self.passwordHash = passwordHash

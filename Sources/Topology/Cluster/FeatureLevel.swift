@@ -1,52 +1,51 @@
-/// What all nodes of a cluster can do together. It begins with the first one, and a committed command raises it when
-/// every node has said that it knows the next.
+/// Identifies the features that all nodes of a cluster support. A cluster starts at the first level. A committed
+/// command raises the level once every node has announced support for a higher one.
 package struct FeatureLevel: Hashable, Comparable, Sendable {
-    /// Bits that a handshake has for levels.
+    /// The number of bits that the peer handshake reserves for levels.
     private static let limit: UInt8 = 64
 
     /// 1 to 64.
     package let rawValue: UInt8
 
-    /// What every release knows.
+    /// The level that every release supports.
     package static let first = FeatureLevel(known: 1)
-    /// The last one that this release knows.
+    /// The highest level that this release supports.
     package static let newest = ClusterFeature.allCases.map(\.level).max() ?? .first
 
     fileprivate init(known rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// Nil for a number that no level has.
+    /// Returns nil if the number is out of range.
     init?(_ rawValue: UInt8) {
         guard (1...FeatureLevel.limit).contains(rawValue) else { return nil }
         self.rawValue = rawValue
     }
 
-    /// As nodes announce it in their handshake: a bit for each level behind the first, so that the bits that two nodes
-    /// have in common are the level that both know.
+    /// The encoding in the peer handshake: one bit for each level above the first. The intersection of two nodes' bits
+    /// is the highest level that both support.
     package var bits: UInt64 { (1 << UInt64(rawValue - 1)) - 1 }
 
-    /// The level that a node with these bits knows.
+    /// The level that a node announcing these bits supports.
     package init(bits: UInt64) {
         rawValue = min(UInt8((~bits).trailingZeroBitCount) + 1, FeatureLevel.limit)
     }
 
-    /// Older before newer.
     package static func < (a: FeatureLevel, b: FeatureLevel) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// What a release can do and the one before it cannot, where all nodes have to do it alike: RabbitMQ's feature flags.
-/// Nothing of it is written before the cluster's level is that of the feature.
+/// A capability that all nodes must support before any uses it, like a RabbitMQ feature flag. No data of a feature is
+/// written until the cluster reaches the feature's level.
 package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// Nodes come into the cluster and leave it, and queues move between nodes.
     case membership = "cluster_membership"
     /// Users whose passwords RabbitMQ hashed with SHA-512 or MD5.
     case passwordAlgorithms = "password_hashing_algorithms"
-    /// Any node tells of the clients and queues of all.
+    /// Every node can list the clients and queues of the whole cluster.
     case nodeQuestions = "cluster_wide_listings"
-    /// A queue's leader follows the entries of messages that are traced.
+    /// A queue's leader tracks the log entries of traced messages.
     case messageTracing = "message_tracing"
     /// A request that is sent again takes effect once.
     case singleRequests = "metadata_requests_once"
-    /// A data directory that was away comes back while queues count on it; one that was put back is noticed.
+    /// A replaced data directory can rejoin while queues depend on it, and a rolled-back one is detected.
     case returningStores = "returning_data_directories"
     /// Queues follow the second version of their rules.
     case orderedQueueCommands = "queue_rules_2"
@@ -58,7 +57,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case recentHistoryExchanges = "recent_history_exchanges"
     /// Queues that are declared from then on follow the rules of their type.
     case queueTypes = "queue_types"
-    /// Changes that are built on what is there see what was changed through other nodes.
+    /// Compare-and-swap commands detect concurrent changes made through other nodes.
     case conditionalChanges = "conditional_metadata_changes"
     /// Queues follow the fourth version of their rules.
     case deadLettersBeforeDeletion = "queue_rules_4"
@@ -99,7 +98,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// Subscriptions to JMS topics can have selectors.
     case topicSelectors = "topic_selectors"
 
-    /// From which level on it is there.
+    /// The level that enables the feature.
     package var level: FeatureLevel {
         switch self {
         case .membership, .passwordAlgorithms: FeatureLevel(known: 2)
@@ -120,7 +119,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         }
     }
 
-    /// What it is, for people.
+    /// A description for operators.
     package var summary: String {
         switch self {
         case .membership: "Nodes can join and leave, and replicas can move between nodes"
@@ -162,7 +161,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
 }
 
 extension TopologyCommand {
-    /// What all nodes have to know before the command may change anything; nil for what every release knows.
+    /// The feature that must be enabled for the command to take effect; nil if every release supports it.
     package var feature: ClusterFeature? {
         switch self {
         case .admitNode, .forgetNode, .setQueueMembers, .queueMembersSettled: .membership
@@ -182,7 +181,7 @@ extension TopologyCommand {
 }
 
 extension ExchangeType {
-    /// What its number in the log came with; nil for what every release knows.
+    /// The feature that introduced this type's code in the log; nil if every release supports it.
     fileprivate var feature: ClusterFeature? {
         switch self {
         case .localRandom: .localRandomExchanges
@@ -200,16 +199,16 @@ extension UserRecord {
 }
 
 extension Topology {
-    /// What the cluster's nodes can do together. Above `FeatureLevel.newest` the metadata are those of a newer release,
-    /// and this one must not go on with them.
+    /// The cluster's feature level. A level above `FeatureLevel.newest` means that a newer release wrote the metadata,
+    /// and this release must not use them.
     package var featureLevel: FeatureLevel { box.state.featureLevel }
 
-    /// Whether all nodes know the feature.
+    /// Whether the cluster has reached the feature's level.
     package func isEnabled(_ feature: ClusterFeature) -> Bool { feature.level <= featureLevel }
 }
 
 extension TopologyState {
-    /// Why a command changes nothing yet; nil when it may. Nodes that do not know it skip it, and so all agree.
+    /// Rejects a command whose feature is not enabled yet. Older nodes skip it too, so all replicas agree.
     func refusal(of command: TopologyCommand) -> TopologyOutcome? {
         guard let feature = command.feature, feature.level > featureLevel else { return nil }
         return .invalid(
@@ -221,8 +220,8 @@ extension TopologyState {
         to level: FeatureLevel, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         guard level > featureLevel else { return .done }
-        // A cluster as old as a release before has long left the first level: what there is was declared in a new one,
-        // before all of its nodes had met.
+        // A cluster upgraded from an earlier release is already past the first level. These queues were therefore
+        // declared in a new cluster, before all its nodes had connected.
         if featureLevel == .first && level >= ClusterFeature.queueTypes.level { followTypes() }
         featureLevel = level
         changes.append(.featureLevelRaised(level))

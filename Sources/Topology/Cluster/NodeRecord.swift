@@ -6,7 +6,7 @@ package struct NodeRecord: Hashable, Sendable {
     package var id: NodeID
     /// Like `warren@host`; at most 255 bytes.
     package var name: String
-    /// The data directory that this membership means.
+    /// The data directory with which the node is a member.
     package var store: StoreID
     /// `host:port` of the peer listener.
     package var peerAddress: String
@@ -15,7 +15,6 @@ package struct NodeRecord: Hashable, Sendable {
     /// `host:port` of the HTTP listener.
     package var managementAddress: String
 
-    /// Collects the parts.
     package init(
         id: NodeID, name: String, store: StoreID, peerAddress: String, clientAddress: String,
         managementAddress: String

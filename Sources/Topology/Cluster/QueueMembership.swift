@@ -1,16 +1,14 @@
 package import Primitives
 
-/// A copy of a queue on a node.
+/// A replica of a queue on a node.
 package struct QueueCopy: Hashable, Sendable {
-    /// Where it is.
     package var node: NodeID
-    /// The revision of the members that the node came with; 0 for those of the queue's declaration. A node that left
-    /// and came back has forgotten what its first copy promised: the two are different members of the group.
+    /// The membership revision at which the node joined; 0 for the initial members. A node that left and rejoined has
+    /// lost the Raft state of its first replica, so the two replicas are different members of the group.
     package var since: UInt64
-    /// The node should have it no more, and keeps it until the group goes on without it.
+    /// The replica is being removed. The node keeps it until the Raft configuration no longer includes it.
     package var isLeaving: Bool
 
-    /// Names a copy.
     package init(node: NodeID, since: UInt64, isLeaving: Bool = false) {
         self.node = node
         self.since = since
@@ -18,18 +16,18 @@ package struct QueueCopy: Hashable, Sendable {
     }
 }
 
-/// Who has a quorum queue, once that is another matter than its declaration.
+/// The replicas of a quorum queue whose membership has changed since its declaration.
 package struct QueueMembership: Hashable, Sendable {
-    /// Grows with each change of the queue's members: what is known of an older one says nothing of a newer one.
+    /// Increases with each membership change. A report about one revision does not apply to a later one.
     package var revision: UInt64
-    /// One of the members; it leads where that can be.
+    /// The member that leads whenever possible.
     package var preferredLeader: NodeID
     /// Sorted by node, each once; 1 to 7 of them are not leaving: the members.
     package var copies: [QueueCopy]
 
     /// The nodes that should have the queue, sorted.
     package var members: [NodeID] { copies.filter { !$0.isLeaving }.map(\.node) }
-    /// The nodes that still have it and should not, sorted.
+    /// The nodes whose replicas are being removed, sorted.
     package var leaving: [NodeID] { copies.filter(\.isLeaving).map(\.node) }
 }
 
@@ -46,7 +44,7 @@ extension QueueRecord {
         }
     }
 
-    /// The node that leads where that can be.
+    /// The node that leads whenever possible.
     package var preferredLeader: NodeID {
         if let membership { return membership.preferredLeader }
         switch declaration.placement {
@@ -55,10 +53,10 @@ extension QueueRecord {
         }
     }
 
-    /// Its members, and who has not left yet; sorted by node.
+    /// All replicas, including those being removed, sorted by node.
     package var copies: [QueueCopy] { membership?.copies ?? members.map { QueueCopy(node: $0, since: 0) } }
 
-    /// The copy on a node; nil when it has none.
+    /// The replica on a node, if any.
     package func copy(on node: NodeID) -> QueueCopy? { copies.first { $0.node == node } }
 }
 
@@ -96,7 +94,7 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    /// Sorted, none twice.
+    /// Reads a list of nodes, which must be sorted and free of duplicates.
     mutating func readNodes() throws(DecodingFailure) -> [NodeID] {
         var nodes: [NodeID] = []
         for _ in 0..<(try readCount(limit: TopologyLimit.members)) { nodes.append(NodeID(try read())) }

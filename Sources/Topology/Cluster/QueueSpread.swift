@@ -1,20 +1,19 @@
 package import Primitives
 
-/// Spreads replicated queues over nodes, with as few moves as that takes: afterwards no node has two copies more than
-/// another, as far as the sizes of the queues allow, and leaderships are even where members allow it.
+/// Rebalances replicated queues over nodes with as few moves as needed. Afterwards replica counts differ by at most
+/// one, as far as group sizes allow, and leaders are spread evenly, as far as memberships allow.
 package struct QueueSpread: Sendable {
-    /// Other members for a queue.
+    /// A membership change for one queue.
     package struct Move: Hashable, Sendable {
         /// The queue's id.
         package let queue: UInt64
         /// Sorted.
         package let members: [NodeID]
-        /// One of them.
+        /// One of `members`.
         package let preferredLeader: NodeID
-        /// The members that the queue had.
+        /// The membership revision on which the move is based.
         package let basis: TopologyBasis
 
-        /// Other members for a queue.
         package init(of queue: QueueRecord, to members: [NodeID], preferredLeader: NodeID) {
             self.queue = queue.id
             self.members = members
@@ -22,26 +21,26 @@ package struct QueueSpread: Sendable {
             basis = .queueMembers(queue.id, revision: queue.membershipRevision)
         }
 
-        /// The change of the metadata that makes it.
+        /// The metadata command that performs the move.
         package var command: TopologyCommand { .setQueueMembers(queue, members, preferredLeader: preferredLeader) }
     }
 
     private let queues: [QueueRecord]
     private let nodes: [NodeID]
-    /// Those of them that may get more than they have.
+    /// The nodes that are up and can therefore receive replicas.
     private let takers: [NodeID]
     private let sizes: [Int]
     private var members: [[NodeID]]
     private var leaders: [NodeID]
-    /// Copies of each node.
+    /// The number of replicas on each node.
     private var copies: [NodeID: Int] = [:]
     private var leads: [NodeID: Int] = [:]
 
     /// - Parameters:
-    ///   - queues: transient ones stay where they are.
-    ///   - nodes: those that may have queues; members on others are replaced by them, or go where there are too few.
-    ///   - down: those of them that are not heard now: they keep what they have, and get nothing.
-    ///   - copies: how many a queue is to have at least; as many as it has unless told.
+    ///   - queues: the queues to rebalance; transient queues are ignored.
+    ///   - nodes: the eligible nodes. Replicas elsewhere move to them, or are dropped if there are too few nodes.
+    ///   - down: the eligible nodes that are unreachable; they receive no new replicas.
+    ///   - copies: the minimum number of replicas of a queue; by default its current number.
     package init(
         _ queues: [QueueRecord], over nodes: [NodeID], down: Set<NodeID> = [],
         copies: (QueueRecord) -> Int = { $0.members.count }
@@ -54,7 +53,7 @@ package struct QueueSpread: Sendable {
         leaders = self.queues.map(\.preferredLeader)
     }
 
-    /// What has to be changed; empty when no node is up.
+    /// Computes the moves; empty if no node is up.
     package mutating func moves() -> [Move] {
         guard !takers.isEmpty else { return [] }
         for node in nodes { (copies[node], leads[node]) = (0, 0) }
@@ -70,14 +69,14 @@ package struct QueueSpread: Sendable {
         }
     }
 
-    /// Queues that have fewer copies than they are to have, as there are too few nodes. To be asked after `moves`.
+    /// The number of queues that stay under-replicated because there are too few nodes. Valid after `moves`.
     package var shortQueues: Int { queues.indices.count { members[$0].count < sizes[$0] } }
 
     private func fewest(_ counts: [NodeID: Int], _ candidates: [NodeID]) -> NodeID? {
         candidates.min { (counts[$0] ?? 0, $0) < (counts[$1] ?? 0, $1) }
     }
 
-    /// Replaces the members that are on none of the nodes, and adds those that are missing.
+    /// Removes the members that are not in `nodes`, then adds members up to the queue's target size.
     private mutating func leaveOthers(_ place: Int) {
         members[place].removeAll { copies[$0] == nil }
         while members[place].count < sizes[place] {
@@ -88,7 +87,7 @@ package struct QueueSpread: Sendable {
         members[place].sort()
     }
 
-    /// One look at every queue: a copy moves from the member that has most to the node that has fewest.
+    /// One pass over all queues, moving a replica from the most loaded member to the least loaded non-member.
     private mutating func evenOut() -> Bool {
         var isChanged = false
         for place in queues.indices {

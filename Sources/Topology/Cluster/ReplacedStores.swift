@@ -1,23 +1,21 @@
 import HashTreeCollections
 package import Primitives
 
-// Data directories in whose place others have come. One that is needed is welcome back.
+// Replaced data directories, which may rejoin while they are needed.
 //
-// A node that starts on an empty directory lost its own, or has it not mounted yet: nobody can tell. Its queues go on
-// without the old directory one by one, and until the last of them has, the old one may be what completes a majority.
+// A node that starts on an empty directory has either lost its data or not mounted it yet; the cluster cannot tell. Its
+// queues drop the old directory one by one. Until the last has done so, a majority may depend on that directory.
 
-/// How far a node's log had come, as the others heard.
+/// The high-water mark of a node's log, as reported to its peers.
 package struct StoreReach: Hashable, Sendable {
-    /// Whose log it is.
     package var node: NodeID
     /// The data directory that the log is in.
     package var store: StoreID
-    /// The process that said it.
+    /// The incarnation that reported it.
     package var incarnation: Incarnation
-    /// The last frame that was durable then. It never falls as long as the directory is the same.
+    /// The last durable frame at the time of the report. It never decreases for one directory.
     package var frame: UInt64
 
-    /// Says how far a log had come.
     package init(node: NodeID, store: StoreID, incarnation: Incarnation, frame: UInt64) {
         self.node = node
         self.store = store
@@ -27,19 +25,18 @@ package struct StoreReach: Hashable, Sendable {
 }
 
 extension Topology {
-    /// Whether another data directory has taken this one's place.
+    /// Whether this data directory was replaced by another.
     package func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
         let stores = stores(of: node)
         return stores.last?.store != store && stores.contains { $0.store == store }
     }
 
-    /// Whether another data directory has taken this one's place, and no queue counts on it any more.
+    /// Whether this data directory was replaced and no queue depends on it any more.
     package func isRetired(_ store: StoreID, of node: NodeID) -> Bool {
         isReplaced(store, of: node) && box.state.replaced[store] == nil
     }
 
-    /// The data directories in whose places others have come and that are welcome back, sorted, each with the queues
-    /// whose groups may still count on it.
+    /// The replaced data directories that may rejoin, sorted, each with the queues whose groups may still depend on it.
     package var returningStores: [(store: StoreID, queues: Set<UInt64>)] {
         box.state.replaced.sorted { $0.key < $1.key }.map { (store: $0.key, queues: $0.value) }
     }
@@ -49,8 +46,8 @@ extension Topology {
         stores(of: node).contains { box.state.replaced[$0.store]?.contains(id) ?? false }
     }
 
-    /// Whether some queue may still count on a data directory in whose place another has come, and will say when it
-    /// does not. A queue without a majority elsewhere keeps the directory welcome, and nobody waiting.
+    /// Whether a queue still depends on a replaced data directory and can report when it no longer does. A queue
+    /// without a majority elsewhere is not counted: it lets the directory rejoin, but must not make callers wait.
     package func isCountedOn(_ store: StoreID) -> Bool {
         box.state.replaced[store]?.contains { id in
             guard let copies = box.state.queue(id: id)?.copies else { return false }
@@ -58,10 +55,10 @@ extension Topology {
         } ?? false
     }
 
-    /// The node that a data directory is or was known with.
+    /// The node to which a data directory belongs or belonged.
     package func owner(of store: StoreID) -> NodeID? { box.state.owner(of: store) }
 
-    /// How far the log of a node had come when the metadata were told last.
+    /// The last recorded high-water mark of a node's log.
     package func reach(of node: NodeID) -> StoreReach? { box.state.reaches[node] }
 }
 
@@ -70,7 +67,7 @@ extension TopologyState {
         stores.filter { $0.value.contains { $0.store == store } }.keys.min()
     }
 
-    /// The queues that may count on the data directory that a node has now.
+    /// The queues that may depend on a node's current data directory.
     func queuesThatCount(on node: NodeID) -> Set<UInt64> {
         var found: Set<UInt64> = []
         for id in places.keys {
@@ -79,12 +76,12 @@ extension TopologyState {
         return found
     }
 
-    /// The place of `old` was taken by `new`.
+    /// Records that `new` replaced `old`, and which queues still depend on `old`.
     mutating func noteReplacement(of old: StoreID, by new: StoreID, at node: NodeID) {
         guard featureLevel >= ClusterFeature.returningStores.level else { return }
         replaced[new] = nil
         if new.isAwaited {
-            // An operator said that whatever the node had is lost for good.
+            // An operator declared all of the node's data permanently lost.
             for tenure in stores[node] ?? [] { replaced[tenure.store] = nil }
         } else if !old.isAwaited {
             let queues = queuesThatCount(on: node)
@@ -102,7 +99,7 @@ extension TopologyState {
         return .done
     }
 
-    /// A queue is gone, and counts on nobody.
+    /// Removes a deleted queue's dependencies on replaced data directories.
     mutating func forgetReplacements(of queue: UInt64) {
         for store in replaced.keys {
             replaced[store]?.remove(queue)

@@ -2,29 +2,28 @@ package import Primitives
 
 /// A data directory that a node has, or had.
 package struct StoreTenure: Hashable, Sendable {
-    /// The directory.
     package let store: StoreID
-    /// A number of the counter that queue ids come from: the directory is the node's for all queues with higher ids,
-    /// until the next one takes its place. 0 for a node's first.
+    /// A value of the queue ID counter. The directory applies to all queues with higher IDs, until it is replaced. 0
+    /// for the first directory of a founding node.
     package let since: UInt64
 
-    /// The node was taken out of the cluster, and none of its directories counts.
+    /// Whether this record marks the node's removal from the cluster, which invalidates all its directories.
     package var isGone: Bool { store == .gone }
 }
 
 extension StoreID {
-    /// Stands for the directory of a node that has none.
+    /// A placeholder for the directory of a removed node.
     package static let gone = StoreID(high: 0, low: 0)
 
-    /// Stands for the directory that a node will have in the place of this one, lost for good: nobody is on it.
+    /// A placeholder for the future replacement of this permanently lost directory. No node runs on it.
     package var awaited: StoreID { StoreID(high: .max, low: low) }
-    /// Whether it stands for a directory that a node will have.
+    /// Whether this is a placeholder for a future directory.
     package var isAwaited: Bool { high == .max }
 }
 
 extension Topology {
-    /// The data directories of a node, oldest first; one that came back stands there again. The last one is the node's,
-    /// the others were lost or replaced (`isRetired`).
+    /// A node's data directories, oldest first; one that rejoined is listed again. The last is the current one, and the
+    /// others were lost or replaced (`isRetired`).
     package func stores(of node: NodeID) -> [StoreTenure] { box.state.stores[node] ?? [] }
 
     /// The data directory of a node; nil for one that was never registered nor replaced, or was forgotten.
@@ -32,14 +31,14 @@ extension Topology {
         box.state.stores[node]?.last.flatMap { $0.isGone ? nil : $0.store }
     }
 
-    /// Whether a node was taken out of the cluster, and not in again.
+    /// Whether a node was removed from the cluster and has not rejoined.
     package func isForgotten(_ node: NodeID) -> Bool { !box.state.isMember(node) }
 
     /// The nodes whose data directories are known, sorted.
     package var members: [NodeID] { box.state.stores.keys.filter { box.state.isMember($0) }.sorted() }
 
-    /// The data directory that a node had when a queue was created: every replica makes the queue's first configuration
-    /// of these, whenever it hears of the queue.
+    /// The data directory that a node had when a queue was created. Every replica builds the queue's initial Raft
+    /// configuration from these, no matter when it learns of the queue.
     package func store(of node: NodeID, at group: GroupID) -> StoreID? {
         let tenures = stores(of: node)
         return (tenures.last { $0.since < group.rawValue } ?? tenures.first).flatMap { $0.isGone ? nil : $0.store }

@@ -12,11 +12,11 @@ enum TopologyLimit {
     static let fields = 4_096
     /// Nesting of tables and lists.
     static let depth = 8
-    /// Nodes named together: members of a queue.
+    /// Nodes in one encoded list, such as the members of a queue.
     static let members = 31
-    /// Nodes of a cluster, as each votes on its metadata, and so members of a queue.
+    /// Nodes in a cluster, limited because each is a voter of the metadata group. It also bounds a queue's members.
     static let nodes = 7
-    /// Queues named together.
+    /// Queue IDs in one command.
     static let queues = 4_096
     /// Tags of a user.
     static let tags = 64
@@ -86,7 +86,7 @@ extension ByteReader {
         Bytes(copying: try readLengthPrefixed(limit: limit))
     }
 
-    /// A count of things that take at least a byte each, so that it bounds what follows.
+    /// Reads an element count. Each element takes at least one byte, so the count cannot exceed the remaining bytes.
     mutating func readCount(limit: Int) throws(DecodingFailure) -> Int {
         let count = try readVarint()
         guard count <= UInt64(limit), count <= UInt64(remaining) else { throw .invalid("count") }

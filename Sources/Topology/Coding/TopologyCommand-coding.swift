@@ -128,7 +128,7 @@ extension TopologyCommand {
         }
     }
 
-    /// - Parameter isWithin: whether it is read as a part of another command: one deep, however long the bytes are.
+    /// - Parameter isWithin: whether the command is nested in another. Only one level is allowed, to bound recursion.
     init(decoding reader: inout ByteReader, isWithin: Bool = false) throws(DecodingFailure) {
         switch try reader.read(UInt8.self) {
         case 1:

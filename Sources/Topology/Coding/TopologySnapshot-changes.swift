@@ -1,9 +1,9 @@
 import Primitives
 
 extension Topology {
-    /// What a snapshot that takes the place of this state changes, for whoever follows the changes one by one: queues,
-    /// virtual hosts and users that are gone, then `.replaced`, which stands for everything else, then new queues.
-    /// Empty when nothing changed.
+    /// The changes to report when the snapshot `newer` replaces this state: deleted queues, virtual hosts and users,
+    /// then `.replaced`, which stands for everything not listed, then new queues and membership changes. Empty if
+    /// `generation` is unchanged.
     package func changes(to newer: Topology) -> [TopologyChange] {
         guard newer.generation != generation else { return [] }
         var changes: [TopologyChange] = []

@@ -1,16 +1,15 @@
 import HashTreeCollections
 package import Primitives
 
-// The canonical bytes of the state: equal states, equal bytes, on every machine. The routing is not in
-// them; it is rebuilt.
+// The canonical encoding of the state: equal states have equal bytes on every machine. Routing is rebuilt, not stored.
 //
 // Layout, little-endian, version 4, 6, 7 or 8: u8 version, from 6 on u8 feature level, u64 lastApplied, u64 lastID, u64
 // generation, u64 accessGeneration, flag bootstrapped; then virtual hosts, users with permissions, nodes, incarnations,
 // stores of nodes, global parameters, each with a varint count and in sorted order. A virtual host is its record, its
-// declared exchanges, its queues (u64 id, u64 created, declaration, in version 6 a flag and membership, in version 8 a
-// flag for those that follow their type), its bindings, policies and limits. Version 5 had no level, and memberships.
-// From version 7 on it ends with the applied requests of nodes (u16 node, `AppliedRequests`), how far their logs had
-// come (`StoreReach`), and the replaced stores that are welcome back (store, varint count, u64 queue ids).
+// declared exchanges, its queues (u64 id, u64 created, declaration, from version 5 on a flag and membership, in version
+// 8 the flag `followsType`), its bindings, policies and limits. Version 5 has memberships but no level. From version 7
+// on, a snapshot ends with the applied requests of nodes (u16 node, `AppliedRequests`), their log high-water marks
+// (`StoreReach`), and the replaced stores that may rejoin (store, varint count, u64 queue ids).
 
 extension Topology {
     /// Appends the state in its canonical bytes.
@@ -30,7 +29,7 @@ extension Topology {
 
 extension TopologyState {
     func encode(into writer: inout ByteWriter) {
-        // Nodes of an older release can take the snapshot as long as there may be any.
+        // Write the version that matches the feature level, so that nodes of an older release can read the snapshot.
         let version: UInt8 =
             if featureLevel >= ClusterFeature.queueTypes.level {
                 TopologyState.version
@@ -69,7 +68,7 @@ extension TopologyState {
         for (node, incarnation) in incarnations.sorted(by: { $0.key < $1.key }) {
             writer.write(node.rawValue)
             writer.write(incarnation.rawValue)
-            // Once said that the node was given up, which nobody goes by.
+            // An unused flag ("node lost"), kept for format compatibility.
             writer.write(flag: false)
         }
         writer.writeVarint(UInt64(stores.count))

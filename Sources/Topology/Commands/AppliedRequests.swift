@@ -1,31 +1,29 @@
 package import Primitives
 
-/// Which requests of a node's newest process were applied, so that none takes effect twice.
+/// Records which requests of a node's latest incarnation were applied, so that none takes effect twice.
 ///
-/// A proposer that hears no answer sends its request again, and what it asked for may have been undone by somebody else
-/// between the two. Requests may come in another order than they were made, as one of them is lost and sent again: so
-/// not the highest number counts, but each of the last `window`.
+/// A proposer that gets no answer retries, and another client may have undone the change in between. Retries also
+/// reorder requests, so a high-water mark is not enough: each of the last `window` numbers is tracked.
 struct AppliedRequests: Hashable, Sendable {
-    /// How far apart the numbers of requests may be that are under way at once; see `TopologyRequests`.
+    /// Bounds the distance between the numbers of in-flight requests; see `TopologyRequests`.
     static let window: UInt64 = 4_096
     private static let wordCount = Int(window / 64)
 
-    /// Of the process.
     let incarnation: Incarnation
     /// The highest number applied; zero for none.
     private var newest: UInt64 = 0
-    /// A bit for each of the last `window` numbers up to `newest`, at the number's remainder.
+    /// A bitmap of the last `window` numbers up to `newest`, indexed by number modulo `window`.
     private var words = [UInt64](repeating: 0, count: wordCount)
 
     init(_ incarnation: Incarnation) { self.incarnation = incarnation }
 
     func contains(_ number: UInt64) -> Bool {
         guard number <= newest else { return false }
-        // What is so old was answered long ago.
+        // A request older than the window has already been answered.
         return newest - number >= AppliedRequests.window || isSet(number)
     }
 
-    /// - Returns: false for a number that was there.
+    /// - Returns: false if the number was already recorded.
     mutating func insert(_ number: UInt64) -> Bool {
         guard !contains(number) else { return false }
         if number > newest {
@@ -67,8 +65,8 @@ extension AppliedRequests {
 }
 
 extension TopologyState {
-    /// Takes note of a request that is about to be applied.
-    /// - Returns: false for one that was applied, or comes from a process that is over.
+    /// Records a request that is about to be applied.
+    /// - Returns: false for a duplicate, or for a request from an earlier incarnation of the node.
     mutating func begin(_ id: TopologyRequestID) -> Bool {
         guard featureLevel >= ClusterFeature.singleRequests.level, id != .none else { return true }
         if let known = requests[id.node]?.incarnation, known >= id.incarnation {
@@ -81,11 +79,11 @@ extension TopologyState {
 }
 
 extension Topology {
-    /// How far apart the numbers of one process's requests may be that are under way at once. One that is further
-    /// behind the newest applied counts as applied.
+    /// Bounds the distance between the numbers of one incarnation's in-flight requests. A request at least this far
+    /// behind the newest applied one counts as applied.
     package static let requestWindow = AppliedRequests.window
 
-    /// The newest process of a node that the metadata have heard of. What earlier ones ask for is refused.
+    /// The latest known incarnation of a node. Requests from earlier incarnations are rejected.
     package func newestProcess(of node: NodeID) -> Incarnation? {
         [incarnation(of: node), box.state.requests[node]?.incarnation].compactMap { $0 }.max()
     }
@@ -96,11 +94,11 @@ extension Topology {
         return known.contains(id.counter)
     }
 
-    /// What those are told whose commands were applied before this state, and whose answers were lost. Nothing is
+    /// Reconstructs outcomes for commands that were already applied but whose answers were lost. The state is not
     /// changed.
     package func answers(to commands: [TopologyCommand]) -> [TopologyOutcome] {
         zip(commands, rehearse(commands)).map { command, outcome in
-            // It was made, and is gone again.
+            // If the dry run creates the resource, it was deleted after the original command.
             switch (command, outcome) {
             case (.declareQueue(let queue), .queue(_, created: true)):
                 .notFound(.queue(queue.name, vhost: queue.vhost))

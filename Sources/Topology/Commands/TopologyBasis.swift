@@ -1,12 +1,12 @@
 import Primitives
 
-/// What a proposer saw and built its change on. When somebody changed it first, the change is `stale` and built anew.
+/// The precondition of a compare-and-swap. If it fails, the outcome is `stale` and the proposer rebuilds the change.
 package enum TopologyBasis: Hashable, Sendable {
     /// The members of a queue, by its id and `QueueRecord.membershipRevision`.
     case queueMembers(UInt64, revision: UInt64)
-    /// What a global parameter said; nil when there was none.
+    /// The expected value of a global parameter; nil if it must not exist.
     case parameter(name: String, TopologyValue?)
-    /// What a virtual host was; nil when there was none.
+    /// The expected record of a virtual host; nil if it must not exist.
     case virtualHost(name: String, VirtualHostRecord?)
 }
 

@@ -1,12 +1,11 @@
 package import Primitives
 
-/// A change of the cluster's metadata. A proposer that lost the answer proposes the same request again; it takes effect
-/// once (`ClusterFeature.singleRequests`). Before that feature, and at the border to it, it may twice: so every command
-/// leaves the same state when it is applied twice in a row. Whether a user may do it, and reserved names, are the
-/// proposer's checks.
+/// A change of the cluster's metadata. A proposer that gets no answer retries the same request, which takes effect once
+/// (`ClusterFeature.singleRequests`). Before that feature is enabled, or while it is being enabled, a request may be
+/// applied twice, so every command is idempotent. The proposer checks permissions and reserved names.
 package enum TopologyCommand: Hashable, Sendable {
-    /// Creates the first virtual host, user and permissions of a new cluster. Has an effect once in its life, so that a
-    /// deleted default user stays deleted.
+    /// Creates the first virtual host, user and permissions of a new cluster. It takes effect only once per cluster, so
+    /// that a deleted default user stays deleted.
     case bootstrap(TopologyBootstrap)
 
     /// Creates a virtual host, or replaces its metadata.
@@ -25,11 +24,11 @@ package enum TopologyCommand: Hashable, Sendable {
 
     /// Sets what a user may do with the keys of a topic exchange; user and virtual host must exist.
     case setTopicPermissions(user: String, vhost: String, exchange: String, write: String, read: String)
-    /// Takes the permissions for an exchange away, or those for all of a virtual host.
+    /// Removes the user's topic permissions for one exchange, or for the whole virtual host if `exchange` is nil.
     case clearTopicPermissions(user: String, vhost: String, exchange: String?)
     /// Sets a limit of a virtual host or user, which must exist; nil takes it away.
     case setLimit(UsageLimit, of: UsageOwner, Int64?)
-    /// Sets a parameter that is nobody's; nil takes it away.
+    /// Sets a global parameter; nil deletes it.
     case setParameter(name: String, TopologyValue?)
 
     /// Creates or replaces a policy.
@@ -37,11 +36,11 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Removes a policy; a missing one is no error.
     case deletePolicy(PolicyKind, vhost: String, name: String)
 
-    /// Creates an exchange; the same again is answered with what exists.
+    /// Creates an exchange. An equivalent redeclaration returns the existing one.
     case declareExchange(ExchangeRecord)
     /// Deletes an exchange with its bindings; `ifUnused` refuses while bindings come from it.
     case deleteExchange(vhost: String, name: String, ifUnused: Bool)
-    /// Creates a queue; the same again is answered with what exists.
+    /// Creates a queue. An equivalent redeclaration returns the existing one.
     case declareQueue(QueueDeclaration)
     /// Deletes a queue and the bindings to it. With `expected` only the queue of that id, so that a delete proposed
     /// again does not hit a successor of the same name.
@@ -51,35 +50,34 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Removes a binding; a missing one is no error.
     case unbind(Binding)
 
-    /// Says which nodes should have a quorum queue, by its id, and which of them leads it where that can be. The
-    /// queue's leader brings it about.
+    /// Sets the desired members and the preferred leader of the quorum queue with this id. The queue's leader carries
+    /// out the membership change.
     case setQueueMembers(UInt64, [NodeID], preferredLeader: NodeID)
-    /// A queue's group consists of the members of this revision and of nobody else: who left gives its copy up.
+    /// Reports that a queue's Raft group has exactly the members of this revision, so removed replicas can be deleted.
     case queueMembersSettled(UInt64, revision: UInt64)
 
-    /// A connection ended: its exclusive queues go.
+    /// Deletes the exclusive queues of a closed connection.
     case connectionClosed(ConnectionOwner)
     /// Records a member. Another store id for a known node is refused.
     case registerNode(NodeRecord)
-    /// Takes a node into the cluster that is not in it, on a data directory that never was.
+    /// Adds a node to the cluster. Its data directory must not be one with which it was a member before.
     case admitNode(NodeRecord)
     /// Takes the node with this data directory out of the cluster; refused while it has a quorum queue.
     case forgetNode(NodeID, StoreID)
-    /// A node lost its data directory, or another took its place. The old one is welcome back, by the same command, as
-    /// long as queues may count on it, unless `by` is awaited. `stale` when it is not the node's.
+    /// Replaces a node's data directory; `stale` if the old one is not the node's current one. The same command lets
+    /// the old directory rejoin while queues may depend on it, unless `by` is a placeholder (`isAwaited`).
     case replaceStore(NodeID, StoreID, by: StoreID)
-    /// A node started anew: transient queues of its older incarnations go.
+    /// Records a node's restart and deletes the transient queues of its earlier incarnations.
     case nodeIncarnation(NodeID, Incarnation)
-    /// A node is given up in this incarnation: its transient queues go.
+    /// Deletes the transient queues of a node that is considered down in this incarnation.
     case nodeLost(NodeID, Incarnation)
-    /// All nodes know the features of this level, which are there from now on. It never sinks.
+    /// Enables the features up to this level, which all nodes support. The level never decreases.
     case raiseFeatureLevel(FeatureLevel)
-    /// The groups of these queues go on without a data directory in whose place another has come.
+    /// Reports that the Raft groups of these queues no longer include a replaced data directory.
     case storeLeft(StoreID, queues: [UInt64])
-    /// How far the logs of nodes have come: a data directory that comes back with less was put back to an older copy.
+    /// Records the nodes' log high-water marks. A data directory that returns with a shorter log was rolled back.
     case storesReached([StoreReach])
-    /// Makes a change that was built on what is there, unless that has changed: then it is `stale`. No change is within
-    /// two of them.
+    /// Applies the command if the precondition holds; otherwise the outcome is `stale`. It cannot be nested.
     indirect case ifUnchanged(TopologyBasis, TopologyCommand)
 }
 
@@ -89,14 +87,14 @@ package struct TopologyBootstrap: Hashable, Sendable {
     package var vhost: String
     /// The user to create.
     package var user: UserRecord
-    /// What the user may configure in the virtual host.
+    /// The user's configure permission pattern.
     package var configure: String
-    /// What the user may write to.
+    /// The user's write permission pattern.
     package var write: String
-    /// What the user may read from.
+    /// The user's read permission pattern.
     package var read: String
 
-    /// Names the defaults; the hash in `user` carries its salt.
+    /// The password hash in `user` includes its salt.
     package init(
         vhost: String = "/", user: UserRecord, configure: String = ".*", write: String = ".*", read: String = ".*"
     ) {

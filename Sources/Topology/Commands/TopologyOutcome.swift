@@ -1,14 +1,10 @@
 package import Primitives
 
-/// Something with a name, for refusals.
+/// A named resource that an error refers to.
 package enum TopologyResource: Hashable, Sendable {
-    /// By name.
     case virtualHost(String)
-    /// By name.
     case user(String)
-    /// By name, in a virtual host.
     case exchange(String, vhost: String)
-    /// By name, in a virtual host.
     case queue(String, vhost: String)
 }
 
@@ -26,13 +22,12 @@ extension TopologyResource: CustomStringConvertible {
 
 /// A declaration that differs from what exists (406 PRECONDITION_FAILED).
 package struct Inequivalence: Hashable, Sendable, CustomStringConvertible {
-    /// What exists.
     package let resource: TopologyResource
     /// The property or argument that differs.
     package let argument: String
-    /// What the client sent, as RabbitMQ writes it: `'true'`, `none`, `the value '1' of type 'signedint'`.
+    /// The declared value, in RabbitMQ's format: `'true'`, `none`, `the value '1' of type 'signedint'`.
     package let received: String
-    /// What exists, written likewise.
+    /// The existing value, in the same format.
     package let current: String
 
     /// RabbitMQ's text, which clients match on.
@@ -41,9 +36,9 @@ package struct Inequivalence: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// What became of a command. The same on every replica.
+/// The result of a command, identical on every replica.
 package enum TopologyOutcome: Hashable, Sendable {
-    /// The state is as asked, whether or not it was so before.
+    /// The command succeeded, or the state was already as requested.
     case done
     /// The queue as it is now; `created` when this command made it.
     case queue(QueueRecord, created: Bool)
@@ -59,56 +54,56 @@ package enum TopologyOutcome: Hashable, Sendable {
     case locked(TopologyResource)
     /// The command contradicts itself or the state; the text says how (406).
     case invalid(String)
-    /// It comes from an incarnation of a node that is over, or is the repetition of a request that was applied.
+    /// The request is a duplicate, comes from an earlier incarnation of a node, or is based on outdated state.
     case stale
     /// This version does not know the command; nothing was done.
     case unsupported
 }
 
-/// A change of state, in the order in which it happened. What it names is already in (or gone from) the topology.
+/// A change of state. Changes are reported in order, after the topology has been updated.
 package enum TopologyChange: Hashable, Sendable {
-    /// With its predeclared exchanges.
+    /// Implies the creation of the predeclared exchanges.
     case virtualHostCreated(String)
-    /// After the changes for all that was in it.
+    /// Reported after the deletions of the virtual host's contents.
     case virtualHostDeleted(String)
-    /// A client's or an operator's.
+    /// Not reported for predeclared exchanges.
     case exchangeCreated(ExchangeRecord)
-    /// After its bindings.
+    /// Reported after the deletion of the exchange's bindings.
     case exchangeDeleted(ExchangeRecord)
-    /// Its members start its group.
+    /// The member nodes start the queue's Raft group in response.
     case queueCreated(QueueRecord)
     /// A queue without a type was declared again as a quorum queue, and now has the defaults of one.
     case queueDefaultsChanged(QueueRecord)
-    /// Other nodes should have the queue, or another one lead it.
+    /// The queue's desired members or preferred leader changed.
     case queueMembersChanged(QueueRecord)
-    /// The queue's group goes on without these nodes: their copies are of no use any more.
+    /// These nodes have left the queue's Raft group, so their replicas can be deleted.
     case queueLeft(QueueRecord, by: [NodeID])
-    /// After its bindings.
+    /// Reported after the deletion of the queue's bindings.
     case queueDeleted(QueueRecord)
-    /// Both ends exist.
+    /// The binding's source and destination both exist.
     case bindingCreated(Binding)
-    /// By itself or with one of its ends.
+    /// The binding was unbound, or its source or destination was deleted.
     case bindingDeleted(Binding)
     /// A policy is new, or has replaced the one of its name: `Topology.effectiveArguments` of queues in its virtual
     /// host may be different now.
     case policySet(PolicyRecord)
-    /// A policy was taken away, with the same effect.
+    /// A policy was deleted, which may also change the effective arguments of queues.
     case policyCleared(PolicyRecord)
-    /// Without permissions.
+    /// The new user has no permissions.
     case userCreated(UserRecord)
-    /// Given another password or other tags.
+    /// The user's password or tags changed.
     case userChanged(UserRecord, from: UserRecord)
-    /// With all permissions.
+    /// Implies the deletion of all the user's permissions.
     case userDeleted(String)
-    /// For the first time, or in the place of others.
+    /// Permissions were created or replaced.
     case permissionsSet(Permissions)
-    /// The user may not enter the virtual host any more.
+    /// The user no longer has access to the virtual host.
     case permissionsCleared(user: String, vhost: String)
-    /// For the first time, or in the place of others.
+    /// Topic permissions were created or replaced.
     case topicPermissionsSet(TopicPermissions)
-    /// Those for one exchange, or all.
+    /// Topic permissions were removed for one exchange or for the whole virtual host.
     case topicPermissionsCleared(user: String, vhost: String)
-    /// What is left of the limits behind the change.
+    /// Carries all of the owner's limits after the change.
     case limitsChanged(UsageOwner, UsageLimits)
     /// A shovel or a federation upstream was set or deleted, or links have moved to other nodes.
     case linksChanged
@@ -118,26 +113,24 @@ package enum TopologyChange: Hashable, Sendable {
     case nodeForgotten(NodeID)
     /// A node's data directory was lost, and this one has taken its place.
     case storeReplaced(NodeID, by: StoreID)
-    /// No queue counts any more on this data directory, in whose place another has come.
+    /// No queue depends on this replaced data directory any more.
     case storeRetired(NodeID, StoreID)
-    /// The first sign of a new incarnation; what it drops follows.
+    /// A new incarnation was first seen. The deletions of the node's transient queues follow.
     case nodeIncarnation(NodeID, Incarnation)
-    /// All nodes know the features up to this level.
+    /// The features up to this level are now enabled.
     case featureLevelRaised(FeatureLevel)
-    /// A snapshot took the state's place: whatever was remembered of the old state may be wrong.
+    /// A snapshot replaced the state, so anything cached from the old state may be invalid.
     case replaced
 }
 
 /// What applying one request did.
 package struct TopologyApplied: Hashable, Sendable {
-    /// Whose it was.
     package let request: TopologyRequestID
-    /// What the proposer is told.
+    /// The result for the proposer.
     package let outcome: TopologyOutcome
     /// What changed; empty when nothing did.
     package let changes: [TopologyChange]
 
-    /// The result of a request.
     package init(request: TopologyRequestID, outcome: TopologyOutcome, changes: [TopologyChange]) {
         self.request = request
         self.outcome = outcome

@@ -1,18 +1,17 @@
 package import Primitives
 
-/// Names one proposal of a node, so that the node finds the outcome when its own copy applies the command.
+/// Identifies a proposal, so that the proposer can find its outcome when the local replica applies the command.
 package struct TopologyRequestID: Hashable, Sendable {
     /// The proposer.
     package var node: NodeID
-    /// The proposer's, so that counters may start again.
+    /// The proposer's incarnation, which lets `counter` start again after a restart.
     package var incarnation: Incarnation
     /// Counts the node's proposals in this incarnation.
     package var counter: UInt64
 
-    /// Nobody's: of changes that no request brought.
+    /// The ID for changes that no request caused.
     package static let none = TopologyRequestID(node: NodeID(0), incarnation: Incarnation(0), counter: 0)
 
-    /// Names a proposal.
     package init(node: NodeID, incarnation: Incarnation, counter: UInt64) {
         self.node = node
         self.incarnation = incarnation
@@ -20,28 +19,25 @@ package struct TopologyRequestID: Hashable, Sendable {
     }
 }
 
-/// A command and who waits for it: the unit of the topology's log. The command headers of an entry are requests one
-/// after another, so a leader concatenates them without decoding.
+/// A command and its request ID: the unit of the metadata log. An entry's command headers are a sequence of requests,
+/// so a leader concatenates them without decoding.
 ///
 /// Layout, little-endian, version 1: varint length of what follows; u8 version, u16 node, u32 incarnation, u64 counter,
 /// u8 command, its fields.
 package struct TopologyRequest: Hashable, Sendable {
-    /// Most bytes of one request.
+    /// The maximum size of an encoded request, in bytes.
     package static let sizeLimit = 1 << 19
     static let version: UInt8 = 1
 
-    /// Who waits.
     package var id: TopologyRequestID
-    /// What to do.
     package var command: TopologyCommand
 
-    /// Pairs them.
     package init(id: TopologyRequestID, command: TopologyCommand) {
         self.id = id
         self.command = command
     }
 
-    /// Appends the encoding. What a client made larger than `sizeLimit` fails `validate` at the leader.
+    /// Appends the encoding. A request larger than `sizeLimit` fails `validate` at the leader.
     package func encode(into writer: inout ByteWriter) {
         var payload = ByteWriter(capacity: 128)
         payload.write(TopologyRequest.version)
@@ -65,7 +61,7 @@ package struct TopologyRequest: Hashable, Sendable {
         var count = 0
         while !reader.isAtEnd {
             let request = try TopologyRequest(decoding: &reader)
-            // The state remembers the numbers, and goes on counting from them.
+            // The state stores the counter and does arithmetic on it, so it must be bounded.
             guard request.id.counter <= CounterBound.received else { throw .invalid("request counter") }
             count += 1
             guard count <= EntryHeader.commandLimit else { throw .invalid("request count") }
@@ -73,7 +69,7 @@ package struct TopologyRequest: Hashable, Sendable {
         return count
     }
 
-    /// A request read from a log, or who sent one that this version does not know.
+    /// A request read from the log, or only its ID if this release cannot decode the command.
     enum Parsed {
         case known(TopologyRequest)
         case unknown(TopologyRequestID)
@@ -99,7 +95,7 @@ extension TopologyRequest {
 }
 
 extension TopologyCommand {
-    /// Why no leader takes the command; nil when one may.
+    /// Why a leader would reject the command; nil if it is valid.
     package var problem: String? {
         var writer = ByteWriter()
         TopologyRequest(id: .none, command: self).encode(into: &writer)

@@ -1,15 +1,14 @@
 import CPCRE2
 
-/// A regular expression as RabbitMQ has them: PCRE's, over the bytes of a name, with a bound on the work
-/// (`rabbit_re.erl`). Compiled once and never changed.
+/// An immutable, compiled regular expression. As in RabbitMQ (`rabbit_re.erl`), it uses PCRE, matches the bytes of a
+/// name, and limits the work per match.
 final class CompiledPattern: @unchecked Sendable {
-    /// Steps after which a name counts as not found, as in RabbitMQ: some patterns would take longer than the world
-    /// lasts.
+    /// The number of steps after which a match fails, as in RabbitMQ. It bounds catastrophic backtracking.
     private static let matchLimit: UInt32 = 50_000
 
     private let code: OpaquePointer
 
-    /// Nil for a text that is no pattern.
+    /// Returns nil if `text` does not compile.
     init?(_ text: String, ignoringCase: Bool = false) {
         let text = CompiledPattern.spellingOutMinimums(text)
         let options = ignoringCase ? PCRE2_CASELESS : 0
@@ -53,7 +52,7 @@ final class CompiledPattern: @unchecked Sendable {
         guard text.contains("{,") else { return text }
         var rest = Substring(text).utf8
         var result: [UInt8] = []
-        // What ends each quotation or character class that is open, the innermost last.
+        // The closing delimiters of the open quotations and character classes, innermost last.
         var open: [String] = []
         func copy(_ count: Int) {
             result += rest.prefix(count)

@@ -1,15 +1,15 @@
 import Primitives
 
 extension Topology {
-    /// What a queue is to do: its arguments and its policies in one table, by the names that policies use
-    /// (`message-ttl`, `max-length`, `dead-letter-exchange`, `single-active-consumer`, …).
+    /// Merges a queue's arguments and policies into one table, keyed by the names that policies use (`message-ttl`,
+    /// `max-length`, `dead-letter-exchange`, `single-active-consumer`, …).
     ///
-    /// As in RabbitMQ, an argument wins over the policy; of two numeric limits the smaller one counts; and `overflow`
-    /// and `delayed-retry-type` are the policy's. What the operators' policy says limits both in the same way. A value
-    /// may be of a type that its setting does not take: then it says nothing. For a stream, the policies
-    /// always win over the argument.
+    /// As in RabbitMQ, an argument overrides the policy, except that the smaller of two numeric limits applies and that
+    /// the policy wins for `overflow` and `delayed-retry-type`. The operator policy is merged into the user policy
+    /// first. A value may have the wrong type for its setting, and then has no effect. For a stream, policies override
+    /// arguments.
     ///
-    /// It changes with `TopologyChange.policySet` and `.policyCleared`, and may have with `TopologyChange.replaced`.
+    /// The result may change with `TopologyChange.policySet`, `.policyCleared` and `TopologyChange.replaced`.
     package func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
         let policy = effectivePolicy(of: queue)
         let isStream = queue.type == .stream
@@ -19,9 +19,9 @@ extension Topology {
             if name == "max-age", !value.isAge { return (name, field.value) }
             return (name, isStream ? value : setting.withArgument.merge(field.value, value))
         }
-        // Policies may have settings of RabbitMQ's plugins, which must not pass for arguments.
+        // Policies may contain settings of RabbitMQ plugins, which must not be mistaken for arguments.
         let known = policy.fields.filter { PolicySetting.named($0.name) != nil }
-        // The first of a name counts.
+        // For duplicate names, the first value wins.
         return TopologyArguments(own + known.map { ($0.name, $0.value) })
     }
 
@@ -30,12 +30,12 @@ extension Topology {
         effectiveArguments(of: QueueRecord(id: 0, declaration: declaration, createdAt: .zero))
     }
 
-    /// What the policies of a queue say, without its arguments.
+    /// The merged user and operator policies of a queue, without its arguments.
     package func effectivePolicy(of queue: QueueRecord) -> TopologyArguments {
         PolicyRecord.merge(policy(.user, of: queue), policy(.operator, of: queue))
     }
 
-    /// What the policies of an exchange say, without its arguments.
+    /// The merged user and operator policies of an exchange, without its arguments.
     package func effectivePolicy(of exchange: ExchangeRecord) -> TopologyArguments {
         PolicyRecord.merge(policy(.user, of: exchange), policy(.operator, of: exchange))
     }
@@ -72,7 +72,7 @@ extension Topology {
 }
 
 extension PolicyRecord {
-    /// What two policies for the same thing say together.
+    /// Merges the definitions of a user policy and an operator policy.
     fileprivate static func merge(_ policy: PolicyRecord?, _ operators: PolicyRecord?) -> TopologyArguments {
         guard let operators else { return policy?.definition ?? [:] }
         guard let policy else { return operators.definition }
@@ -87,7 +87,7 @@ extension PolicyRecord {
 }
 
 extension VirtualHost {
-    /// Where messages go that an exchange routes nowhere: its argument `alternate-exchange`, else its policy's.
+    /// The alternate exchange: the argument `alternate-exchange`, or else the policy's setting.
     func alternate(of exchange: ExchangeRecord) -> String? {
         if let own = exchange.alternate { return own }
         guard !policies.isEmpty, !exchange.name.isEmpty,

@@ -1,8 +1,8 @@
-/// Whose policy it is. A queue or exchange has at most one of each kind.
+/// Distinguishes user and operator policies. At most one of each kind applies to a queue or exchange.
 package enum PolicyKind: UInt8, Hashable, Sendable, CaseIterable {
-    /// Of those who use the virtual host.
+    /// Set by the users of the virtual host.
     case user = 1
-    /// Of those who run the cluster: it limits what the other one and the arguments ask for.
+    /// Set by the cluster's operators, to limit what user policies and arguments request.
     case `operator` = 2
 }
 
@@ -12,11 +12,8 @@ package enum PolicyScope: String, Hashable, Sendable, CaseIterable {
     case all
     /// Queues of all types.
     case queues
-    /// By type.
     case classicQueues = "classic_queues"
-    /// By type.
     case quorumQueues = "quorum_queues"
-    /// By type.
     case streams
     /// Exchanges of all types.
     case exchanges
@@ -24,22 +21,19 @@ package enum PolicyScope: String, Hashable, Sendable, CaseIterable {
 
 /// Settings for all queues and exchanges of a virtual host whose names match.
 package struct PolicyRecord: Hashable, Sendable {
-    /// Whose it is.
     package var kind: PolicyKind
-    /// The virtual host it is in.
     package var vhost: String
     /// Unique among those of the same kind and virtual host; at most 255 bytes.
     package var name: String
     /// A regular expression, searched for anywhere in the names.
     package var pattern: String
-    /// What it can apply to.
     package var scope: PolicyScope
-    /// By the names of `PolicySetting`.
+    /// The settings, keyed by `PolicySetting` names.
     package var definition: TopologyArguments
     /// Where several match, the one of highest priority applies, and no other.
     package var priority: Int64
 
-    /// Collects the parts. Whoever takes them from a user asks for the `problem`.
+    /// Does not validate. Code that accepts a policy from a user must check `problem`.
     package init(
         kind: PolicyKind, vhost: String, name: String, pattern: String, scope: PolicyScope = .all,
         definition: TopologyArguments, priority: Int64 = 0
@@ -55,11 +49,11 @@ package struct PolicyRecord: Hashable, Sendable {
 }
 
 extension PolicyRecord {
-    /// Why RabbitMQ would refuse it, in its words; nil for a good one. The topology takes what is proposed, so that
-    /// versions which know other settings agree.
+    /// RabbitMQ's error text for an invalid policy; nil if it is valid. The state machine does not check this, so that
+    /// releases that support different settings reach the same state.
     package var problem: String? { problemOfWords ?? (definition.isEmpty ? "no policy provided" : nil) }
 
-    /// The same for one that may say nothing: it keeps policies of lower priority away from what it matches.
+    /// Like `problem`, but allows an empty definition, which serves to mask policies of lower priority.
     package var problemOfWords: String? {
         if name.isEmpty || name.utf8.count > TopologyLimit.name { return "a policy name must be 1 to 255 bytes long" }
         if pattern.utf8.count > TopologyLimit.text { return "pattern must not exceed \(TopologyLimit.text) bytes" }

@@ -1,8 +1,8 @@
 import Primitives
 
-/// A setting that policies can make: RabbitMQ's names, types and words.
+/// A policy setting, with RabbitMQ's name, value type and error wording.
 struct PolicySetting: Sendable {
-    /// What it takes.
+    /// The values that a setting accepts.
     enum Values: Sendable {
         /// An AMQP short string.
         case name
@@ -13,30 +13,30 @@ struct PolicySetting: Sendable {
         case age
     }
 
-    /// How two values for the same queue come together.
+    /// How two values for the same queue are merged.
     enum Merging: Sendable {
-        /// The first counts: an argument, or a user's policy.
+        /// The first value wins: the argument, or the user policy.
         case first
-        /// The second counts: the policy, or an operator's one.
+        /// The second value wins: the policy, or the operator policy.
         case second
         case smaller
         case larger
-        /// The smaller one of two limits, where a negative number is none.
+        /// The smaller of two limits wins; a negative number means unlimited.
         case tighter
     }
 
     let name: String
     let values: Values
-    /// What RabbitMQ calls a value when it refuses one.
+    /// The name of the value in RabbitMQ's error text.
     let noun: String
-    /// Of the queue's argument with the policy.
+    /// How a queue argument is merged with the policy.
     var withArgument = Merging.first
-    /// Of the policy with the operators' one; nil for what operators cannot set.
+    /// How the user policy is merged with the operator policy; nil if operator policies cannot have this setting.
     var withOperators: Merging?
 
     var isForOperators: Bool { withOperators != nil }
 
-    /// Why the value is refused; nil for a good one.
+    /// The error text for an invalid value; nil if it is valid.
     func problem(_ value: TopologyValue) -> String? {
         let isGood =
             switch (values, value) {
@@ -150,8 +150,7 @@ extension PolicySetting {
 
     static func named(_ name: String) -> PolicySetting? { byName[name] }
 
-    /// The setting that an argument of `queue.declare` makes for its queue alone; nil for one without a meaning of that
-    /// kind.
+    /// The setting name that corresponds to a `queue.declare` argument; nil if the argument lacks the `x-` prefix.
     static func name(ofArgument argument: String) -> String? {
         guard argument.utf8.starts(with: "x-".utf8) else { return nil }
         return argument == "x-quorum-target-group-size" ? "target-group-size" : String(argument.dropFirst(2))
@@ -183,7 +182,7 @@ extension PolicySetting {
 }
 
 extension TopologyValue {
-    /// The value as RabbitMQ shows it in refusals: an Erlang term.
+    /// The value as an Erlang term, as RabbitMQ shows it in error texts.
     package var term: String {
         switch self {
         case .string(let text): "<<\"\(text)\">>"

@@ -1,4 +1,4 @@
-/// The policies of a virtual host in the order in which they are asked: the highest priority first, then by name.
+/// The policies of a virtual host in matching order: highest priority first, then by name.
 struct PolicyTable: Sendable {
     private struct Row: Sendable {
         let record: PolicyRecord
@@ -6,7 +6,7 @@ struct PolicyTable: Sendable {
 
         init(_ record: PolicyRecord) {
             self.record = record
-            // An empty pattern is found in every name here, and in none where it is a permission.
+            // An empty policy pattern matches every name, whereas an empty permission pattern grants nothing.
             pattern = PermissionPattern(record.pattern.isEmpty ? ".*" : record.pattern)
         }
 

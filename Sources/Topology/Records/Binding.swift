@@ -26,10 +26,9 @@ package struct Binding: Hashable, Sendable {
     package var destination: BindingDestination
     /// At most 255 bytes.
     package var routingKey: Bytes
-    /// What a headers exchange matches; part of the identity for all types.
+    /// The match rule for a headers exchange. The arguments are part of the binding's identity for all exchange types.
     package var arguments: TopologyArguments
 
-    /// Collects the parts of a binding.
     package init(
         vhost: String, source: String, destination: BindingDestination, routingKey: Bytes,
         arguments: TopologyArguments = [:]
@@ -41,7 +40,7 @@ package struct Binding: Hashable, Sendable {
         self.arguments = arguments
     }
 
-    /// The same with a key of text.
+    /// Creates a binding with a string as its routing key.
     package init(
         vhost: String, source: String, destination: BindingDestination, routingKey: String,
         arguments: TopologyArguments = [:]

@@ -1,8 +1,8 @@
-// RabbitMQ's rules of equivalence for declaring again what exists (rabbit_misc:assert_args_equivalence): properties,
-// then the arguments that mean something; unknown arguments do not matter.
+// RabbitMQ's equivalence rules for redeclarations (rabbit_misc:assert_args_equivalence). Properties are compared first,
+// then known arguments. Unknown arguments are ignored.
 
 extension ExchangeRecord {
-    /// The first way in which `other` asks for something else.
+    /// The first property or argument in which the redeclaration `other` differs.
     package func difference(from other: ExchangeRecord) -> Inequivalence? {
         let resource = TopologyResource.exchange(name, vhost: vhost)
         return resource.difference("type", received: other.type.rawValue, current: type.rawValue)
@@ -16,7 +16,7 @@ extension ExchangeRecord {
 }
 
 extension QueueRecord {
-    /// The first way in which `other` asks for something else. Exclusiveness is compared before.
+    /// The first property or argument in which the redeclaration `other` differs. The caller checks exclusivity first.
     package func difference(from other: QueueDeclaration) -> Inequivalence? {
         let resource = TopologyResource.queue(name, vhost: vhost)
         var names = QueueRecord.meaningfulArguments

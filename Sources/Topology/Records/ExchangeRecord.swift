@@ -1,41 +1,39 @@
 /// The exchange types built in.
 package enum ExchangeType: String, Hashable, Sendable, CaseIterable {
-    /// By equality of the key.
+    /// Routes by exact match of the routing key.
     case direct
-    /// To all that is bound.
+    /// Routes to all bindings.
     case fanout
-    /// By patterns over the words of the key.
+    /// Routes by patterns over the words of the routing key.
     case topic
-    /// By the message's headers.
+    /// Routes by message headers.
     case headers
-    /// To one binding, by a hash of the key, a header or a property; a binding's key is its weight.
+    /// Routes to one binding, by a hash of the key, a header or a property. A binding's key is its weight.
     case consistentHash = "x-consistent-hash"
-    /// To one binding, by a hash of the key.
+    /// Routes to one binding, by a hash of the routing key.
     case modulusHash = "x-modulus-hash"
-    /// To any one binding.
+    /// Routes to a random binding.
     case random = "x-random"
-    /// To any one of the bound queues that are at home on the node where the message came in.
+    /// Routes to a random bound queue whose preferred leader is the node that received the message.
     case localRandom = "x-local-random"
-    /// To all that is bound; what is bound later gets the last messages, too.
+    /// Routes to all bindings, and replays the latest messages to new bindings.
     case recentHistory = "x-recent-history"
-    /// As the type in its argument `x-delayed-type`. Messages wait in the queues as long as their header `x-delay`
-    /// says, as they do behind every exchange.
+    /// Routes like the type in its argument `x-delayed-type`. The queues delay each message by its `x-delay` header, as
+    /// they do for every exchange type.
     case delayedMessage = "x-delayed-message"
-    /// To all that is bound, unless `FederationFilter` stops the message. Federation links declare it upstream.
+    /// Routes to all bindings, unless `FederationFilter` stops the message. Federation links declare it upstream.
     case federationUpstream = "x-federation-upstream"
 }
 
 /// An exchange: what `exchange.declare` asks for and what the topology keeps.
 package struct ExchangeRecord: Hashable, Sendable {
-    /// The virtual host it is in.
     package var vhost: String
     /// At most 255 bytes; empty for the default exchange.
     package var name: String
-    /// How it routes.
     package var type: ExchangeType
-    /// Compared when it is declared again; every exchange survives restarts.
+    /// Only compared on redeclaration; every exchange survives restarts.
     package var durable: Bool
-    /// Deleted when the last binding from it goes.
+    /// Whether the exchange is deleted when its last outgoing binding is removed.
     package var autoDelete: Bool
     /// Takes messages from other exchanges only, not from clients.
     package var isInternal: Bool
@@ -44,7 +42,6 @@ package struct ExchangeRecord: Hashable, Sendable {
     /// The user that declared it, for management.
     package var user: String
 
-    /// Collects the parts of an exchange.
     package init(
         vhost: String, name: String, type: ExchangeType, durable: Bool, autoDelete: Bool = false,
         isInternal: Bool = false, arguments: TopologyArguments = [:], user: String = ""
@@ -59,18 +56,18 @@ package struct ExchangeRecord: Hashable, Sendable {
         self.user = user
     }
 
-    /// Where messages go that this exchange routes nowhere (argument `alternate-exchange`).
+    /// The exchange for messages that this one cannot route (argument `alternate-exchange`).
     package var alternate: String? {
         if case .string(let name)? = arguments["alternate-exchange"] { name } else { nil }
     }
 
-    /// How it finds a message's way: its type, or that which `x-delayed-type` names.
+    /// The type used for routing: `type`, or `x-delayed-type` for a delayed-message exchange.
     package var routingType: ExchangeType {
         guard type == .delayedMessage, case .string(let name)? = arguments["x-delayed-type"] else { return type }
         return ExchangeType(rawValue: name) ?? type
     }
 
-    /// Why its type does not take the arguments, in RabbitMQ's words; nil for a good one.
+    /// The error text if the arguments are invalid for the type, worded as in RabbitMQ; nil if they are valid.
     package var problem: String? {
         if let problem = arguments.problem { return problem }
         if type == .federationUpstream { return hopLimitProblem }

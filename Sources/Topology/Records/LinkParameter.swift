@@ -25,8 +25,8 @@ package struct LinkParameter: Hashable, Sendable {
     /// link by it, so a link that is deleted and created again inherits nothing.
     package var token: UInt64
     package var isPaused: Bool
-    /// False for a definition that has only ever been paused in this cluster. What its name leads to at the source may
-    /// belong to the cluster from which it was copied.
+    /// False for a definition that has only ever been paused in this cluster. Resources named after it at the source
+    /// may belong to the cluster from which it was copied.
     package var hasStarted: Bool
     /// The user who set the definition.
     package var user: String

@@ -4,21 +4,19 @@ package import Primitives
 package enum QueuePlacement: Hashable, Sendable {
     /// Replicated on `members` (1...31 nodes, sorted, no duplicates); `preferredLeader`, one of them, campaigns first.
     case quorum(members: [NodeID], preferredLeader: NodeID)
-    /// On `owner` alone, as long as this `incarnation` lasts. An exclusive queue names the `connection` (unique on its
-    /// node and incarnation) that alone may use it; nil for one that is only auto-delete.
+    /// Local to `owner`, and deleted when this `incarnation` ends. `connection` (unique per node and incarnation) owns
+    /// an exclusive queue; it is nil for a queue that is only auto-delete.
     case transient(owner: NodeID, incarnation: Incarnation, connection: UInt64?)
 }
 
 /// The connection that owns an exclusive queue.
 package struct ConnectionOwner: Hashable, Sendable {
-    /// Where the connection is.
     package let node: NodeID
-    /// Of the node, when the connection was made.
+    /// The node's incarnation when the connection was opened.
     package let incarnation: Incarnation
     /// Unique on the node in this incarnation.
     package let connection: UInt64
 
-    /// Names a connection.
     package init(node: NodeID, incarnation: Incarnation, connection: UInt64) {
         self.node = node
         self.incarnation = incarnation
@@ -28,11 +26,10 @@ package struct ConnectionOwner: Hashable, Sendable {
 
 /// What a client asks of `queue.declare`.
 package struct QueueDeclaration: Hashable, Sendable {
-    /// The virtual host it is in.
     package var vhost: String
     /// 1...255 bytes.
     package var name: String
-    /// Compared when it is declared again; every quorum queue survives restarts.
+    /// Compared on redeclaration. Every quorum queue survives restarts regardless.
     package var durable: Bool
     /// Deleted when its last consumer goes.
     package var autoDelete: Bool
@@ -46,7 +43,6 @@ package struct QueueDeclaration: Hashable, Sendable {
     /// queue is declared again. See `Topology.hasClassicDefaults(_:)`.
     package var wantsClassicDefaults = false
 
-    /// Collects the parts of a declaration.
     package init(
         vhost: String, name: String, durable: Bool, autoDelete: Bool, arguments: TopologyArguments = [:],
         placement: QueuePlacement, user: String = ""
@@ -63,35 +59,31 @@ package struct QueueDeclaration: Hashable, Sendable {
 
 /// A queue as the topology knows it.
 package struct QueueRecord: Hashable, Sendable {
-    /// Never reused: the topology index that created the queue, or the next free number above when one entry or its
-    /// predecessors created several.
+    /// The index of the metadata entry that created the queue, or the next free number if that entry or earlier ones
+    /// assigned several IDs. IDs are never reused.
     package let id: UInt64
-    /// What created it.
     package internal(set) var declaration: QueueDeclaration
     /// The time of the entry that created it.
     package let createdAt: WallTime
-    /// Whether the rules of its type are its own; otherwise it was declared when all durable queues had the same.
+    /// Whether the queue follows the rules of its type. False if it predates `ClusterFeature.queueTypes`.
     package internal(set) var followsType = false
     /// Nil as long as the members are those of the declaration.
     package internal(set) var membership: QueueMembership?
 
-    /// The virtual host it is in.
     package var vhost: String { declaration.vhost }
-    /// Its name in the virtual host.
     package var name: String { declaration.name }
-    /// Whether it was declared durable.
     package var durable: Bool { declaration.durable }
-    /// Whether it goes with its last consumer.
+    /// Whether the queue is deleted when its last consumer leaves.
     package var autoDelete: Bool { declaration.autoDelete }
     /// As the client sent them.
     package var arguments: TopologyArguments { declaration.arguments }
-    /// Where it lived first.
+    /// The initial placement; see `members` for the current one.
     package var placement: QueuePlacement { declaration.placement }
 
     /// Its Raft group: what the message path addresses.
     package var group: GroupID { GroupID(id) }
 
-    /// Whether it ends with its owner's incarnation at the latest.
+    /// Whether the queue is node-local, and so lasts no longer than its owner's incarnation.
     package var isTransient: Bool {
         if case .transient = declaration.placement { true } else { false }
     }

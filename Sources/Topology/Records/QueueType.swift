@@ -1,9 +1,9 @@
 import Primitives
 
-/// RabbitMQ's types of queues, as far as there are any here. A durable queue is replicated whatever its type: the type
-/// says what its clients can rely on.
+/// The supported RabbitMQ queue types. A durable queue is replicated whatever its type; the type determines the
+/// behaviour that clients see.
 package enum QueueType: String, Hashable, Sendable, CaseIterable {
-    /// Messages have priorities from 0 to 31, and may fail so often.
+    /// Has message priorities from 0 to 31, and a delivery limit.
     case quorum
     /// RabbitMQ's older type.
     case classic
@@ -12,7 +12,7 @@ package enum QueueType: String, Hashable, Sendable, CaseIterable {
 }
 
 extension QueueRecord {
-    /// What RabbitMQ would have made of the declaration.
+    /// The type in `x-queue-type`. Without it: quorum if durable and neither auto-delete nor exclusive, else classic.
     package var type: QueueType {
         switch arguments["x-queue-type"] {
         case .string(let name): QueueType(rawValue: name) ?? .quorum
@@ -28,8 +28,8 @@ extension QueueRecord {
         if case .int(let offset)? = arguments["x-stream-initial-offset"] { UInt64(clamping: offset) } else { 0 }
     }
 
-    /// Whether clients find what they know of RabbitMQ's classic queues. Durable queues from before
-    /// `ClusterFeature.queueTypes` go on as quorum queues, whatever their type.
+    /// Whether the queue behaves like a RabbitMQ classic queue. Durable queues that predate `ClusterFeature.queueTypes`
+    /// keep behaving as quorum queues, whatever their type.
     package var hasClassicRules: Bool { isTransient || followsType && type == .classic }
 
     /// Whether a declaration with these arguments asks a queue with classic defaults to be a quorum queue.
@@ -64,7 +64,7 @@ extension TopologyState {
         return changed
     }
 
-    /// All queues that there are follow the rules of their type from now on.
+    /// Makes all existing queues follow the rules of their type.
     mutating func followTypes() {
         for id in queueIDs {
             guard var record = queue(id: id) else { continue }

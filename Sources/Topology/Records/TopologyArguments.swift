@@ -7,7 +7,6 @@ package struct TopologyArguments: Hashable, Sendable {
     package struct Field: Hashable, Sendable {
         /// At most 255 bytes.
         package let name: String
-        /// What it is set to.
         package let value: TopologyValue
 
         /// Compares the bytes of the name and the value.
@@ -35,10 +34,9 @@ package struct TopologyArguments: Hashable, Sendable {
         self.fields = unique
     }
 
-    /// Whether there are none.
     package var isEmpty: Bool { fields.isEmpty }
 
-    /// Why the metadata cannot hold them; nil when it can.
+    /// Why the arguments cannot be stored in the metadata; nil if they can.
     package var problem: String? {
         fields.allSatisfy { $0.value.isNested(within: TopologyLimit.depth) }
             ? nil : "arguments are nested more than \(TopologyLimit.depth) levels deep"
@@ -64,7 +62,7 @@ extension TopologyArguments: ExpressibleByDictionaryLiteral {
 }
 
 extension TopologyValue {
-    /// Whether there are no more lists and tables in each other.
+    /// Whether lists and tables are nested at most `levels` deep.
     fileprivate func isNested(within levels: Int) -> Bool {
         guard levels >= 0 else { return false }
         return switch self {

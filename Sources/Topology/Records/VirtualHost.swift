@@ -6,15 +6,15 @@ import Primitives
 struct VirtualHost: Sendable {
     struct Exchange: Sendable {
         let record: ExchangeRecord
-        /// Bindings from it, by their key.
+        /// The bindings from this exchange, by `Binding.key`.
         var outgoing: [Bytes: Binding] = [:]
-        /// Keys of the bindings to it, with their source.
+        /// The source of each binding to this exchange, by `Binding.key`.
         var incoming: [Bytes: Bytes] = [:]
     }
 
     struct Queue: Sendable {
         var record: QueueRecord
-        /// Keys of the bindings to it, with their source.
+        /// The source of each binding to this queue, by `Binding.key`.
         var incoming: [Bytes: Bytes] = [:]
     }
 
@@ -22,8 +22,8 @@ struct VirtualHost: Sendable {
     var policies = PolicyTable()
     var limits = UsageLimits()
     private(set) var exchanges: [Bytes: Exchange] = [:]
-    /// A tree: no declaration has to wait for the growth of a table of a hundred thousand, nor for its copy after a
-    /// snapshot.
+    /// A persistent tree, so that a declaration never waits for a table of 100,000 queues to be resized, or to be
+    /// copied after a snapshot.
     private(set) var queues: TreeDictionary<Bytes, Queue> = [:]
 
     init(_ record: VirtualHostRecord) {
@@ -68,10 +68,10 @@ extension VirtualHost {
 
     mutating func add(_ record: QueueRecord) { queues[Bytes(record.name)] = Queue(record: record) }
 
-    /// The queue exists.
+    /// The queue must exist.
     mutating func update(_ record: QueueRecord) { queues[Bytes(record.name)]?.record = record }
 
-    /// Source and destination exist, the binding does not.
+    /// The source and destination must exist, and the binding must not.
     mutating func add(_ binding: Binding, key: Bytes) {
         let source = Bytes(binding.source)
         exchanges[source]?.outgoing[key] = binding
@@ -81,7 +81,7 @@ extension VirtualHost {
         }
     }
 
-    /// Returns false when there is no such binding.
+    /// Returns the removed binding; nil if there is none.
     mutating func remove(binding key: Bytes, source: Bytes) -> Binding? {
         guard let binding = exchanges[source]?.outgoing.removeValue(forKey: key) else { return nil }
         switch binding.destination {
@@ -92,10 +92,10 @@ extension VirtualHost {
     }
 }
 
-// MARK: - Deletion, with what follows from it
+// MARK: - Cascading deletion
 
 extension VirtualHost {
-    /// Removes one binding, and its source if that was its last and it is auto-delete.
+    /// Removes a binding, and also its source exchange if that is auto-delete and has no outgoing bindings left.
     mutating func unbind(_ key: Bytes, source: Bytes, _ changes: inout [TopologyChange]) {
         var orphans: [Bytes] = []
         removeBinding(key, source: source, &changes, &orphans)

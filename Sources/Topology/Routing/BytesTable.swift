@@ -1,10 +1,10 @@
 package import Primitives
 
-/// A hash table keyed by bytes that is asked with a raw pointer, so that a lookup makes neither a string nor a copy.
+/// A hash table keyed by bytes. Lookups take a raw pointer, so they need neither a string nor a copy.
 ///
-/// Open addressing with linear probing and backward-shift deletion, at most 3/4 full, copied on write. The hash is
-/// seeded per process, which keeps clients from choosing keys that collide; the seed shows nowhere, because the table
-/// cannot be iterated.
+/// It uses open addressing with linear probing and backward-shift deletion, is at most 3/4 full, and is copied on
+/// write. The hash is seeded per process, so clients cannot choose colliding keys. The seed does not affect
+/// determinism, because the table cannot be iterated.
 package struct BytesTable<Value: Sendable>: Sendable {
     private var storage: Storage?
     package private(set) var count = 0
@@ -55,9 +55,9 @@ package struct BytesTable<Value: Sendable>: Sendable {
         update(key, initial: { preconditionFailure("found above") }) { _ in false }
     }
 
-    /// Storage held by this table alone with a free slot.
+    /// Returns uniquely referenced storage with room for one more entry.
     private mutating func makeRoom() -> Storage {
-        // Asked before anything else refers to the storage.
+        // Check uniqueness before a local variable retains the storage.
         let isUnique = isKnownUniquelyReferenced(&storage)
         if isUnique, let current = storage, (count + 1) * 4 <= current.capacity * 3 { return current }
         var capacity = max(storage?.capacity ?? 0, 4)
@@ -81,7 +81,7 @@ extension BytesTable {
         var value: Value
     }
 
-    /// The slots, changed only by the table that holds them alone.
+    /// The slots. Mutated only while uniquely referenced.
     fileprivate final class Storage: @unchecked Sendable {
         /// A power of two.
         let capacity: Int
@@ -128,7 +128,7 @@ extension BytesTable {
             }
         }
 
-        /// Leaves the other one empty. No key is touched: each would be a cache miss.
+        /// Moves all entries out of `other`. The keys are not dereferenced, because each would be a cache miss.
         func take(all other: Storage) {
             for index in 0..<other.capacity where other.hashes[index] != 0 {
                 _ = insert((other.slots + index).move(), hash: other.hashes[index])
@@ -143,7 +143,7 @@ extension BytesTable {
             var hole = index
             var probe = (index + 1) & mask
             while hashes[probe] != 0 {
-                // A slot may move back into the hole unless its home lies behind the hole on the way to it.
+                // Shift an entry back into the hole unless its home slot lies after the hole in probe order.
                 if (probe - home(of: hashes[probe])) & mask >= (probe - hole) & mask {
                     (slots + hole).moveInitialize(from: slots + probe, count: 1)
                     hashes[hole] = hashes[probe]

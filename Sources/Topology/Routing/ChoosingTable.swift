@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a hashing exchange looks at in a message.
+/// The part of a message that a hashing exchange hashes.
 enum HashSource: Sendable {
     case routingKey
     /// `hash-header`.
@@ -11,19 +11,17 @@ enum HashSource: Sendable {
 
 /// A property that `x-consistent-hash` can hash, by RabbitMQ's names.
 package enum HashedProperty: String, Sendable, CaseIterable {
-    /// For matching an answer with its request.
     case correlationID = "correlation_id"
-    /// The publisher's name for the message.
     case messageID = "message_id"
     /// Seconds since 1970.
     case timestamp
 }
 
-/// The bindings of an exchange that gives each message to one of them.
+/// The bindings of an exchange that routes each message to a single binding.
 struct ChoosingTable: Sendable {
     enum Rule: Sendable {
-        /// `x-consistent-hash`: by weighted rendezvous hashing. A binding that comes or goes moves only the keys that
-        /// it takes or had, and every node decides alike.
+        /// `x-consistent-hash`: weighted rendezvous hashing. Adding or removing a binding moves only the keys that it
+        /// gains or had, and every node makes the same choice.
         case consistentHash(HashSource)
         /// `x-modulus-hash`.
         case modulusHash
@@ -33,24 +31,24 @@ struct ChoosingTable: Sendable {
         case localRandom
     }
 
-    /// RabbitMQ's bound of a consistent hash's weight.
+    /// RabbitMQ's maximum weight of a consistent-hash binding.
     static let weightLimit = 10_000
 
     private struct Row: Sendable {
-        /// From the destination's name, since handles differ from node to node.
+        /// A hash of the destination's kind and name, because handles differ between nodes.
         let identity: UInt64
-        /// The routing key of a consistent hash's binding.
+        /// Parsed from the routing key of a consistent-hash binding.
         let weight: UInt64
         let destination: RouterDestination
     }
 
     let rule: Rule
-    /// By identity and weight.
+    /// Sorted by identity, then weight.
     private var rows: [Row] = []
 
     init(_ rule: Rule) { self.rule = rule }
 
-    /// The bindings that `choose` looks at.
+    /// The number of bindings that `choose` examines.
     var work: Int {
         switch rule {
         case .consistentHash, .localRandom: rows.count
@@ -78,9 +76,9 @@ struct ChoosingTable: Sendable {
             weight: UInt64(String(decoding: binding.routingKey)) ?? 1, destination: destination)
     }
 
-    /// The binding for a message with this hash; nil without any.
+    /// The destination for a message with this hash; nil if no binding is eligible.
     ///
-    /// - Parameter isLocal: whether a queue is at home on this node.
+    /// - Parameter isLocal: whether this node is a queue's preferred leader.
     func choose(_ hash: UInt64, _ isLocal: (GroupID) -> Bool) -> RouterDestination? {
         if case .localRandom = rule {
             let near = rows.filter { if case .queue(let queue) = $0.destination { isLocal(queue) } else { false } }
@@ -92,7 +90,7 @@ struct ChoosingTable: Sendable {
         var least = distance(best)
         for row in rows.dropFirst() {
             let distance = distance(row)
-            // The least distance through weight, compared without fractions.
+            // Find the lowest distance / weight, cross-multiplying to avoid division.
             guard distance * best.weight < least * row.weight else { continue }
             best = row
             least = distance
@@ -123,12 +121,11 @@ package enum StableHash {
         return random.next()
     }
 
-    /// How many times `value` has to be doubled to reach 2^64, with 24 bits behind the point: the negative binary
-    /// logarithm of a fraction, without floating point.
+    /// Computes -log2(`value` / 2^64) in fixed point with 24 fractional bits, without floating point.
     static func logarithm(_ value: UInt64) -> UInt64 {
         let value = max(value, 1)
         let zeros = value.leadingZeroBitCount
-        // In 1 ..< 2, with 63 bits behind the point.
+        // In 1 ..< 2, with 63 fractional bits.
         var mantissa = value << UInt64(zeros)
         var fraction: UInt64 = 0
         for _ in 0..<24 {

@@ -7,8 +7,8 @@ package enum RouterDestination: Hashable, Sendable {
     case exchange(UInt32)
 }
 
-/// The destinations of equal bindings (same source and key), each with the number of bindings that lead to it: bindings
-/// may differ in arguments or, in a fanout, in key, and still mean the same place.
+/// The destinations of bindings with the same source and key. Each is reference-counted, because bindings that differ
+/// in arguments or, in a fanout, in key can have the same destination.
 struct DestinationSet: Sendable {
     /// Sorted; parallel to `queueCounts`.
     private(set) var queues: [GroupID] = []

@@ -3,7 +3,7 @@ import Primitives
 /// The rule of a headers binding (`x-match`).
 struct HeadersRule: Sendable {
     let needsAll: Bool
-    /// What the message must carry; a void value asks for the name only.
+    /// The headers to match. A void value only requires the header to be present.
     let fields: [TopologyArguments.Field]
 
     /// Nil when `x-match` is none of `all`, `any`, `all-with-x`, `any-with-x`.
@@ -38,8 +38,8 @@ struct HeadersRule: Sendable {
 }
 
 extension TopologyValue {
-    /// Whether a header has the value that a binding asks for. As in RabbitMQ a text and the same bytes are one, and a
-    /// time and its seconds: definitions, which are JSON, write neither of them as what it was.
+    /// Whether a header matches this binding value. As in RabbitMQ, a string equals its bytes and a timestamp equals
+    /// its seconds, because JSON definitions preserve neither byte arrays nor timestamps.
     fileprivate func isMet(by header: TopologyValue) -> Bool {
         switch (self, header) {
         case (.void, _): true

@@ -1,32 +1,32 @@
 import HashTreeCollections
 import Primitives
 
-/// `x-recent-history`: an exchange that sends to all that is bound and remembers its last messages, for whoever is
-/// bound later. They wait in a replicated queue of its own, which comes and goes with it; no consumer takes them out,
-/// and no policy makes them expire or dead letters.
+/// `x-recent-history`: a fanout exchange that keeps its latest messages for later bindings. It stores them in a
+/// dedicated replicated queue, which is created and deleted with the exchange. No consumer removes them, and no policy
+/// expires or dead-letters them.
 enum RecentHistory {
     /// Clients may not declare queues of such names.
     fileprivate static let prefix = "amq.recent-history."
-    /// Bytes of an exchange's name that leave room for the prefix.
+    /// The maximum length in bytes of the exchange's name, which leaves room for the prefix.
     static let nameLimit = 255 - prefix.utf8.count
-    /// RabbitMQ's.
+    /// The default history length, as in RabbitMQ.
     fileprivate static let length: Int64 = 20
-    /// As RabbitMQ's quorum queues begin.
+    /// The number of replicas: RabbitMQ's default initial size of a quorum queue.
     fileprivate static let copies = 3
 }
 
 extension ExchangeRecord {
-    /// Messages that it remembers; nil for those of other types.
+    /// The number of messages that a recent-history exchange keeps; nil for other types.
     package var historyLength: Int? {
         guard routingType == .recentHistory else { return nil }
         guard case .int(let length)? = arguments["x-recent-history-length"] else { return Int(RecentHistory.length) }
         return Int(clamping: length)
     }
 
-    /// The queue that has them.
+    /// The name of the history queue; nil for other exchange types.
     package var historyQueue: String? { routingType == .recentHistory ? RecentHistory.prefix + name : nil }
 
-    /// Why it cannot remember what it is to; nil when it can.
+    /// Why the name or history length is invalid for a recent-history exchange; nil if both are valid.
     var historyProblem: String? {
         guard name.utf8.count <= RecentHistory.nameLimit else {
             return "the name of a recent-history exchange must not be longer than \(RecentHistory.nameLimit) bytes"
@@ -41,12 +41,12 @@ extension ExchangeRecord {
 }
 
 extension QueueRecord {
-    /// Whether it has the last messages of an exchange.
+    /// Whether this is the history queue of a recent-history exchange.
     package var isHistory: Bool { name.utf8.starts(with: RecentHistory.prefix.utf8) }
 }
 
 extension TopologyState {
-    /// Makes the queue for what an exchange remembers, where there is none.
+    /// Creates the history queue of a recent-history exchange if it is missing.
     mutating func keepHistory(of exchange: ExchangeRecord, at time: WallTime, _ changes: inout [TopologyChange]) {
         let vhost = Bytes(exchange.vhost)
         guard let name = exchange.historyQueue, let length = exchange.historyLength,
@@ -64,7 +64,7 @@ extension TopologyState {
         _ = create(declaration, at: time, &changes)
     }
 
-    /// The histories of exchanges that are gone go with them.
+    /// Deletes the history queues of the exchanges that `changes` reports as deleted.
     mutating func forgetHistories(_ changes: inout [TopologyChange]) {
         var cursor = 0
         while cursor < changes.count {

@@ -1,14 +1,14 @@
 package import Primitives
 
-/// A handle on a virtual host of one `Topology` and of what `Topology.apply` makes of it. It outlives the host without
-/// harm: a successor of the same name has another serial. To another `Topology`, such as a snapshot that takes this
-/// one's place, it may name any host: keep it no longer than the value.
+/// A handle on a virtual host of one `Topology`, which stays valid across `Topology.apply`. It is safe after the host
+/// is deleted, because a new host of the same name has another serial. In another `Topology`, such as one restored from
+/// a snapshot, it may refer to any host, so discard it when the value is replaced.
 package struct VirtualHostRef: Hashable, Sendable {
     let slot: UInt32
     let serial: UInt64
 }
 
-/// A handle on an exchange in its virtual host, cheaper than its name. It outlives the exchange without harm.
+/// A handle on an exchange in its virtual host, cheaper than its name. It is safe to use after the exchange's deletion.
 package struct ExchangeRef: Hashable, Sendable {
     let slot: UInt32
     let serial: UInt32
@@ -18,17 +18,17 @@ package struct ExchangeRef: Hashable, Sendable {
 package struct RouteBuffer: Sendable {
     /// The queues reached: each once, oldest first.
     package internal(set) var targets: [GroupID] = []
-    /// The queues that remember the message for exchanges on its way. It counts as one that goes nowhere all the same
-    /// when it reached no other.
+    /// The history queues of the recent-history exchanges visited. A message that reaches only these still counts as
+    /// unroutable.
     package internal(set) var histories: [GroupID] = []
-    /// An exchange was met that looks at more than the key, or at nothing: another message with the same exchange and
-    /// key may route elsewhere.
+    /// Whether a visited exchange routes by headers, by properties or at random. If so, another message with the same
+    /// exchange and key may be routed differently.
     package internal(set) var dependsOnHeaders = false
 
     /// The steps that routing took beyond a single lookup: bindings tried, trie nodes and exchanges visited.
     package internal(set) var work = 0
 
-    /// More routing keys of the message, besides the one that it is routed by: each exchange on the way looks at all.
+    /// Additional routing keys of the message. Each default, direct or topic exchange visited matches all of them.
     package var otherKeys: [Bytes] = []
 
     /// An exchange that also has subscribers which the topology does not know.
@@ -39,9 +39,9 @@ package struct RouteBuffer: Sendable {
     /// The result depends on `isBridged`.
     package internal(set) var dependsOnBridge = false
 
-    /// Where the message came in.
+    /// The node that received the message.
     let node: NodeID?
-    /// Exchanges still to visit; those before `cursor` are done.
+    /// The worklist of exchange slots to visit.
     var pending: [UInt32] = []
     /// Topic matching: the active nodes, and those after the next word.
     var active: [Int32] = []
@@ -51,11 +51,11 @@ package struct RouteBuffer: Sendable {
     var step: UInt64 = 0
     var random: SeededRandom
 
-    /// An empty buffer.
+    /// Creates an empty buffer.
     ///
     /// - Parameters:
-    ///   - seed: for exchanges that send messages anywhere.
-    ///   - node: where the messages come in, for exchanges that keep them there.
+    ///   - seed: the seed for exchanges that route at random.
+    ///   - node: the node that receives the messages, for `x-local-random` exchanges.
     package init(seed: UInt64 = 0, at node: NodeID? = nil) {
         random = SeededRandom(seed: seed)
         self.node = node

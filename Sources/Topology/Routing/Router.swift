@@ -1,8 +1,8 @@
 import Primitives
 
-/// What one virtual host routes by, compiled from its exchanges, queues and bindings and kept current change by change.
+/// The routing tables of one virtual host, compiled from its exchanges, queues and bindings and updated incrementally.
 ///
-/// An object, so that routing reads it in place; `Routing` changes only what it alone holds and copies what it shares.
+/// It is a class so that routing reads it in place. `Routing` copies a shared router before mutating it.
 final class Router: @unchecked Sendable {
     fileprivate enum Table: Sendable {
         /// The default exchange: the key is the name of a queue.
@@ -12,7 +12,7 @@ final class Router: @unchecked Sendable {
         case topic(TopicTrie)
         case headers(HeadersTable)
         case choosing(ChoosingTable)
-        /// The messages are remembered in the queue of this name.
+        /// A recent-history exchange, with the name of its history queue.
         case history(DestinationSet, Bytes)
         case federation(DestinationSet, FederationFilter)
     }
@@ -24,7 +24,7 @@ final class Router: @unchecked Sendable {
         var alternate: Bytes?
     }
 
-    /// Told from every other router of the same `Routing`, earlier ones included.
+    /// Distinguishes this router from all others of the same `Routing`, including deleted ones.
     let serial: UInt64
     private var exchanges: [Exchange] = []
     private var free: [UInt32] = []
@@ -32,10 +32,9 @@ final class Router: @unchecked Sendable {
     private var refs = BytesTable<ExchangeRef>()
     private var queues = BytesTable<GroupID>()
 
-    /// Without any exchange.
     init(serial: UInt64) { self.serial = serial }
 
-    /// A router that changes on its own.
+    /// Creates an independent copy.
     init(copying other: Router) {
         serial = other.serial
         exchanges = other.exchanges
@@ -53,7 +52,7 @@ final class Router: @unchecked Sendable {
 // MARK: - Changes
 
 extension Router {
-    /// - Parameter alternate: the exchange for what this one routes nowhere.
+    /// - Parameter alternate: the exchange for messages that this one cannot route.
     func addExchange(_ record: ExchangeRecord, alternate: String?) {
         let table: Table =
             switch record.routingType {
@@ -122,7 +121,7 @@ extension Router {
 }
 
 extension Router.Table {
-    /// Appends what one more key of a message leads to, where keys lead anywhere.
+    /// Appends the matches of an additional routing key. Only default, direct and topic exchanges use such keys.
     fileprivate func match(
         _ key: UnsafeRawBufferPointer, _ queues: borrowing BytesTable<GroupID>, _ buffer: inout RouteBuffer
     ) {
@@ -136,7 +135,7 @@ extension Router.Table {
     }
 
     fileprivate mutating func change(_ binding: Binding, _ destination: RouterDestination, isNew: Bool) {
-        // The case's payload is taken out and put back, and `implicit` stands in meanwhile, so that it is held once.
+        // Move the payload out, leaving `implicit` as a placeholder, so that mutating it causes no copy-on-write.
         let table = self
         self = .implicit
         switch consume table {
@@ -180,7 +179,7 @@ extension Router.Table {
 // MARK: - Routing
 
 extension Router {
-    /// Fills `buffer.targets`; false when the exchange is gone. The buffer was emptied.
+    /// Fills `buffer.targets`, which must be empty. Returns false if the exchange no longer exists.
     func route(
         _ ref: ExchangeRef, key: UnsafeRawBufferPointer, into buffer: inout RouteBuffer,
         headers: (String) -> TopologyValue?, properties: (HashedProperty) -> TopologyValue?,
@@ -276,7 +275,7 @@ extension RouteBuffer {
         if !set.exchanges.isEmpty { pending.append(contentsOf: set.exchanges) }
     }
 
-    /// What a message is chosen a binding by.
+    /// The hash or random number that selects a binding for the message.
     fileprivate mutating func hash(
         for rule: ChoosingTable.Rule, _ key: UnsafeRawBufferPointer, _ headers: (String) -> TopologyValue?,
         _ properties: (HashedProperty) -> TopologyValue?

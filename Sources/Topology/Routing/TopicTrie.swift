@@ -22,7 +22,7 @@ package struct TopicTrie: Sendable {
 
     package init() {}
 
-    /// Slots in use and free, for tests of pruning.
+    /// The number of nodes in use, for tests of pruning.
     package var nodeCount: Int { nodes.count - free.count }
 
     package mutating func insert(_ pattern: Bytes, _ destination: RouterDestination) {
@@ -83,7 +83,7 @@ package struct TopicTrie: Sendable {
         swap(&buffer.active, &buffer.next)
     }
 
-    /// Makes a node active after this step, and the `#` nodes below it, which match no word as well.
+    /// Activates a node for the next step, along with the `#` nodes below it, because `#` also matches zero words.
     private func activate(_ index: Int32, _ buffer: inout RouteBuffer) {
         var index = index
         while index >= 0 && buffer.marks[Int(index)] != buffer.step {

@@ -19,12 +19,12 @@ extension TopologyState {
 
     mutating func putVirtualHost(_ record: VirtualHostRecord, _ changes: inout [TopologyChange]) -> TopologyOutcome {
         guard !record.name.isEmpty else { return .invalid("empty vhost name") }
-        // Metadata of an existing host is for management, which reads it afresh; nothing caches it.
+        // An update reports no change, because management reads the record each time and nothing caches it.
         if !create(record, &changes) { hosts[Bytes(record.name)]?.record = record }
         return .done
     }
 
-    /// Returns false when there is one of that name.
+    /// Returns false if the virtual host already exists.
     private mutating func create(_ record: VirtualHostRecord, _ changes: inout [TopologyChange]) -> Bool {
         guard hosts[Bytes(record.name)] == nil else { return false }
         hosts[Bytes(record.name)] = VirtualHost(record)
@@ -147,7 +147,7 @@ extension TopologyState {
         return .done
     }
 
-    /// Nothing follows from it but what a reader of the parameters makes of them.
+    /// Only link parameters report a change. Other parameters take effect when they are read.
     mutating func setParameter(_ name: String, _ value: TopologyValue?, _ changes: inout [TopologyChange])
         -> TopologyOutcome
     {

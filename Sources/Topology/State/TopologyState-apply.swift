@@ -1,7 +1,7 @@
 import Primitives
 
-// Applying entries. Whatever is malformed was checked by the leader that proposed it, so it comes from another version
-// or a mistake of ours; every replica skips it alike.
+// Applying entries. The leader validates requests before proposing them, so a malformed one comes from another release
+// or from a bug. Every replica skips it in the same way.
 
 extension TopologyState {
     mutating func apply(_ entry: Entry) -> [TopologyApplied] {
@@ -20,7 +20,7 @@ extension TopologyState {
         return applied
     }
 
-    /// Applies a command that nobody proposed.
+    /// Applies a command without a request ID, for a dry run on a copy of the state.
     mutating func rehearse(_ command: TopologyCommand) -> TopologyOutcome {
         apply(.known(TopologyRequest(id: .none, command: command)), at: .zero).outcome
     }

@@ -11,7 +11,7 @@ extension TopologyState {
         guard hosts[vhost] != nil else { return .notFound(.virtualHost(record.vhost)) }
         if let current = hosts[vhost]?.exchanges[Bytes(record.name)]?.record {
             if let difference = current.difference(from: record) { return .inequivalent(difference) }
-            // An operator may have deleted it.
+            // Recreate the history queue in case an operator deleted it.
             keepHistory(of: current, at: time, &changes)
             return .exchange(current, created: false)
         }
@@ -38,7 +38,7 @@ extension TopologyState {
         let vhost = Bytes(binding.vhost)
         guard hosts[vhost] != nil else { return .notFound(.virtualHost(binding.vhost)) }
         let key = binding.key
-        // Asked of the host in place: a copy of it alive during the change would make the change a copy of the whole.
+        // Query the host in place: holding a copy during the mutation would trigger a full copy-on-write.
         if let answer = hosts[vhost]?.answer(to: binding, key: key) { return answer }
         hosts[vhost]?.add(binding, key: key)
         changes.append(.bindingCreated(binding))
@@ -70,7 +70,7 @@ extension VirtualHost {
         return source.outgoing[key] == nil ? nil : .done
     }
 
-    /// As in RabbitMQ, whose quorum queues are nowhere at home.
+    /// As in RabbitMQ, `x-local-random` rejects bindings to exchanges and to queues declared as quorum queues.
     private func localProblem(_ binding: Binding, _ source: ExchangeRecord) -> String? {
         guard source.routingType == .localRandom else { return nil }
         guard case .queue(let name) = binding.destination else { return "Destination not found" }
@@ -87,7 +87,7 @@ extension VirtualHost {
 }
 
 extension ExchangeType {
-    /// Why an exchange of the type does not take a binding, in RabbitMQ's words; nil for a good one.
+    /// RabbitMQ's error text if this exchange type rejects the binding; nil if it is valid.
     fileprivate func problem(_ binding: Binding) -> String? {
         switch self {
         case .headers:

@@ -1,10 +1,10 @@
 import HashTreeCollections
 import Primitives
 
-// Nodes that come into the cluster and go, and the queues that they have.
+// Cluster membership and queue membership.
 
 extension QueuePlacement {
-    /// Without the nodes that left the cluster while the queue was declared; nil when that is all of them.
+    /// Drops the nodes that left the cluster while the declaration was in flight; nil if none remain.
     func filter(_ isMember: (NodeID) -> Bool) -> QueuePlacement? {
         guard case .quorum(let members, let leader) = self, !members.allSatisfy(isMember) else { return self }
         let left = members.filter(isMember)
@@ -87,7 +87,7 @@ extension TopologyState {
         return .queue(record, created: false)
     }
 
-    /// The group of a queue consists of its members, and of nobody else: who left may give up the copy.
+    /// Drops the leaving replicas once the queue's Raft group has exactly the members of `revision`.
     mutating func queueMembersSettled(
         _ id: UInt64, revision: UInt64, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {

@@ -34,12 +34,12 @@ extension TopologyState {
         return .queue(create(declaration, at: time, &changes), created: true)
     }
 
-    /// The name is free.
+    /// Creates a queue. The name must not be in use.
     mutating func create(
         _ declaration: QueueDeclaration, at time: WallTime, _ changes: inout [TopologyChange]
     ) -> QueueRecord {
-        // The index names the queue; when it is taken, by a queue of the same entry or of a crowded one before it, the
-        // next number does.
+        // The queue's ID is the entry's index. If that number is taken, because this entry or an earlier one assigned
+        // several IDs, the next free number is used.
         lastID = max(lastApplied.rawValue, lastID + 1)
         var record = QueueRecord(id: lastID, declaration: declaration, createdAt: time)
         record.followsType = featureLevel >= ClusterFeature.queueTypes.level
@@ -49,7 +49,7 @@ extension TopologyState {
         return record
     }
 
-    /// A queue needs one node to begin on that has a data directory.
+    /// A new queue needs at least one member whose data directory is not a placeholder.
     private func hasStore(for placement: QueuePlacement) -> Bool {
         guard case .quorum(let members, _) = placement, featureLevel >= ClusterFeature.returningStores.level else {
             return true
@@ -87,8 +87,8 @@ extension TopologyState {
         return .done
     }
 
-    /// An empty data directory takes the place of one that is lost, or one that was away the place of the empty one.
-    /// Where the node was not registered yet, the lost one was its first.
+    /// Replaces a lost data directory with an empty one, or the empty one with the original that has returned. If the
+    /// node is not registered yet, `old` is recorded as its first directory.
     mutating func replaceStore(
         of node: NodeID, _ old: StoreID, by new: StoreID, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
@@ -110,8 +110,8 @@ extension TopologyState {
         return .done
     }
 
-    /// One that no queue needs is let in only while the metadata's own group still counts on it, and then its node has
-    /// no other to be on. What was lost for good stays so.
+    /// Whether a directory that no queue needs may rejoin. This happens only while the metadata group depends on it,
+    /// when its node has no other directory to use. A directory declared permanently lost never rejoins.
     private func mayReturn(_ store: StoreID, _ tenures: [StoreTenure]) -> Bool {
         guard featureLevel >= ClusterFeature.returningStores.level,
             let last = tenures.lastIndex(where: { $0.store == store })
@@ -119,7 +119,7 @@ extension TopologyState {
         return !tenures[last...].contains { $0.isGone || $0.store.isAwaited }
     }
 
-    /// Notes that a node lives in `incarnation`; `stale` when a newer one is known.
+    /// Records a node's current `incarnation`; `stale` if a newer one is known.
     mutating func observe(
         _ node: NodeID, _ incarnation: Incarnation, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
@@ -130,7 +130,7 @@ extension TopologyState {
         return .done
     }
 
-    /// Should it live after all, it may declare others.
+    /// Deletes the node's transient queues. If the node is in fact alive, it can still declare new ones.
     mutating func nodeLost(
         _ node: NodeID, _ incarnation: Incarnation, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {

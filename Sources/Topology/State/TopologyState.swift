@@ -11,7 +11,7 @@ struct TopologyState: Sendable {
         var limits = UsageLimits()
     }
 
-    /// Where a queue of a given id is.
+    /// The virtual host and name of a queue, for lookups by ID.
     struct Place: Sendable {
         var vhost: Bytes
         var name: Bytes
@@ -20,12 +20,12 @@ struct TopologyState: Sendable {
     static let version: UInt8 = 8
 
     var lastApplied = LogIndex.zero
-    /// The newest id given to a queue; never goes back.
+    /// The last ID assigned to a queue, membership revision or data directory. It never decreases.
     var lastID: UInt64 = 0
     var generation: UInt64 = 0
     var accessGeneration: UInt64 = 0
     var isBootstrapped = false
-    /// What all nodes know; see `ClusterFeature`.
+    /// The level that all nodes support; see `ClusterFeature`.
     var featureLevel = FeatureLevel.first
 
     var hosts: [Bytes: VirtualHost] = [:]
@@ -33,19 +33,18 @@ struct TopologyState: Sendable {
     /// RabbitMQ's global parameters.
     var parameters: [Bytes: GlobalParameter] = [:]
     var nodes: [NodeID: NodeRecord] = [:]
-    /// The newest start of each node.
+    /// The latest incarnation of each node.
     var incarnations: [NodeID: Incarnation] = [:]
-    /// The data directories of each node, oldest first, `gone` for a time without; never empty.
+    /// The data directories of each node, oldest first; `gone` marks a removal from the cluster. No list is empty.
     var stores: [NodeID: [StoreTenure]] = [:]
-    /// What the newest process of each node has had applied.
+    /// The applied requests of each node's latest incarnation.
     var requests: [NodeID: AppliedRequests] = [:]
-    /// How far the log of each node had come.
+    /// The high-water mark of each node's log.
     var reaches: [NodeID: StoreReach] = [:]
-    /// Data directories in whose places others have come and that are welcome back, with the queues that may count on
-    /// them; none of the sets is empty.
+    /// Replaced data directories that may rejoin, with the queues that may depend on them. No set is empty.
     var replaced: [StoreID: Set<UInt64>] = [:]
     var places: TreeDictionary<UInt64, Place> = [:]
-    /// Transient queues of each node, by id, to find them when their owner goes.
+    /// The IDs of each node's transient queues, which are deleted when the node restarts, is lost or is removed.
     var transients: [NodeID: Set<UInt64>] = [:]
     /// The ids of each connection's exclusive queues; no set is empty. Derived from the queues, and not stored.
     var exclusives: [ConnectionOwner: Set<UInt64>] = [:]
