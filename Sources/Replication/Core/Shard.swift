@@ -214,7 +214,7 @@ package final class Shard {
 
     // MARK: The end of a tick
 
-    /// Ends the tick: proposes, applies, and returns all work.
+    /// Ends the tick: applies, proposes, and returns all work.
     package func flush(now: Instant, wall: WallTime) -> ShardOutput {
         self.now = now
         clock.note(wall, at: now)
