@@ -6,8 +6,8 @@ let strictness: [SwiftSetting] = Context.environment["CI"] == nil ? [] : [.treat
 /// `Tests/fuzz` names libFuzzer's archive; everything of ours is then instrumented for it.
 let fuzzer = Context.environment["WARREN_FUZZER"]
 let instrumentation: [SwiftSetting] = fuzzer == nil ? [] : [.unsafeFlags(["-sanitize=fuzzer"])]
-/// Looking at every access to an object's properties whether another is under way costs a message a third of its
-/// instructions. The sanitizers' builds look, and run the same tests.
+/// Exclusivity checks at run time take a third of a message's instructions. The sanitizer builds keep them, and run
+/// the same tests.
 let exclusivity: [SwiftSetting] =
     Context.environment["WARREN_CHECK_ACCESSES"] == nil
     ? [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))] : []
@@ -78,7 +78,18 @@ let package = Package(
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: ["FullFoundation"]),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
-    targets: [
+    swiftLanguageModes: [.v6]
+)
+
+@MainActor func add(folder: String, _ targets: [Target]) {
+    for target in targets { target.path = "\(folder)/\(target.name)" }
+    package.targets += targets
+}
+
+// A module imports only from its own layer and the layers before it. TidyTests checks that.
+add(
+    folder: "Sources/Base",
+    [
         .systemLibrary(name: "CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
@@ -88,18 +99,35 @@ let package = Package(
         .target(name: "CRelease"),
         .target(name: "CResolver"),
         module("Primitives", ["CLZ4", "CPlatform"]),
+        module("Networking", [nioCore, nioHTTP1, nioPosix, nioSSL], offMessagePath),
+    ])
+
+add(
+    folder: "Sources/Formats",
+    [
         module("AMQP", ["Primitives"], exclude: ["Generator"]),
         module("AMQP10", ["Primitives"]),
         module("MQTT", ["Primitives"]),
         module("Messages", ["AMQP", "AMQP10", "MQTT", "Primitives"]),
         module("STOMP", ["Primitives"]),
+        module("StreamProtocol", ["Primitives", "StreamLog"]),
+        module("ManagementFormat", ["Primitives"], offMessagePath),
+    ])
+
+add(
+    folder: "Sources/Machines",
+    [
         module("Raft", ["Primitives"]),
         module("StreamLog", ["CLZ4", "Primitives"]),
-        module("StreamProtocol", ["Primitives", "StreamLog"]),
         module("QuorumQueue", ["Primitives", "StreamLog", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
         module("MQTTStore", ["MQTT", "Primitives", "QuorumQueue", heap]),
         module("Topology", ["CCrypto", "CPCRE2", "Primitives", hashTrees]),
+    ])
+
+add(
+    folder: "Sources/Clustering",
+    [
         module("LogStore", ["CPlatform", "Primitives"]),
         module("PeerLink", ["CCrypto", "Primitives", nioCore, nioPosix, logging]),
         module(
@@ -114,7 +142,12 @@ let package = Package(
                 "Topology",
             ]),
         module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "QuorumQueue", "Replication", "Topology"]),
+        module("Discovery", ["CCrypto", "CResolver", "PeerLink", logging], offMessagePath),
+    ])
 
+add(
+    folder: "Sources/Broker",
+    [
         module(
             "Gateway",
             [
@@ -122,6 +155,24 @@ let package = Package(
                 "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "StreamLog", "Topology",
                 nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket, logging,
             ]),
+        module(
+            "Links",
+            [
+                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue",
+                "Networking", "StreamProtocol", "Topology", nioCore, nioPosix, logging,
+            ]),
+        module(
+            "Authentication",
+            [
+                "CCrypto", "CLDAP", "Gateway", "ManagementFormat", "Networking", "Primitives", "Topology", nioCore,
+                nioHTTP1, nioPosix, logging,
+            ],
+            offMessagePath),
+    ])
+
+add(
+    folder: "Sources/Adapters",
+    [
         module(
             "AMQPServer",
             ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
@@ -137,21 +188,34 @@ let package = Package(
             ]),
         module(
             "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
-        module("Networking", [nioCore, nioHTTP1, nioPosix, nioSSL], offMessagePath),
+    ])
+
+add(
+    folder: "Sources/Server",
+    [
         module(
-            "Links",
+            "Settings",
             [
-                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue",
-                "Networking", "StreamProtocol", "Topology", nioCore, nioPosix, logging,
-            ]),
-        module(
-            "Authentication",
-            [
-                "CCrypto", "CLDAP", "Gateway", "ManagementFormat", "Networking", "Primitives", "Topology", nioCore,
-                nioHTTP1, nioPosix, logging,
+                "Authentication", "Discovery", "Gateway", "LogStore", "PeerLink", "Primitives", "QuorumQueue",
+                "Replication", "Topology",
             ],
             offMessagePath),
-        module("Discovery", ["CCrypto", "CResolver", "PeerLink", logging], offMessagePath),
+        module("History", ["Primitives"]),
+        .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
+        module(
+            "Management",
+            [
+                "AMQP", "Authentication", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "Links",
+                "LogStore",
+                "ManagementFormat", "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication",
+                "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "StreamLog", "Topology",
+                hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
+            ], offMessagePath),
+    ])
+
+add(
+    folder: "Sources/Clients",
+    [
         module("AMQPClient", ["AMQP", "Networking", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
             "Bench",
@@ -164,15 +228,6 @@ let package = Package(
             ["AMQP", "AMQPClient", "Bench", "MQTT", "ManagementFormat", "Primitives", nioCore, nioPosix],
             offMessagePath),
         module(
-            "Settings",
-            [
-                "Authentication", "Discovery", "Gateway", "LogStore", "PeerLink", "Primitives", "QuorumQueue",
-                "Replication", "Topology",
-            ],
-            offMessagePath),
-        module("History", ["Primitives"]),
-        module("ManagementFormat", ["Primitives"], offMessagePath),
-        module(
             "ManagementClient",
             ["ManagementFormat", "Networking", "Primitives", "StreamLog", "Topology", nioCore, nioHTTP1, nioPosix],
             offMessagePath),
@@ -183,16 +238,11 @@ let package = Package(
                 "Topology", nioCore, nioPosix,
             ], offMessagePath),
         module("LocalCluster", ["CCrypto", "ManagementClient", "ManagementFormat", "Primitives"], offMessagePath),
-        .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
-        module(
-            "Management",
-            [
-                "AMQP", "Authentication", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "Links",
-                "LogStore",
-                "ManagementFormat", "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication",
-                "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "StreamLog", "Topology",
-                hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
-            ], offMessagePath),
+    ])
+
+add(
+    folder: "Sources/Programs",
+    [
         module("SimulatorArguments", ["Primitives", argumentParser], offMessagePath),
         .executableTarget(
             name: "warren",
@@ -204,7 +254,6 @@ let package = Package(
                 "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology", argumentParser, nioCore,
                 nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
-
         module(
             "Simulation",
             [
@@ -218,28 +267,32 @@ let package = Package(
             name: "Simulator",
             dependencies: ["Gateway", "Primitives", "Simulation", "SimulatorArguments", argumentParser],
             swiftSettings: settings + offMessagePath),
+    ])
 
-        .target(
-            name: "FuzzTargets",
-            dependencies: [
-                "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
-                "Authentication", "MQTT", "MQTTServer", "MQTTStore", "ManagementFormat", "Networking",
-            ], path: "Tests/FuzzTargets", swiftSettings: settings),
+package.targets += [
+    .target(
+        name: "FuzzTargets",
+        dependencies: [
+            "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+            "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
+            "Authentication", "MQTT", "MQTTServer", "MQTTStore", "ManagementFormat", "Networking",
+        ], path: "Tests/Tools/FuzzTargets", swiftSettings: settings),
+    .executableTarget(
+        name: "cost",
+        dependencies: [
+            "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "LogStore", "PeerLink",
+            "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "Topology", nioEmbedded,
+            logging,
+        ], path: "Tests/Tools/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
+    // It sees what another package would.
+    .executableTarget(
+        name: "client-example", dependencies: ["AMQP", "AMQPClient", "Primitives"], path: "Tests/Tools/ClientExample",
+        packageAccess: false, swiftSettings: settings),
+]
 
-        .executableTarget(
-            name: "cost",
-            dependencies: [
-                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "LogStore", "PeerLink",
-                "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "Topology", nioEmbedded,
-                logging,
-            ], path: "Tests/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
-
-        // It sees what another package would.
-        .executableTarget(
-            name: "client-example", dependencies: ["AMQP", "AMQPClient", "Primitives"], path: "Tests/ClientExample",
-            packageAccess: false, swiftSettings: settings),
-
+add(
+    folder: "Tests/UnitTests",
+    [
         tests("AMQPTests", ["AMQP", "Primitives"]),
         tests("AMQP10Tests", ["AMQP10", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),
@@ -288,14 +341,12 @@ let package = Package(
         tests("StreamProtocolTests", ["StreamProtocol", "Primitives"]),
         tests("TidyTests", []),
         tests("TopologyTests", ["Topology", "Primitives"]),
-    ],
-    swiftLanguageModes: [.v6]
-)
+    ])
 
 if let fuzzer {
     package.targets.append(
         .executableTarget(
-            name: "fuzz", dependencies: ["FuzzTargets"], path: "Tests/FuzzDriver", swiftSettings: settings,
+            name: "fuzz", dependencies: ["FuzzTargets"], path: "Tests/Tools/FuzzDriver", swiftSettings: settings,
             linkerSettings: [.unsafeFlags([fuzzer]), .linkedLibrary("stdc++"), .linkedLibrary("m")]))
 }
 

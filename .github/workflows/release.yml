@@ -31,7 +31,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Build the previous release, for the tests of rolling upgrades
         run: |
-          previous=$(git log -1 --format=%H -G'release\[.*\] = ' HEAD^ -- Sources/CRelease/release.c)
+          previous=$(git log -1 --follow --format=%H -G'release\[.*\] = ' HEAD^ -- Sources/Base/CRelease/release.c)
           binary=$(Tests/build-release "$previous" | tail -n 1)
           test -x "$binary"
           echo "WARREN_OLD_BINARY=$binary" >>"$GITHUB_ENV"

@@ -17,7 +17,7 @@ mkdir -p .build/release
 echo "${WARREN_QUICK_BUILD:+-DQUICK_BUILD}" >.build/release.yaml
 echo "[1/2] Compiling Raft RaftCore.swift"
 if [ -e broken ]; then
-    echo "Sources/Raft/RaftCore.swift:7:1: error: cannot find 'quorum' in scope"
+    echo "Sources/Machines/Raft/RaftCore.swift:7:1: error: cannot find 'quorum' in scope"
     echo "7 | return quorum"
     echo "[2/2] Compiling Other Other.swift"
     exit 1
@@ -137,7 +137,7 @@ def test_bench_names_the_kind_of_build(connect):
 def test_lanes_hold_every_test_file_once(lanes):
     suites = ["clients", "conformance", "applications", "chaos"]
     plan = subprocess.run(
-        [sys.executable, "Tests/Lanes/lanes.py", "plan", str(lanes), *suites], cwd=ROOT, capture_output=True, text=True,
+        [sys.executable, "Tests/Tools/Lanes/lanes.py", "plan", str(lanes), *suites], cwd=ROOT, capture_output=True, text=True,
         check=True).stdout
     runs = [line.split() for line in plan.splitlines()]
     files = [
@@ -160,7 +160,7 @@ def test_only_unlisted_skips_are_reported(tmp_path):
     (tmp_path / "unit").write_text(
         '✔ Test skipped() passed after 0.1 seconds.\n➜ Test plain() skipped.\n➜ Suite Slow skipped: "too slow"\n')
     found = subprocess.check_output(
-        [sys.executable, ROOT / "Tests/Lanes/skips.py", "report.xml", "unit"], cwd=tmp_path, text=True)
+        [sys.executable, ROOT / "Tests/Tools/Lanes/skips.py", "report.xml", "unit"], cwd=tmp_path, text=True)
     assert found.splitlines() == [
         "Tests/Chaos/test_other.py::test_skips: no tool", "plain(): no reason given", 'Slow: "too slow"']
 

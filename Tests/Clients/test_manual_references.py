@@ -54,7 +54,7 @@ def test_the_examples_of_the_queue_guide_run():
 
 
 def test_every_queue_argument_is_listed():
-    rules = (ROOT / "Sources/Gateway/Operations/ArgumentRule.swift").read_text()
+    rules = (ROOT / "Sources/Broker/Gateway/Operations/ArgumentRule.swift").read_text()
     known = {*re.findall(r'"(x-[a-z-]+)": \.', rules), "x-dead-letter-exchange"}
     cells = re.findall(r"(?m)^\| (`x-[^|]*)\|", page("queues") + page("streams").partition("## Consuming")[0])
     assert set(re.findall(r"x-[a-z-]+", " ".join(cells))) == known
@@ -78,7 +78,8 @@ def documented_routes():
 def test_every_route_is_listed():
     """The source names a route relative to its group, so the end of a documented path has to match."""
     declared = re.findall(
-        r'\b(?:group|checks|pair|open|restricted)\.(get|put|post|delete)\(\s*"([^"\\]+)"', sources("Management"))
+        r'\b(?:group|checks|pair|open|restricted)\.(get|put|post|delete)\(\s*"([^"\\]+)"',
+        sources("Server/Management"))
     documented = documented_routes()
     assert len(declared) > 100
     assert [(method, path) for method, path in declared

@@ -102,7 +102,7 @@ def test_other_commands_fail_with_advice(container, line, advice):
 
 @pytest.mark.long
 def test_every_recommended_command_exists():
-    table = (ROOT / "Sources/warren/Deployment/RabbitMQEquivalents.swift").read_text()
+    table = (ROOT / "Sources/Programs/warren/Deployment/RabbitMQEquivalents.swift").read_text()
     commands = set(re.findall(r'^ +"\w+": "(\w[\w-]*(?: \w[\w-]*)?)', table, re.MULTILINE))
     assert len(commands) > 30
     for command in commands:

@@ -63,7 +63,7 @@ def matcher(libraries, pkg_config):
     """A program that gets its flags from pkg-config and its header from CPCRE2, as the server does."""
     flags = output(pkg_config, "--cflags", "--libs", "libpcre2-8", PKG_CONFIG_PATH=str(libraries)).split()
     (libraries / "matcher.c").write_text(MATCHER)
-    output("clang", f"-I{ROOT}/Sources/CPCRE2", libraries / "matcher.c", *flags, "-o", libraries / "matcher")
+    output("clang", f"-I{ROOT}/Sources/Base/CPCRE2", libraries / "matcher.c", *flags, "-o", libraries / "matcher")
     assert "pcre2" not in output("readelf", "--dynamic", libraries / "matcher")
     return libraries / "matcher"
 

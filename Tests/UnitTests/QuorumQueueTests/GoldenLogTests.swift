@@ -1,0 +1,72 @@
+import Foundation
+import Primitives
+import QuorumQueue
+import Testing
+
+/// The queue's logs as releases wrote them, in `Tests/UnitTests/Golden`: a line for each entry, with the hash of the state that
+/// it led to. A log that is there is never written anew: a queue that lives through an upgrade has such entries.
+@Suite struct GoldenLogTests {
+    private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+        .appendingPathComponent("Golden")
+    private static let length = 200
+
+    /// With `WRITE_GOLDEN_LOGS=1` in the environment a missing log is written.
+    @Test(arguments: QueueMachine.versions)
+    func theEntriesOfEachVersionLeadWhereTheyDid(version: UInt32) throws {
+        let name = "queue-\(version).log"
+        let file = GoldenLogTests.folder.appendingPathComponent(name)
+        let isThere = FileManager.default.fileExists(atPath: file.path)
+        if !isThere, ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1" {
+            try FileManager.default.createDirectory(at: GoldenLogTests.folder, withIntermediateDirectories: true)
+            try GoldenLogTests.write(version).write(to: file, atomically: true, encoding: .utf8)
+        }
+        guard let text = try? String(contentsOf: file, encoding: .utf8) else {
+            Issue.record(
+                """
+                Tests/UnitTests/Golden/\(name) is missing; write it with the release that has this version: \
+                WRITE_GOLDEN_LOGS=1 swift test --filter GoldenLogTests
+                """)
+            return
+        }
+        var machine = QueueMachine(settings: QueueSettings(version: version))
+        var effects: [QueueEffect] = []
+        for (number, line) in text.split(separator: "\n").enumerated() {
+            let parts = line.split(separator: " ")
+            let bytes = try #require(Data(base64Encoded: String(parts.last ?? "")), "\(name):\(number + 1)")
+            machine.apply(try Entry(Bytes(Array(bytes))), into: &effects)
+            guard "\(machine.stateHash())" == parts.first ?? "" else {
+                Issue.record("\(name):\(number + 1): the entry leads to another state than when it was written")
+                return
+            }
+        }
+        #expect(machine.appliedIndex == LogIndex(UInt64(GoldenLogTests.length)))
+    }
+
+    /// A back-off, a suspect and blocked letters, which random commands seldom reach.
+    private static var retries: [[Command]] {
+        var commands: [Command] = [.open, .attach(consumer: 1, ConsumerOptions(prefetch: 3))]
+        commands += [.enqueue(1)] + repeatElement(.return(consumer: 1, 1...99, .refused), count: 11)
+        commands += repeatElement(.enqueue(1), count: 3)
+        commands += repeatElement(.return(consumer: 1, 1...99, .lost), count: 23)
+        commands += [
+            .attach(consumer: 2, ConsumerOptions(prefetch: 1, takesDeadLetters: true)),
+            .blocked(consumer: 2, BlockedLetters(count: 1, bytes: 3, queue: "q", routingKey: "k")),
+            .reread(consumer: 2, 1...1, numberedFrom: 1), .reviveDeadLetters, .purge, .close,
+        ]
+        return commands.enumerated().map { [.session(session(1, node: 9), UInt64($0 + 1)), $1] }
+    }
+
+    private static func write(_ version: UInt32) -> String {
+        var machine = QueueMachine(settings: QueueSettings(version: version))
+        var effects: [QueueEffect] = []
+        var stream = CommandStream(seed: 1, hasRules: true, version: version)
+        var text = ""
+        let opening = version >= 6 ? retries : []
+        for index in 1...length {
+            let entry = entry(UInt64(index), index <= opening.count ? opening[index - 1] : stream.next())
+            machine.apply(entry, into: &effects)
+            text += "\(machine.stateHash()) \(Data(entry.bytes.toArray()).base64EncodedString())\n"
+        }
+        return text
+    }
+}

@@ -1,0 +1,120 @@
+/// A folder of `Sources`, from the bottom up.
+enum Layer: Comparable, CaseIterable {
+    case base, formats, machines, clustering, broker, adapters, server, clients, programs
+
+    /// The layer of a file or folder, by its path from the repository's root.
+    init?(path: String) {
+        let folder = path.split(separator: "/").dropFirst().first?.lowercased()
+        guard let layer = Layer.allCases.first(where: { "\($0)" == folder }) else { return nil }
+        self = layer
+    }
+
+    /// No adapter imports another, and clients see a broker only from the outside.
+    func mayImport(_ other: Layer) -> Bool {
+        switch self {
+        case .adapters: other < self
+        case .clients: other == self || other < .clustering
+        default: other <= self
+        }
+    }
+}
+
+/// Which modules and libraries each module may import.
+enum Arrows {
+    static let layers: [String: Layer] = ((try? Repository.this.targets(in: "Sources")) ?? [])
+        .reduce(into: [:]) { $0[$1.name] = Layer(path: $1.path) }
+
+    /// The only modules of ours that the public client library and its base may import.
+    static let restricted: [String: Set<String>] = [
+        "Networking": ["Primitives"],
+        "AMQPClient": ["Primitives", "AMQP", "Networking"],
+    ]
+
+    /// Imports that the layers allow, but that would tie consensus to one state machine, or a state machine to its
+    /// client.
+    static let forbidden: [String: Set<String>] = [
+        "Raft": ["QuorumQueue", "QueueClient", "MQTTStore", "StreamLog", "Topology"],
+        "Replication": ["QuorumQueue", "QueueClient"],
+        "QuorumQueue": ["QueueClient"],
+    ]
+
+    /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
+    static let pure: Set = [
+        "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
+        "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
+        "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
+        "StreamServer",
+    ]
+    /// Pure but for the files in their `Shell` folder.
+    static let pureCore: Set = [
+        "LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration", "Authentication", "Discovery",
+        "Networking",
+    ]
+
+    /// Libraries of a target; for one with a pure core, those of the core.
+    static let libraries: [String: Set<String>] = [
+        "Topology": ["HashTreeCollections"],
+        "QuorumQueue": ["HeapModule"],
+        "Replication": ["HeapModule"],
+        "Gateway": ["Logging"],
+        "AMQPServer": ["Logging"],
+        "AMQP10Server": ["Logging"],
+        "STOMPServer": ["Logging"],
+        "MQTTServer": ["Logging"],
+        "MQTTStore": ["HeapModule"],
+        "StreamServer": ["Logging"],
+        "Links": ["Logging"],
+        "Authentication": ["Logging"],
+        "Management": [
+            "Foundation", "HTTPTypes", "Hummingbird", "HummingbirdCore", "NIOCore", "NIOFoundationCompat", "NIOHTTP1",
+            "NIOPosix",
+            "NIOSSL", "Logging",
+        ],
+        "ManagementFormat": ["Foundation"],
+        "ManagementClient": ["Foundation", "NIOCore", "NIOFoundationCompat", "NIOHTTP1", "NIOPosix"],
+        "Simulation": ["Logging"],
+        "SimulatorArguments": ["ArgumentParser"],
+        "Simulator": ["ArgumentParser", "Synchronization"],
+        "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
+        "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
+        "FaultProbes": ["NIOCore", "NIOPosix", "Glibc", "Musl"],
+        "LocalCluster": ["Foundation", "Glibc", "Synchronization"],
+        "warren": [
+            "ArgumentParser", "Foundation", "Logging", "NIOCore", "NIOPosix", "ServiceLifecycle", "UnixSignals",
+            "Glibc",
+            "Musl", "Synchronization",
+        ],
+    ]
+
+    /// What the shell of a target has besides.
+    static let shellLibraries: [String: Set<String>] = [
+        "LogStore": ["Glibc", "Musl", "Synchronization"],
+        "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
+        "Replication": [
+            "Dispatch", "Glibc", "Musl", "Logging", "NIOConcurrencyHelpers", "NIOCore", "NIOPosix", "Synchronization",
+        ],
+        "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],
+        "Discovery": ["Foundation", "Glibc", "Logging", "Synchronization"],
+        "Links": ["NIOCore", "NIOPosix"],
+        "Migration": ["NIOCore", "NIOPosix"],
+        "Networking": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL"],
+        "Gateway": ["Glibc", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
+    ]
+
+    static func allows(_ imported: String, in file: SourceFile) -> Bool {
+        guard let layer = Layer(path: file.path) else { return false }
+        if forbidden[file.module]?.contains(imported) ?? false { return false }
+        if let other = layers[imported] {
+            // Both depend on BoringSSL, which the broker's core and the adapters build without.
+            let bringsTLS = ["Networking", "Authentication"].contains(imported)
+            if bringsTLS, layer <= .adapters, file.module != "Authentication" { return false }
+            return restricted[file.module]?.contains(imported) ?? layer.mayImport(other)
+        }
+        if libraries[file.module]?.contains(imported) ?? false { return true }
+        return file.isShell && shellLibraries[file.module]?.contains(imported) ?? false
+    }
+
+    static func isPure(_ file: SourceFile) -> Bool {
+        pure.contains(file.module) || (pureCore.contains(file.module) && !file.isShell)
+    }
+}

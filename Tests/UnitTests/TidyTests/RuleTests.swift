@@ -1,0 +1,234 @@
+import Testing
+
+/// A rule that notices nothing would pass for ever: each one is shown what it forbids.
+@Suite struct RuleTests {
+    private func file(_ path: String, _ text: String) -> SourceFile {
+        SourceFile(module: String(path.split(separator: "/")[2]), path: path, text: text)
+    }
+
+    @Test(arguments: [
+        ("Sources/Base/Primitives/X.swift", "import Foundation"),
+        ("Sources/Base/Primitives/X.swift", "public import AMQP"),
+        ("Sources/Machines/Raft/X.swift", "import NIOCore"),
+        ("Sources/Machines/Raft/X.swift", "@preconcurrency import Dispatch"),
+        ("Sources/Machines/QuorumQueue/X.swift", "import Raft\nimport QueueClient"),
+        ("Sources/Machines/Topology/X.swift", "    import Glibc"),
+        ("Sources/Clustering/LogStore/X.swift", "import struct Glibc.timespec"),
+        ("Sources/Clustering/PeerLink/X.swift", "package import NIOCore"),
+        ("Sources/Clustering/Replication/X.swift", "import Logging"),
+        ("Sources/Clustering/Replication/Shell/X.swift", "import Gateway"),
+        ("Sources/Broker/Gateway/X.swift", "import Management"),
+        ("Sources/Clients/AMQPClient/X.swift", "import Gateway"),
+        ("Sources/Adapters/MQTTServer/X.swift", "import AMQPServer"),
+        ("Sources/Broker/Links/X.swift", "import AMQPServer"),
+        ("Sources/Broker/Gateway/Shell/X.swift", "import NIOSSL"),
+        ("Sources/Broker/Links/X.swift", "import Networking"),
+        ("Sources/Formats/StreamProtocol/X.swift", "import StreamLog"),
+        ("Sources/Unknown/Unknown/X.swift", "import Primitives"),
+    ])
+    func forbiddenImports(_ path: String, _ text: String) {
+        #expect(Rules.arrows(file(path, text)).count == 1)
+    }
+
+    @Test(arguments: [
+        ("Sources/Base/Primitives/X.swift", "import CPlatform"),
+        ("Sources/Machines/Topology/X.swift", "internal import CCrypto\npublic import Primitives"),
+        ("Sources/Clustering/LogStore/Shell/X.swift", "import Glibc\nimport Primitives"),
+        ("Sources/Clustering/Replication/X.swift", "import HeapModule\nimport class Raft.RaftCore"),
+        ("Sources/Machines/Raft/X.swift", "// import NIOCore\nlet text = \"what to import Foundation for\""),
+        ("Sources/Programs/warren/X.swift", "import ArgumentParser\nimport Gateway"),
+    ])
+    func allowedImports(_ path: String, _ text: String) {
+        #expect(Rules.arrows(file(path, text)) == [])
+    }
+
+    @Test func impureNames() {
+        let text = """
+            let a = Int.random(in: 0..<3)
+            let b = Int.random(in: 0..<3, using: &generator)
+            // ContinuousClock
+            let c = ContinuousClock().now
+            """
+        #expect(Rules.purity(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [1, 4])
+        #expect(Rules.purity(file("Sources/Clustering/LogStore/X.swift", text)).map(\.line) == [1, 4])
+        #expect(Rules.purity(file("Sources/Clustering/LogStore/Shell/X.swift", text)) == [])
+        #expect(Rules.purity(file("Sources/Server/Management/X.swift", text)) == [])
+    }
+
+    @Test func namesOfTheWire() {
+        let text = """
+            func a() throws(AMQPError) {}
+            let b = QueueDeclaration(BasicProperties(), HTTPRequest.Method.get)  // QueueDeclare
+            let c = QueueDeclareOk.id
+            let d: [FrameType] = []
+            """
+        #expect(Rules.neutrality(file("Sources/Broker/Gateway/X.swift", text)).map(\.line) == [1, 3, 4])
+        #expect(Rules.neutrality(file("Sources/Server/Management/X.swift", text)).count == 3)
+        #expect(Rules.neutrality(file("Sources/Adapters/AMQPServer/X.swift", text)) == [])
+    }
+
+    @Test func forced() {
+        let text = "let a = try! f()\nlet b = try? f()\nlet c = d as! Int  // so\n// try!"
+        #expect(Rules.force(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [1, 3])
+    }
+
+    @Test func unconditionalTestHooks() {
+        let text = """
+            guard !planted(.votesBlindly) else { return }
+            planted.activeBug = bug
+            #if TEST_HOOKS
+                #if os(Linux)
+                    let a = Sabotage(kind)
+                #endif
+                let b = Sabotage(kind)
+            #else
+                let c = Sabotage(kind)
+            #endif
+            shard.plant(bug)
+            """
+        #expect(Rules.testHooks(file("Sources/Broker/Gateway/X.swift", text)).map(\.line) == [2, 9, 11])
+        #expect(Rules.testHooks(file("Sources/Programs/Simulation/X.swift", text)) == [])
+    }
+
+    @Test func longLines() {
+        let text = [119, 120, 121].map { String(repeating: "ü", count: $0) }.joined(separator: "\n")
+        #expect(Rules.width(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [3])
+        #expect(Rules.width(file("Sources/Formats/AMQP/X+generated.swift", text)) == [])
+    }
+
+    @Test func longFiles() {
+        let text = String(repeating: "\n", count: Rules.sizeLimit)
+        #expect(Rules.size(file("Sources/Machines/Raft/X.swift", text)) == [])
+        #expect(Rules.size(file("Sources/Machines/Raft/X.swift", text + "\n")).count == 1)
+        #expect(Rules.size(file("Sources/Formats/AMQP/X+generated.swift", text + "\n")) == [])
+    }
+
+    @Test func promisedWork() {
+        let text = "let a = 1\n// FIX" + "ME later"
+        #expect(Rules.promises(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [2])
+    }
+
+    @Test func whatIsStored() {
+        let text = ##"""
+            import struct Glibc.timespec
+            final class Outer<Key: Hashable, Value>: Base where Key: Sendable, Value: Sendable {
+                let a: Dictionary<Int, (Int) -> Int>
+                private(set) var b = 0, c = [1, 2]
+                var d, e: Int
+                let (f, g) = (1, 2)
+                var h = 0 { didSet { let local = 1 } }
+                var i: Int { willSet {} }
+                lazy var j: Int = { 1 }()
+                let k = "} var quoted = \("{" + f(")")) \" }", l = #"\(" }"#
+                var `class`: Thing = .init()
+                // var commented = 0 }
+                var computed: Int { a < b ? 1 : 0 }
+                var both: Int { get { 1 } set {} }
+                static let shared = 1
+                static private(set) var counted = 1
+                class var inherited: Int { 1 }
+                func f() { var local = 0 }
+                struct Inner { var x = 0 }
+                weak var m: Outer?
+            }
+            extension Outer.Inner { actor Deep { let y: Int } }
+            """##
+        let types = Declarations(file("Sources/Machines/Raft/X.swift", text)).types
+        #expect(types.map(\.name) == ["Outer.Inner", "Outer", "Outer.Inner.Deep"])
+        #expect(
+            types.map { $0.storedProperties.sorted().joined(separator: " ") } == [
+                "x", "a b c class d e f g h i j k l m", "y",
+            ])
+    }
+
+    @Test func largeTypes() {
+        func reasons(_ count: Int, larger: [String: Int] = [:]) -> [String] {
+            let text = "struct Big {\n" + (0..<count).map { "    var p\($0) = 0\n" }.joined() + "}"
+            let types = Declarations(file("Sources/Machines/Raft/X.swift", text)).types
+            return Rules.storedProperties(types, larger: larger).map(\.reason)
+        }
+        #expect(reasons(30) == [])
+        #expect(reasons(31) == ["Big has 31 stored properties, at most 30"])
+        #expect(reasons(40, larger: ["Big": 40]) == [])
+        #expect(reasons(31, larger: ["Big": 40]) == [])
+        #expect(reasons(41, larger: ["Big": 40]) == ["Big has 41 stored properties, at most 40"])
+        #expect(reasons(30, larger: ["Big": 40]) == ["Big is small or gone: take it out of the table"])
+        #expect(reasons(1, larger: ["Gone": 40]) == ["Gone is small or gone: take it out of the table"])
+    }
+
+    @Test func typesWithManyFunctions() {
+        func part(_ module: String, _ head: String, _ count: Int) -> Declarations {
+            let functions = (0..<count).map { "    static func f\($0)() { func local() {} }\n" }.joined()
+            return Declarations(file("Sources/Machines/\(module)/X.swift", "\(head) {\n\(functions)}\nfunc free() {}"))
+        }
+        func reasons(_ parts: Declarations...) -> [String] { Rules.functions(parts).map(\.reason) }
+        let big = part("Raft", "struct Big", 100)
+        let finding = ["Big has 121 functions, at most 120"]
+        #expect(reasons(big, part("Raft", "extension Big", 20)) == [])
+        #expect(reasons(big, part("Raft", "extension Big", 21)) == finding)
+        #expect(reasons(big, part("Gateway", "extension Big: Equatable", 21)) == finding)
+        #expect(reasons(big, part("Gateway", "struct Big", 21)) == [])
+        #expect(reasons(big, part("Raft", "extension Big.Inner", 21)) == [])
+    }
+
+    private var targets: LinkTargets {
+        let core = """
+            public struct Core {
+                public init?(seed: Int, at place: Int = min(1, 2)) {}
+                func propose<T>(_ entry: Pair<T, T>, into ready: inout Ready, then: (_ a: Int, _ b: Int) -> Void) {}
+                subscript(index: Int, or other: Int) -> Int { 0 }
+                var term: Int { 0 }
+            }
+            extension Core { enum Role { case leader, follower(Int, of: Node) } }
+            """
+        let pages = [
+            Page(path: "Sources/Machines/Raft/Raft.docc/Raft.md", text: "# Raft\n## Own"),
+            Page(path: "Sources/Machines/Raft/Raft.docc/Members.md", text: "## Who's in, `now`\n```\n# Code\n```"),
+            Page(path: "Sources/Formats/AMQP/AMQP.docc/Frames.md", text: ""),
+        ]
+        let sources = [
+            file("Sources/Machines/Raft/X.swift", core), file("Sources/Formats/AMQP/X.swift", "struct Frame {}"),
+        ]
+        return LinkTargets(
+            pages: pages, symbols: Set(sources.flatMap { Declarations($0).symbols } + ["Raft", "AMQP"]),
+            exists: { path in path == "Tests/run" || pages.contains { $0.path == path } })
+    }
+
+    @Test(arguments: [
+        "[a](Gone.md)", "[a](Members.md#gone)", "[a](Members.md#code)", "[a](#gone)", "[a](../../../../../Tests/run)",
+        "<doc:Gone>", "<doc:Frames>", "<doc:Members#Gone>", "[a](doc:Gone)", "``Gone``", "``Frame``", "``term``",
+        "``Core/gone``", "``Core/propose(_:into:)``", "``Core/propose(entry:into:then:)``", "``Core/term()``",
+        "``Core/Role/follower(of:)``", "`code` and ` ``` ` before ``Gone``", "- a list\n    goes on with ``Gone``",
+    ])
+    func brokenLinks(_ text: String) {
+        #expect(Rules.links(Page(path: "Sources/Machines/Raft/Raft.docc/Raft.md", text: text), to: targets).count == 1)
+    }
+
+    @Test(arguments: [
+        "[a](Members.md#whos-in-now)", "[a](#own)", "[a](../../../Formats/AMQP/AMQP.docc/Frames.md)",
+        "[a](../../../../Tests/run)",
+        "[a](https://swift.org)", "<doc:Members>", "<doc:Members#Whos-in-now>", "``AMQP``", "``AMQP/Frame``",
+        "``Core/init(seed:at:)``", "``Core/propose(_:into:then:)``", "``Core/subscript(_:or:)``",
+        "``Core/Role/leader``",
+        "``Core/Role/follower(_:of:)``", "``Core/term-swift.property``",
+    ])
+    func soundLinks(_ text: String) {
+        let page = Page(path: "Sources/Machines/Raft/Raft.docc/Raft.md", text: text)
+        #expect(page.links.count == 1)
+        #expect(Rules.links(page, to: targets) == [])
+    }
+
+    @Test func codeHasNoLinks() {
+        let text = "`[a](b)` and `<doc:C>`\n\n    [a](b)\n    ``D``\n```swift\nlist[0](e)\n```"
+        #expect(Page(path: "README.md", text: text).links.isEmpty)
+    }
+
+    @Test func linksInComments() {
+        let text = "/// ``term`` and ``Role/leader``\nlet a = \"``Gone``\"\n    /// ``propose(_:)``"
+        let page = Page(commentsOf: file("Sources/Machines/Raft/Y.swift", text))
+        #expect(
+            Rules.links(page, to: targets).map(\.description) == [
+                "Sources/Machines/Raft/Y.swift:3: there is no propose(_:), but Raft/Core/propose(_:into:then:)"
+            ])
+    }
+}

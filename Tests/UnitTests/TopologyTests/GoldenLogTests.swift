@@ -1,0 +1,150 @@
+import Foundation
+import Primitives
+import Testing
+import Topology
+
+/// The metadata's logs as releases wrote them, in `Tests/UnitTests/Golden`: a line for each entry, with the hash of the state
+/// that it led to. A log that is there is never written anew: a cluster that lives through an upgrade has such entries.
+@Suite struct GoldenLogTests {
+    private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+        .appendingPathComponent("Golden")
+    private static let length = 200
+
+    /// With `WRITE_GOLDEN_LOGS=1` in the environment a missing log is written.
+    @Test(arguments: FeatureLevel.first.rawValue...FeatureLevel.newest.rawValue)
+    func theEntriesOfEachLevelLeadWhereTheyDid(level: UInt8) throws {
+        let name = "metadata-\(level).log"
+        let file = GoldenLogTests.folder.appendingPathComponent(name)
+        let isThere = FileManager.default.fileExists(atPath: file.path)
+        if !isThere, ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1" {
+            try FileManager.default.createDirectory(at: GoldenLogTests.folder, withIntermediateDirectories: true)
+            try GoldenLogTests.write(level).write(to: file, atomically: true, encoding: .utf8)
+        }
+        guard let text = try? String(contentsOf: file, encoding: .utf8) else {
+            Issue.record(
+                """
+                Tests/UnitTests/Golden/\(name) is missing; write it with the release that has this level: \
+                WRITE_GOLDEN_LOGS=1 swift test --filter GoldenLogTests
+                """)
+            return
+        }
+        var topology = Topology()
+        for (number, line) in text.split(separator: "\n").enumerated() {
+            let parts = line.split(separator: " ")
+            let bytes = try #require(Data(base64Encoded: String(parts.last ?? "")), "\(name):\(number + 1)")
+            _ = topology.apply(try Entry(Bytes(Array(bytes))))
+            guard "\(topology.stateHash())" == parts.first ?? "" else {
+                Issue.record("\(name):\(number + 1): the entry leads to another state than when it was written")
+                return
+            }
+        }
+        #expect(topology.lastApplied == LogIndex(UInt64(GoldenLogTests.length)))
+        #expect(topology.featureLevel.rawValue == level)
+    }
+
+    private static func write(_ level: UInt8) -> String {
+        var random = SeededRandom(seed: UInt64(level))
+        var harness = Harness.bootstrapped()
+        if level > 1 { harness.apply(.raiseFeatureLevel(FeatureLevel(bits: (1 << UInt64(level - 1)) - 1))) }
+        while harness.entries.count < length {
+            let isOfLevel = level > 1 && random.oneIn(2)
+            if level > 4 && random.oneIn(10) {
+                // Requests that are sent again take effect once.
+                let place = Int(random.next(below: UInt64(harness.entries.count)))
+                _ = harness.append(headers: harness.entries[place].headers)
+            } else if level > 11 && random.oneIn(4) {
+                harness.apply(untypedQueue(&random))
+            } else if level > 9 && random.oneIn(4) {
+                harness.apply(conditional(&random, harness))
+            } else if level > 4 && random.oneIn(4) {
+                harness.apply(stores(&random, harness))
+            } else {
+                harness.apply(isOfLevel ? membership(&random, harness) : DeterminismTests.command(&random))
+            }
+        }
+        var topology = Topology()
+        return harness.entries.map { entry in
+            _ = topology.apply(entry)
+            return "\(topology.stateHash()) \(Data(entry.bytes.toArray()).base64EncodedString())\n"
+        }.joined()
+    }
+
+    /// What came with level 12: queues with classic defaults, some of which are declared again as quorum queues.
+    private static func untypedQueue(_ random: inout SeededRandom) -> TopologyCommand {
+        var declaration = QueueDeclaration.quorum("untyped-\(random.next(below: 8))")
+        if random.oneIn(3) {
+            declaration.arguments = ["x-queue-type": .string("quorum")]
+        } else {
+            declaration.wantsClassicDefaults = true
+        }
+        return .declareQueue(declaration)
+    }
+
+    /// What came with level 10.
+    private static func conditional(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+        let isOld = random.oneIn(3)
+        let queues = harness.topology.queues.filter { !$0.isTransient }
+        switch random.next(below: queues.isEmpty ? 2 : 3) {
+        case 0:
+            let value = harness.topology.parameter("g")?.value
+            let new = TopologyValue.int(Int64(random.next(below: 9)))
+            return .ifUnchanged(.parameter(name: "g", isOld ? .void : value), .setParameter(name: "g", new))
+        case 1:
+            let record = VirtualHostRecord(name: "v1", text: "\(random.next(below: 9))")
+            let known = isOld ? record : harness.topology.virtualHost("v1")
+            return .ifUnchanged(.virtualHost(name: "v1", known), .putVirtualHost(record))
+        default:
+            let queue = queues[Int(random.next(below: UInt64(queues.count)))]
+            let revision = queue.membershipRevision + (isOld ? 1 : 0)
+            let node = NodeID(UInt16(1 + random.next(below: 5)))
+            return .ifUnchanged(
+                .queueMembers(queue.id, revision: revision),
+                .setQueueMembers(queue.id, [node], preferredLeader: node))
+        }
+    }
+
+    /// What came with level 5.
+    private static func stores(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+        let node = NodeID(UInt16(1 + random.next(below: 5)))
+        let stores = harness.topology.stores(of: node).map(\.store)
+        let store = stores.last ?? StoreID(high: 1, low: random.next(below: 20))
+        switch random.next(below: 3) {
+        case 0:
+            let isReturn = stores.count > 1 && random.oneIn(2)
+            return .replaceStore(
+                node, store, by: isReturn ? stores[stores.count - 2] : StoreID(high: 2, low: random.next(below: 1_000)))
+        case 1:
+            let queues = harness.topology.queues.filter { _ in random.oneIn(2) }.map(\.id)
+            return .storeLeft(stores.dropLast().last ?? store, queues: queues)
+        default:
+            let incarnation = Incarnation(UInt32(random.next(below: 9)))
+            return .storesReached([
+                StoreReach(node: node, store: store, incarnation: incarnation, frame: random.next(below: 1_000))
+            ])
+        }
+    }
+
+    /// What came with level 2.
+    private static func membership(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+        let node = NodeID(UInt16(1 + random.next(below: 5)))
+        let store = StoreID(high: 1, low: random.next(below: 20))
+        let queues = harness.topology.queues.filter { !$0.isTransient }
+        switch random.next(below: queues.isEmpty ? 3 : 8) {
+        case 0:
+            return .admitNode(
+                NodeRecord(
+                    id: node, name: "n", store: store, peerAddress: "h:1", clientAddress: "", managementAddress: ""))
+        case 1: return .forgetNode(node, harness.topology.store(of: node) ?? store)
+        case 2:
+            // RabbitMQ's hash of test12 by MD5.
+            return .putUser(UserRecord(name: "u", passwordHash: PasswordHash(base64: "kI3GChNpte2FApYFXScl+0dIluk=")))
+        case 3, 4:
+            let queue = queues[Int(random.next(below: UInt64(queues.count)))]
+            return .queueMembersSettled(queue.id, revision: queue.membershipRevision)
+        default:
+            let queue = queues[Int(random.next(below: UInt64(queues.count)))]
+            let members = (UInt16(1)...5).filter { _ in random.oneIn(2) }.map { NodeID($0) }
+            return .setQueueMembers(queue.id, members, preferredLeader: members.first ?? node)
+        }
+    }
+}
