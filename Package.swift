@@ -99,7 +99,7 @@ add(
         .target(name: "CRelease"),
         .target(name: "CResolver"),
         module("Primitives", ["CLZ4", "CPlatform"]),
-        module("Networking", [nioCore, nioHTTP1, nioPosix, nioSSL], offMessagePath),
+        module("Networking", ["Primitives", nioCore, nioPosix, nioSSL, nioHTTP1], offMessagePath),
     ])
 
 add(
@@ -110,7 +110,7 @@ add(
         module("MQTT", ["Primitives"]),
         module("Messages", ["AMQP", "AMQP10", "MQTT", "Primitives"]),
         module("STOMP", ["Primitives"]),
-        module("StreamProtocol", ["Primitives", "StreamLog"]),
+        module("StreamProtocol", ["Primitives"]),
         module("ManagementFormat", ["Primitives"], offMessagePath),
     ])
 
@@ -118,10 +118,10 @@ add(
     folder: "Sources/Machines",
     [
         module("Raft", ["Primitives"]),
-        module("StreamLog", ["CLZ4", "Primitives"]),
+        module("StreamLog", ["CLZ4", "Primitives", "StreamProtocol"]),
         module("QuorumQueue", ["Primitives", "StreamLog", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
-        module("MQTTStore", ["MQTT", "Primitives", "QuorumQueue", heap]),
+        module("MQTTStore", ["MQTT", "Primitives", heap]),
         module("Topology", ["CCrypto", "CPCRE2", "Primitives", hashTrees]),
     ])
 
@@ -141,7 +141,7 @@ add(
                 "LogStore", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Replication", "StreamLog",
                 "Topology",
             ]),
-        module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "QuorumQueue", "Replication", "Topology"]),
+        module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "Replication", "Topology"]),
         module("Discovery", ["CCrypto", "CResolver", "PeerLink", logging], offMessagePath),
     ])
 
@@ -151,15 +151,14 @@ add(
         module(
             "Gateway",
             [
-                "AMQP", "AMQP10", "CCrypto", "CPlatform", "CRelease", "LogStore", "Messages", "Networking", "PeerLink",
-                "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "StreamLog", "Topology",
-                nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket, logging,
+                "AMQP", "AMQP10", "CCrypto", "CRelease", "LogStore", "Messages", "Primitives", "QueueClient",
+                "QueueHost", "QuorumQueue", "Replication", "StreamLog", "StreamProtocol", "Topology", logging,
             ]),
         module(
             "Links",
             [
-                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue",
-                "Networking", "StreamProtocol", "Topology", nioCore, nioPosix, logging,
+                "AMQP", "AMQP10", "Gateway", "Messages", "Primitives", "QuorumQueue", "StreamProtocol", "Topology",
+                logging,
             ]),
         module(
             "Authentication",
@@ -175,11 +174,11 @@ add(
     [
         module(
             "AMQPServer",
-            ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
+            ["AMQP", "Gateway", "Messages", "Primitives", "QuorumQueue", "Topology", logging]),
         module(
             "AMQP10Server",
             ["AMQP", "AMQP10", "Gateway", "Messages", "Primitives", "QuorumQueue", "Topology", logging]),
-        module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
+        module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Primitives", "STOMP", "Topology", logging]),
         module(
             "MQTTServer",
             [
@@ -200,16 +199,22 @@ add(
                 "Replication", "Topology",
             ],
             offMessagePath),
+        module(
+            "NodeRuntime",
+            [
+                "CCrypto", "CPlatform", "Gateway", "Links", "LogStore", "Networking", "PeerLink", "Primitives",
+                "QueueHost", "Replication", "StreamLog", "Topology", logging, nioCore, nioPosix, nioSSL, nioHTTP1,
+                nioWebSocket,
+            ]),
         module("History", ["Primitives"]),
         .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
         module(
             "Management",
             [
-                "AMQP", "Authentication", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "Links",
-                "LogStore",
-                "ManagementFormat", "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication",
-                "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "StreamLog", "Topology",
-                hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
+                "AMQP", "Authentication", "CConsoleFiles", "CHeap", "Gateway", "History", "Links", "LogStore", "MQTT",
+                "MQTTHost", "MQTTServer", "MQTTStore", "ManagementFormat", "Messages", "NodeRuntime", "PeerLink",
+                "Primitives", "QueueHost", "QuorumQueue", "Replication", "StreamLog", "StreamProtocol", "Topology",
+                logging, nioCore, nioPosix, nioHTTP1, hummingbird, hummingbirdCore,
             ], offMessagePath),
     ])
 
@@ -247,12 +252,12 @@ add(
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "FaultProbes",
-                "Discovery", "Gateway", "Links", "LocalCluster", "LogStore",
-                "MQTTHost", "MQTTServer", "MQTTStore", "Management", "ManagementClient", "ManagementFormat",
-                "Migration", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer",
-                "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology", argumentParser, nioCore,
-                nioPosix, logging, lifecycle, signals,
+                "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "Discovery",
+                "FaultProbes", "Gateway", "Links", "LocalCluster", "LogStore", "MQTTHost", "MQTTServer", "MQTTStore",
+                "Management", "ManagementClient", "ManagementFormat", "Migration", "NodeRuntime", "PeerLink",
+                "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer", "Settings",
+                "SimulatorArguments", "StreamLog", "StreamServer", "Topology", logging, nioCore, nioPosix,
+                argumentParser, lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
         module(
             "Simulation",
@@ -280,9 +285,9 @@ package.targets += [
     .executableTarget(
         name: "cost",
         dependencies: [
-            "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "LogStore", "PeerLink",
-            "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "Topology", nioEmbedded,
-            logging,
+            "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "LogStore", "NodeRuntime", "PeerLink",
+            "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "Topology", logging, nioCore,
+            nioEmbedded,
         ], path: "Tests/Tools/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
     // It sees what another package would.
     .executableTarget(
@@ -301,9 +306,9 @@ add(
         tests(
             "BrokerTests",
             [
-                "AMQP", "AMQPServer", "Gateway", "LogStore", "Primitives", "QueueClient", "QueueHost", "QuorumQueue",
-                "Replication", "STOMP", "STOMPServer",
-                "Topology", nioCore, nioEmbedded, nioPosix, logging,
+                "AMQP", "AMQPServer", "Gateway", "LogStore", "NodeRuntime", "Primitives", "QueueClient", "QueueHost",
+                "QuorumQueue", "Replication", "STOMP", "STOMPServer", "Topology", logging, nioCore, nioPosix,
+                nioEmbedded,
             ]),
         tests("SettingsTests", ["Settings", "Gateway", "LogStore", "Primitives", "Replication", "Topology"]),
         tests("DiscoveryTests", ["Discovery", "PeerLink"]),
@@ -316,14 +321,13 @@ add(
             "ManagementTests",
             [
                 "AMQP", "Gateway", "History", "LogStore", "Management", "ManagementClient", "ManagementFormat",
-                "PeerLink", "Primitives", "QueueHost", "Replication", "Topology", nioCore, nioEmbedded, nioHTTP1,
-                nioPosix,
+                "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioPosix, nioEmbedded, nioHTTP1,
             ]),
         tests("MessagesTests", ["AMQP", "AMQP10", "MQTT", "Messages", "Primitives"]),
         tests("MigrationTests", ["ManagementClient", "ManagementFormat", "Migration", "Primitives", "StreamLog"]),
         tests("MQTTTests", ["MQTT", "Primitives"]),
-        tests("MQTTStoreTests", ["MQTT", "MQTTStore", "Primitives", "QuorumQueue"]),
-        tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
+        tests("MQTTStoreTests", ["MQTT", "MQTTStore", "Primitives"]),
+        tests("PeerLinkTests", ["PeerLink", "Primitives", logging, nioCore, nioPosix]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),
         tests("QuorumQueueTests", ["QuorumQueue", "Primitives", "StreamLog"], optimized),

@@ -102,7 +102,7 @@ package struct Handshake: Sendable {
         // Only a real server has a build. A simulated one sends the same bytes in every release.
         if let build = configuration.build {
             properties["build"] = .string(build.rawValue)
-            properties["warren_version"] = .string(NodeBroker.version)
+            properties["warren_version"] = .string(Release.version)
             if let federationName, federationName != cluster { properties["federation_name"] = .string(federationName) }
         }
         return ConnectionStart(

@@ -1,4 +1,5 @@
 import Networking
+import Primitives
 
 extension ClientTLSOptions {
     /// - Parameter key: what follows `ssl_options.`.

@@ -31,7 +31,7 @@ extension BrokerLoop {
     private static let outboxLimit = 1 << 20
 
     /// Whether this is the main event loop, which monitors the node's resources.
-    var isHome: Bool { gateway.shard == 0 }
+    package var isHome: Bool { gateway.shard == 0 }
 
     /// Sends a message by the next flush. The message can be lost if the peer link is reset.
     func post(_ message: GatewayMessage, to gateway: GatewayID) {

@@ -2,7 +2,7 @@ package import Logging
 package import Primitives
 import QueueClient
 package import QueueHost
-package import QuorumQueue
+import QuorumQueue
 import Replication
 import Topology
 
@@ -57,9 +57,9 @@ package final class BrokerLoop {
     package var metadataWork = MetadataWork()
 
     var flushing = Flushing()
-    package internal(set) var listeners: [Listener] = []
+    package var listeners: [Listener] = []
     /// Whether the node is shutting down and refuses new clients.
-    package internal(set) var isShuttingDown = false
+    package var isShuttingDown = false
     package internal(set) var statistics = Statistics()
 
     /// - Parameters:

@@ -1,6 +1,6 @@
 package import Primitives
 package import QueueClient
-package import QuorumQueue
+import QuorumQueue
 package import Replication
 package import Topology
 

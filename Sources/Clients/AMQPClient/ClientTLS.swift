@@ -1,5 +1,6 @@
 public import NIOSSL
 import Networking
+import Primitives
 
 /// How connections are encrypted and whom they trust. Making one reads files: make it once, and on no event loop.
 public struct ClientTLS: Sendable {

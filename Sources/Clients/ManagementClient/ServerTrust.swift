@@ -1,4 +1,5 @@
-package import Networking
+import Networking
+package import Primitives
 
 /// Which server certificates a client accepts.
 package enum ServerTrust: Hashable, Sendable {

@@ -1,7 +1,6 @@
 import MQTT
 import MQTTStore
 import Primitives
-import QuorumQueue
 import Replication
 
 /// The leader's side of one gateway's epoch.

@@ -1,6 +1,5 @@
 package import MQTTStore
 package import Primitives
-import QuorumQueue
 package import Replication
 
 /// Runs the MQTT stores of a shard: one for each virtual host that has needed one.

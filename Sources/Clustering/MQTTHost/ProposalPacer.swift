@@ -1,6 +1,5 @@
 import MQTTStore
 import Primitives
-import QuorumQueue
 
 /// Holds the gateways' batches back, and cuts them, so that no entry takes long to apply.
 ///

@@ -2,7 +2,6 @@ import LogStore
 import MQTT
 import MQTTStore
 import Primitives
-import QuorumQueue
 import Replication
 import Topology
 

@@ -1,5 +1,4 @@
 package import Primitives
-import StreamLog
 
 /// A Publish frame, whose entries are read in place one after another.
 ///

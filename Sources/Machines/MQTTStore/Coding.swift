@@ -1,6 +1,5 @@
 package import MQTT
 package import Primitives
-package import QuorumQueue
 
 // The field types of the store's commands, snapshots and messages. Numbers are varints.
 extension ByteWriter {

@@ -1,24 +1,5 @@
 public import Primitives
 
-/// Identifies a gateway: one event loop of one node, which serves clients.
-public struct GatewayID: Hashable, Comparable, Sendable {
-    /// The node. No node has the number 0, which is reserved for sessions that belong to a queue instead of a client.
-    public var node: NodeID
-    /// The event loop's number within the node.
-    public var shard: UInt16
-
-    /// Creates the ID of a node's event loop.
-    @inlinable public init(node: NodeID, shard: UInt16) {
-        self.node = node
-        self.shard = shard
-    }
-
-    /// By node, then shard.
-    @inlinable public static func < (a: GatewayID, b: GatewayID) -> Bool {
-        (a.node.rawValue, a.shard) < (b.node.rawValue, b.shard)
-    }
-}
-
 /// Identifies a session, within which commands are numbered and deduplicated (Raft dissertation, section 6.3).
 ///
 /// A gateway assigns increasing numbers within an incarnation of its node, so an ID is never reused.
@@ -105,10 +86,6 @@ extension ByteReader {
     }
 }
 
-extension GatewayID: CustomStringConvertible {
-    /// Such as `n1.0`.
-    public var description: String { "\(node).\(shard)" }
-}
 extension SessionID: CustomStringConvertible {
     /// Such as `n1.0/inc1/s1`.
     public var description: String { "\(gateway)/\(incarnation)/s\(number)" }

@@ -143,11 +143,14 @@ extension Topology {
     /// The number of exchanges in a virtual host.
     package func exchangeCount(vhost: String) -> Int { box.state.hosts[Bytes(vhost)]?.exchanges.count ?? 0 }
 
-    /// The number of records in `queues`.
+    /// The number of records in `groups`.
     package var groupCount: Int { box.state.places.count }
 
     /// The records of all groups, including MQTT stores, sorted by id.
-    package var queues: [QueueRecord] { box.state.queueIDs.compactMap { box.state.queue(id: $0) } }
+    package var groups: [QueueRecord] { box.state.queueIDs.compactMap { box.state.queue(id: $0) } }
+
+    /// The queues and streams of all virtual hosts, sorted by id. Listings use this, so that they show no MQTT store.
+    package var queues: [QueueRecord] { groups.filter { !$0.isMQTTStore } }
 
     /// In canonical order; empty when there is no such virtual host. The implicit bindings of the default exchange are
     /// not among them.

@@ -73,7 +73,7 @@ extension Simulation {
     }
 
     /// The groups that should exist, without those of queues that one node has alone.
-    var expectedGroups: [GroupID] { [.topology] + checker.topology.queues.filter { !$0.isTransient }.map(\.group) }
+    var expectedGroups: [GroupID] { [.topology] + checker.topology.groups.filter { !$0.isTransient }.map(\.group) }
 
     /// Who should be the members of a group.
     func members(of group: GroupID) -> [NodeID] { checker.topology.queue(group: group)?.members ?? nodes }
@@ -90,7 +90,7 @@ extension Simulation {
 
     /// A queue that its preferred leader does not serve, unless damage has cost that replica its vote.
     var misplacedQueue: String? {
-        for queue in checker.topology.queues where !queue.isTransient {
+        for queue in checker.topology.groups where !queue.isTransient {
             guard let preferred = nodes.first(where: { $0 == queue.preferredLeader }) else { continue }
             let state = process(preferred)?.shard(of: queue.group).replicaState(of: queue.group)
             if let state, state.isServing || !state.mayVote { continue }
@@ -100,7 +100,7 @@ extension Simulation {
     }
 
     private var unserved: String? {
-        for queue in checker.topology.queues where queue.isTransient {
+        for queue in checker.topology.groups where queue.isTransient {
             let isServed =
                 process(queue.members[0])?.shard(of: queue.group).replicaState(of: queue.group)?.isServing ?? false
             if !isServed { return "\(queue.members) do not serve \(queue.group)" }

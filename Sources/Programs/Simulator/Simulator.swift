@@ -9,7 +9,7 @@ import SimulatorArguments
 struct Simulator: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "warren-simulator", abstract: SimulatorArguments.abstract,
-        discussion: SimulatorArguments.discussion, version: NodeBroker.version)
+        discussion: SimulatorArguments.discussion, version: Release.version)
 
     /// The number of seeds that a census tries from each starting point.
     private static let censusSeeds: UInt64 = 300

@@ -1,3 +1,5 @@
+import AMQP10Server
+import AMQPServer
 import Authentication
 import CPlatform
 import Discovery
@@ -11,6 +13,7 @@ import MQTTServer
 import Management
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import PeerLink
 import Primitives
 import QueueHost
@@ -34,7 +37,7 @@ struct Server: Service {
         configuration.resolveThreads(processors: processors, memory: memory)
         configuration.resolveLimits(memory: memory)
         configuration.broker.build = .current
-        configuration.broker.serverName += "/\(NodeBroker.version)"
+        configuration.broker.serverName += "/\(Release.version)"
         managementLimit = configuration.fitDescriptors(logger: logger)
         self.configuration = configuration
         self.logger = logger
@@ -219,7 +222,9 @@ final class RunningNode {
             // A node that is revived after a drain becomes ready again.
             if let loop = broker.loop, loop.linkSupervisor == nil {
                 let dialer = NIOLinkDialer(eventLoop: main, authorities: configuration.links.authorities)
-                LinkSupervisor(on: loop, dialer: dialer)
+                LinkSupervisor(
+                    on: loop, dialer: dialer,
+                    adapters: LocalAdapters(amqp091: ClientConnection.self, amqp10: AMQP10Connection.self))
                 let shovels = configuration.links.staticShovels
                 StaticShovelInstaller(shovels.definitions, keepsRemoved: shovels.keepsRemoved, on: loop)
             }

@@ -8,7 +8,7 @@ struct Warren: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "warren",
         abstract: "A message broker in which every durable queue is a Raft-replicated log, for RabbitMQ's clients.",
-        version: NodeBroker.version,
+        version: Release.version,
         subcommands: [
             DemoCommand.self, LocalCommands.self, ChaosCommands.self,
             ServerCommand.self, StatusCommand.self, ClusterCommand.self, DrainCommand.self, ReviveCommand.self,

@@ -1,4 +1,5 @@
 import Gateway
+import NodeRuntime
 import Topology
 
 /// Changes that depend on what is there, made by this node one after the other: each sees what those before it did.

@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import Topology
 

@@ -3,6 +3,7 @@ import HummingbirdCore
 import Logging
 import NIOCore
 import NIOHTTP1
+package import NodeRuntime
 
 /// Where the management API is served.
 package struct ManagementListener: Sendable {

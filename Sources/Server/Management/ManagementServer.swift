@@ -1,7 +1,8 @@
-package import Gateway
+import Gateway
 import Hummingbird
 package import Logging
 import NIOPosix
+package import NodeRuntime
 import Topology
 
 /// The node's HTTP and HTTPS ports: RabbitMQ's management API and health checks.

@@ -1,6 +1,7 @@
-package import Gateway
+import Gateway
 import Hummingbird
 package import NIOCore
+package import NodeRuntime
 import Primitives
 import QuorumQueue
 import Replication

@@ -2,6 +2,7 @@ import Foundation
 import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import QueueHost
 import Replication
@@ -19,7 +20,7 @@ struct Overview {
     private struct Totals: ResponseEncodable {
         var management_version = Overview.rabbitMQVersion
         var product_name = "Warren"
-        var product_version = NodeBroker.version
+        var product_version = Release.version
         var rabbitmq_version = Overview.rabbitMQVersion
         var cluster_name: String
         var default_queue_type: String

@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import Hummingbird
+import NodeRuntime
 package import Primitives
 package import Replication
 import Topology
@@ -49,7 +50,7 @@ struct TracesQuestion: PeerQuestion {
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()
-            let all = records + broker.replication.shard.workers.fromAll(\.tracer.journal.records).joined()
+            let all = records + broker.shard.workers.fromAll(\.tracer.journal.records).joined()
             let seen = all.filter { record in
                 (trace == nil || record.trace == trace) && principal.sees(vhost: record.vhost, in: topology)
             }

@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 import NIOCore
+import NodeRuntime
 import Primitives
 import Replication
 import Topology

@@ -2,6 +2,7 @@ import Gateway
 import LogStore
 import Logging
 import NIOEmbedded
+import NodeRuntime
 import PeerLink
 import Primitives
 import QueueClient

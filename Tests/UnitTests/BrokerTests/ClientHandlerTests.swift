@@ -4,6 +4,7 @@ import Gateway
 import Logging
 import NIOCore
 import NIOEmbedded
+import NodeRuntime
 import Primitives
 import QuorumQueue
 import Testing

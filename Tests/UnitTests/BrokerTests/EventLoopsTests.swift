@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import NIOCore
 import NIOPosix
+import NodeRuntime
 import Primitives
 import QueueHost
 import QuorumQueue

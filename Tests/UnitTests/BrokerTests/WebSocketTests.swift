@@ -2,6 +2,7 @@ import Gateway
 import Logging
 import NIOCore
 import NIOEmbedded
+import NodeRuntime
 import QuorumQueue
 import STOMPServer
 import Testing

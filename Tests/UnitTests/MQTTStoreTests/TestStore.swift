@@ -1,7 +1,6 @@
 import MQTT
 import MQTTStore
 import Primitives
-import QuorumQueue
 import Testing
 
 func written(_ body: (inout ByteWriter) -> Void) -> Bytes {

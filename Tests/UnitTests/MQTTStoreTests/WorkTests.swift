@@ -1,7 +1,6 @@
 import MQTT
 import MQTTStore
 import Primitives
-import QuorumQueue
 import Testing
 
 /// Long jobs are counted as work, and are divided among entries.

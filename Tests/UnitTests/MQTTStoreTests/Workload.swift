@@ -1,7 +1,6 @@
 import MQTT
 import MQTTStore
 import Primitives
-import QuorumQueue
 
 /// Applies random entries to a store. It reads the store's state, so that most commands have an effect.
 final class Workload {

@@ -43,11 +43,11 @@ enum Arrows {
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
         "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
-        "StreamServer",
+        "StreamServer", "Links",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = [
-        "LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration", "Authentication", "Discovery",
+        "LogStore", "PeerLink", "Replication", "Gateway", "Migration", "Authentication", "Discovery",
         "Networking",
     ]
 
@@ -65,6 +65,9 @@ enum Arrows {
         "StreamServer": ["Logging"],
         "Links": ["Logging"],
         "Authentication": ["Logging"],
+        "NodeRuntime": [
+            "Glibc", "Logging", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization",
+        ],
         "Management": [
             "Foundation", "HTTPTypes", "Hummingbird", "HummingbirdCore", "NIOCore", "NIOFoundationCompat", "NIOHTTP1",
             "NIOPosix",
@@ -95,10 +98,9 @@ enum Arrows {
         ],
         "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],
         "Discovery": ["Foundation", "Glibc", "Logging", "Synchronization"],
-        "Links": ["NIOCore", "NIOPosix"],
         "Migration": ["NIOCore", "NIOPosix"],
         "Networking": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL"],
-        "Gateway": ["Glibc", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
+        "Gateway": ["Synchronization"],
     ]
 
     static func allows(_ imported: String, in file: SourceFile) -> Bool {

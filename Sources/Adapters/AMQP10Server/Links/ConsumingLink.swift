@@ -22,7 +22,7 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         guard var source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }
         guard !source.terminus.isDynamic else {
             return declareOwnQueue { [self] name in
-                source.terminus.address = Address.text(ofQueue: name)
+                source.terminus.address = AMQP10Address.text(ofQueue: name)
                 consume(name, source, filters)
             }
         }

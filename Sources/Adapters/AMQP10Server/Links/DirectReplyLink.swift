@@ -22,7 +22,7 @@ final class DirectReplyLink: BufferedLink {
         try filters.refuseNoLocal()
         try filters.refuseMessageFilter()
         name = session.channel.takeReplies()
-        terminus.address = Address.text(ofQueue: name)
+        terminus.address = AMQP10Address.text(ofQueue: name)
         accept(SourceTerminus(terminus), isSettled: true)
     }
 

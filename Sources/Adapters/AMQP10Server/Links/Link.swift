@@ -35,9 +35,10 @@ class Link {
         let kind: Link.Type =
             switch (request.role, request.target) {
             case (.sender, .coordinator?): CoordinatorLink.self
-            case (.sender, .node(let target)?) where target.address == Address.management: ManagementRequestLink.self
+            case (.sender, .node(let target)?) where target.address == AMQP10Address.management:
+                ManagementRequestLink.self
             case (.sender, _): PublishingLink.self
-            case _ where source?.terminus.address == Address.management: ManagementResponseLink.self
+            case _ where source?.terminus.address == AMQP10Address.management: ManagementResponseLink.self
             case _ where source?.terminus.capabilities.contains(DirectReplyLink.capability) == true:
                 DirectReplyLink.self
             case _ where TopicLink.handles(source?.terminus): TopicLink.self
@@ -50,7 +51,8 @@ class Link {
     /// Whether a source seems to be a stream or a queue's history, whose consumers never remove messages.
     private static func namesLog(_ source: SourceTerminus?, in session: Session) -> Bool {
         guard let source, (try? SourceFilters(source.filters))?.hasOffset != true else { return true }
-        guard let route = try? Address(source.terminus.address ?? "", acceptsV1: true).route, route.exchange.isEmpty
+        guard let route = try? AMQP10Address(source.terminus.address ?? "", acceptsV1: true).route,
+            route.exchange.isEmpty
         else { return false }
         return session.broker.node.topology.queue(route.key ?? "", vhost: session.channel.access.vhost)?.type == .stream
     }
@@ -149,9 +151,9 @@ class Link {
         }
     }
 
-    func parse(_ terminus: Terminus) throws(AMQP10Error) -> Address? {
+    func parse(_ terminus: Terminus) throws(AMQP10Error) -> AMQP10Address? {
         guard let text = terminus.address, !text.isEmpty else { return nil }
-        return try Address(
+        return try AMQP10Address(
             text, acceptsV1: session.broker.configuration.amqp10.acceptsV1Addresses,
             isTopic: terminus.isTopic)
     }

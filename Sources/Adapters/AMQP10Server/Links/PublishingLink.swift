@@ -28,13 +28,13 @@ final class PublishingLink: IncomingLink {
         isTopic = target.isTopic
         if target.isDynamic && target.capabilities.contains(Terminus.temporaryTopic) {
             // A topic is only a routing key, so there is nothing to create or to delete.
-            target.address = Address.text(key: session.broker.uniqueName("temporary-topic."))
+            target.address = AMQP10Address.text(key: session.broker.uniqueName("temporary-topic."))
             route = try parse(target)?.route
             return accept(.node(target))
         }
         guard !target.isDynamic else {
             return declareOwnQueue { [self] name in
-                (route, target.address) = (("", name), Address.text(ofQueue: name))
+                (route, target.address) = (("", name), AMQP10Address.text(ofQueue: name))
                 accept(.node(target))
             }
         }

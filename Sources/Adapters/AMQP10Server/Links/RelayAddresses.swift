@@ -8,7 +8,7 @@ final class RelayAddresses {
     private struct Parsed {
         let to: Bytes
         let isTopic: Bool
-        let address: Address
+        let address: AMQP10Address
     }
 
     /// The address of the previous message, so that a run of messages is parsed once.
@@ -27,7 +27,7 @@ final class RelayAddresses {
         }
         do {
             let acceptsV1 = session.broker.configuration.amqp10.acceptsV1Addresses
-            let address = try Address(String(decoding: to, as: UTF8.self), acceptsV1: acceptsV1, isTopic: isTopic)
+            let address = try AMQP10Address(String(decoding: to, as: UTF8.self), acceptsV1: acceptsV1, isTopic: isTopic)
             recent = Parsed(to: Bytes(copying: to), isTopic: isTopic, address: address)
             return address.route
         } catch {

@@ -19,7 +19,7 @@ final class TopicLink: ConsumingLink {
     static func handles(_ source: Terminus?) -> Bool {
         guard let source else { return true }
         guard !source.isDynamic, let text = source.address else { return false }
-        return (try? Address(text, acceptsV1: true, isTopic: source.isTopic))?.topic(for: source) != nil
+        return (try? AMQP10Address(text, acceptsV1: true, isTopic: source.isTopic))?.topic(for: source) != nil
     }
 
     /// The JMS client ID.
@@ -88,7 +88,7 @@ final class TopicLink: ConsumingLink {
     /// Becomes a consumer of an existing durable subscription, whatever its topic is.
     private func resume(_ queue: String, _ filters: SourceFilters, retries: Int = TopicLink.retries.count) {
         require({ NamedSubscription(queue: queue, $0).find($1) }) { [self] found in
-            var source = Terminus(address: Address.text(ofExchange: found.exchange, key: found.key))
+            var source = Terminus(address: AMQP10Address.text(ofExchange: found.exchange, key: found.key))
             (source.durability, source.expiryPolicy) = (1, "never")
             source.capabilities = found.isShared ? ["topic", "shared"] : ["topic"]
             consume(queue, found, source, filters) { [self] refusal in

@@ -6,7 +6,6 @@ package import MQTTStore
 package import Messages
 package import Primitives
 package import QueueHost
-import QuorumQueue
 import Replication
 package import Topology
 

@@ -2,7 +2,6 @@ import Gateway
 import MQTT
 import MQTTStore
 import Primitives
-import QuorumQueue
 import Replication
 
 /// Connects this gateway to all others of the cluster, for everything about MQTT clients that needs no disk: their

@@ -1,5 +1,4 @@
 import Primitives
-import QuorumQueue
 
 /// The two streams of records between this gateway and another.
 ///

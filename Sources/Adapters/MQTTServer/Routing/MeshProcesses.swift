@@ -1,6 +1,5 @@
 import Gateway
 import Primitives
-import QuorumQueue
 import Topology
 
 /// Follows the processes of the other nodes, and disconnects the clean subscribers that may have missed a message

@@ -1,7 +1,6 @@
 import Gateway
 import MQTTStore
 import Primitives
-import QuorumQueue
 import Replication
 import Topology
 

@@ -3,7 +3,6 @@ import Logging
 import MQTT
 import MQTTStore
 import Primitives
-import QuorumQueue
 import Replication
 import Topology
 

@@ -1,5 +1,6 @@
 package import NIOCore
 package import NIOSSL
+package import Primitives
 
 /// Why TLS cannot be set up. The text contains neither a password nor anything that was read from a file.
 package struct TLSSetupError: Error, CustomStringConvertible {

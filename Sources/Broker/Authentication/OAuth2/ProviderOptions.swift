@@ -1,6 +1,7 @@
 import Gateway
 import ManagementFormat
 package import Networking
+import Primitives
 
 /// The URLs of an identity provider, from the configuration or from its discovery document.
 package struct OAuth2Endpoints: Hashable, Sendable {

@@ -2,6 +2,7 @@ import Gateway
 import NIOCore
 import NIOHTTP1
 import Networking
+import Primitives
 import Topology
 
 /// The HTTP client of one backend. It runs on the backends' thread, and logs in with the user of a request's URL.

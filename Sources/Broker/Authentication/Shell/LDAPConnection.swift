@@ -1,6 +1,7 @@
 import CLDAP
 import NIOCore
 import Networking
+import Primitives
 
 #if canImport(Glibc)
     import Glibc

@@ -31,7 +31,7 @@ package final class GatewayConnection {
     /// Unique on this node in this incarnation.
     package let id: UInt64
     package let broker: BrokerLoop
-    package internal(set) var endpoints: ConnectionEndpoints
+    package var endpoints: ConnectionEndpoints
     package let connectedAt: Instant
     package internal(set) var clientProtocol: ClientProtocol
     package var adapter: (any AdapterConnection)?
@@ -49,7 +49,7 @@ package final class GatewayConnection {
     package var clientProperties = FieldTable()
     package var clientID: ClientIdentifier?
     /// The `Authorization` header of the request that opened a WebSocket.
-    var httpAuthorization: String?
+    package var httpAuthorization: String?
     /// The largest encoded message properties that the client can receive, in bytes.
     package var propertiesRoom = Int.max
     package var deadlines: ConnectionDeadlines

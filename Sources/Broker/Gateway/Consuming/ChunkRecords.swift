@@ -1,5 +1,6 @@
 import Primitives
 import StreamLog
+import StreamProtocol
 
 /// Iterates over the records of a chunk in either format, and unpacks uncompressed sub-batches.
 struct ChunkRecords {

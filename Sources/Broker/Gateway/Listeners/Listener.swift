@@ -2,10 +2,17 @@
 package struct Listener {
     package let address: ListenAddress
     /// The configured address. The wildcard address has one listener for each address family.
-    let configured: ListenAddress
+    package let configured: ListenAddress
     package let kind: ListenerKind
     /// Stops accepting clients.
     let close: () -> Void
+
+    package init(address: ListenAddress, configured: ListenAddress, kind: ListenerKind, close: @escaping () -> Void) {
+        self.address = address
+        self.configured = configured
+        self.kind = kind
+        self.close = close
+    }
 }
 
 /// What a listener serves, as far as operators distinguish listeners.

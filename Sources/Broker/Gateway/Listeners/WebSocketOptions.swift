@@ -34,7 +34,7 @@ package struct WebSocketOptions: Hashable, Sendable {
     /// Returns whether a page that `allows` has admitted must not count as a client on this machine.
     ///
     /// Any site can make its own name resolve to 127.0.0.1, and its origin then matches the host (DNS rebinding).
-    func isRemotePage(origin: String?) -> Bool {
+    package func isRemotePage(origin: String?) -> Bool {
         guard allowedOrigins.isEmpty, let origin = origin?.lowercased() else { return false }
         guard let separator = origin.firstRange(of: "://") else { return true }
         return !WebSocketOptions.isLoopback(WebSocketOptions.hostName(origin[separator.upperBound...]))

@@ -12,7 +12,7 @@ package final class BrokerLoops {
     private let mainLoop: any LoopExecutor
     /// The links to the other loops. Loop N is at index N - 1.
     let links: [LoopLink]
-    let connectionCount = ConnectionCount()
+    package let connectionCount = ConnectionCount()
     /// The alarm reason that was last sent to the other loops.
     private var toldAlarm: String?
     /// The number of `LoopNews.topology` events that were sent to the other loops.
@@ -136,4 +136,7 @@ package final class BrokerLoops {
     }
 
     private func haveAllFollowed(_ steps: UInt64) -> Bool { links.allSatisfy { $0.followed >= steps } }
+
+    /// Stops the exchange of requests and events with the other loops.
+    package func stop() { for link in links { link.stop() } }
 }

@@ -6,9 +6,9 @@ package final class NodeAnnouncer {
     /// Whether the metadata lists this node and its current incarnation.
     package private(set) var isAnnounced = false
     /// Called when `isAnnounced` becomes true.
-    var onAnnounced: () -> Void = {}
+    package var onAnnounced: () -> Void = {}
     /// False while the node has definitions to load, which replace the defaults.
-    var mayBootstrap = true
+    package var mayBootstrap = true
 
     private unowned let node: any BrokerNode
     private var record: NodeRecord
@@ -48,7 +48,7 @@ package final class NodeAnnouncer {
     }
 
     /// Updates this node's record if its peer address has changed. A failed proposal is retried by the next call.
-    func announceAddresses(of record: NodeRecord) {
+    package func announceAddresses(of record: NodeRecord) {
         self.record = record
         guard isAnnounced, !isAnnouncing, node.topology.node(node.nodeID)?.peerAddress != record.peerAddress else {
             return

@@ -1,7 +1,7 @@
 package import Primitives
 package import QueueClient
 package import QueueHost
-package import QuorumQueue
+import QuorumQueue
 package import Replication
 package import Topology
 

@@ -1,6 +1,6 @@
 import Messages
 package import Primitives
-package import QuorumQueue
+import QuorumQueue
 import Topology
 
 // Publishing for a shovel or a federation link, whose target queues store each message once and in order.

@@ -59,7 +59,7 @@ final class SubscriptionFilters {
     @inline(__always)
     func concerns(_ queues: [GroupID], _ broker: BrokerLoop) -> Bool {
         if let newest = queues.last, newest.rawValue > knownThrough {
-            for queue in broker.node.topology.queues { add(queue) }
+            for queue in broker.node.topology.groups { add(queue) }
         }
         return !filters.isEmpty && queues.contains { filters[$0] != nil }
     }

@@ -13,9 +13,9 @@ package final class ConnectionCount: Sendable {
 
     package init() {}
 
-    var isZero: Bool { count.load(ordering: .relaxed) == 0 }
+    package var isZero: Bool { count.load(ordering: .relaxed) == 0 }
 
-    func isAbove(_ limit: Int) -> Bool { count.load(ordering: .relaxed) > limit }
+    package func isAbove(_ limit: Int) -> Bool { count.load(ordering: .relaxed) > limit }
 
     /// Counts a new connection, or returns false if `limit` has been reached.
     func admit(limit: Int) -> Bool {

@@ -1,4 +1,3 @@
-package import Networking
 package import Primitives
 
 /// The address of one end of a link, and how to log in there.

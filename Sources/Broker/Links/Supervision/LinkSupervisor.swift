@@ -48,8 +48,8 @@ package final class LinkSupervisor {
     private var (needsPlanning, isStopped) = (true, false)
 
     /// Starts supervising. The broker keeps the supervisor from then on.
-    @discardableResult package init(on broker: BrokerLoop, dialer: any LinkDialer) {
-        context = LinkContext(broker, dialer: dialer)
+    @discardableResult package init(on broker: BrokerLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
+        context = LinkContext(broker, dialer: dialer, adapters: adapters)
         broker.metadataWork.observer = self
         scheduleUpdate()
     }

@@ -1,5 +1,4 @@
 import AMQP
-import AMQPServer
 import Gateway
 import Logging
 import Primitives

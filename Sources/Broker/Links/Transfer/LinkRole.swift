@@ -86,6 +86,7 @@ package struct SourceQueue: Hashable, Sendable {
 package final class LinkContext {
     package unowned let broker: BrokerLoop
     private let dialer: any LinkDialer
+    private let adapters: LocalAdapters
     let budget: LinkBudget
     private var lastNumber: UInt64 = 0
     /// Replaced whenever the definitions have changed.
@@ -95,8 +96,9 @@ package final class LinkContext {
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<TransferBug>()
 
-    init(_ broker: BrokerLoop, dialer: any LinkDialer) {
+    init(_ broker: BrokerLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
         (self.broker, self.dialer) = (broker, dialer)
+        self.adapters = adapters
         budget = LinkBudget(limit: broker.configuration.resourceLimits.links)
     }
 
@@ -112,7 +114,8 @@ package final class LinkContext {
 
     func dial(_ uri: LinkURI, for delegate: any LinkSocketDelegate) -> any LinkSocket {
         guard uri.host == nil else { return dialer.dial(uri, for: delegate) }
-        return LocalSocket(uri, number: Int(truncatingIfNeeded: nextNumber()), on: broker, for: delegate)
+        return LocalSocket(
+            uri, number: Int(truncatingIfNeeded: nextNumber()), adapters: adapters, on: broker, for: delegate)
     }
 }
 

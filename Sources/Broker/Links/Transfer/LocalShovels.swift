@@ -1,4 +1,4 @@
-import AMQP10Server
+import AMQP10
 import Primitives
 import Topology
 

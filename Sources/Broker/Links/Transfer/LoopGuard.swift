@@ -1,6 +1,5 @@
 import AMQP
 import AMQP10
-import AMQP10Server
 import Gateway
 import Messages
 import Primitives

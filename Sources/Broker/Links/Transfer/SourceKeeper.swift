@@ -1,5 +1,5 @@
 import AMQP
-import AMQP10Server
+import AMQP10
 import Gateway
 import Primitives
 

@@ -1,7 +1,5 @@
 import AMQP
 import AMQP10
-import AMQP10Server
-import AMQPServer
 import Gateway
 import Messages
 import Primitives

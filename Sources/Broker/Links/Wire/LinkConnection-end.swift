@@ -1,5 +1,4 @@
 import AMQP
-import AMQPServer
 import Primitives
 
 /// The prefetch count of an AMQP 0-9-1 consumer. The protocol takes 0 for no limit, so a link that wants no more

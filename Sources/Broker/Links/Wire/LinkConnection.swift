@@ -1,5 +1,4 @@
 package import AMQP
-import AMQPServer
 import Gateway
 import Primitives
 import QuorumQueue

@@ -1,5 +1,4 @@
 import AMQP
-import AMQPServer
 import Primitives
 
 /// A link's side of the opening of an AMQP 0-9-1 connection.

@@ -1,8 +1,17 @@
-import AMQP10Server
-import AMQPServer
-import Gateway
+package import Gateway
 import Primitives
 import Topology
+
+/// The adapters that serve a link's ends on its own node.
+package struct LocalAdapters {
+    let amqp091: any ProtocolAdapter.Type
+    let amqp10: any ProtocolAdapter.Type
+
+    package init(amqp091: any ProtocolAdapter.Type, amqp10: any ProtocolAdapter.Type) {
+        self.amqp091 = amqp091
+        self.amqp10 = amqp10
+    }
+}
 
 /// Connects a link to one of this node's AMQP adapters without a network, so that a local end has the same permissions,
 /// limits and flow control as any client. Bytes cross in a later turn of the event loop, never within a call.
@@ -47,16 +56,16 @@ final class LocalSocket: LinkSocket {
     private var (isBrokerReading, isLinkReading) = (true, true)
     private var (isClosedByBroker, isAwake) = (false, false)
 
-    init(_ uri: LinkURI, number: Int, on broker: BrokerLoop, for delegate: any LinkSocketDelegate) {
+    init(
+        _ uri: LinkURI, number: Int, adapters: LocalAdapters, on broker: BrokerLoop,
+        for delegate: any LinkSocketDelegate
+    ) {
         (self.broker, self.delegate) = (broker, delegate)
         let endpoints = ConnectionEndpoints(
             peerHost: "link", peerPort: number, host: "local", port: 0, isLoopback: true)
         let transport = Transport(self, principal: LocalSocket.principal(for: uri, broker.node.topology))
-        if uri.amqp10 == nil {
-            adapter = broker.accept(ClientConnection.self, transport: transport, endpoints: endpoints)
-        } else {
-            adapter = broker.accept(AMQP10Connection.self, transport: transport, endpoints: endpoints)
-        }
+        let type = uri.amqp10 == nil ? adapters.amqp091 : adapters.amqp10
+        adapter = broker.accept(type, transport: transport, endpoints: endpoints)
         broker.node.schedule(after: .zero) { [self] in
             guard adapter == nil else { return self.delegate?.socketConnected() ?? () }
             self.delegate.take()?.socketFailed("this node accepts no more connections")

@@ -1,5 +1,6 @@
 import Primitives
 package import StreamLog
+import StreamProtocol
 
 /// Collects the chunks that RabbitMQ delivers into parts for Warren.
 ///

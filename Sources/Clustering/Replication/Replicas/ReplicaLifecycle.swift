@@ -204,7 +204,7 @@ package final class ReplicaLifecycle {
 
     /// Creates the replicas that the metadata names and that do not exist here.
     func hostAllQueues() {
-        for record in shard.topology.queues { host(record) }
+        for record in shard.topology.groups { host(record) }
     }
 
     /// Creates the replica of a queue, if this node should have one and does not.

@@ -1,5 +1,4 @@
 package import Primitives
-package import QuorumQueue
 
 /// Consecutive commands of one sender. An entry's headers describe its batches, and its bodies hold their commands.
 package struct StoreBatch: Hashable, Sendable {

@@ -1,5 +1,4 @@
 package import Primitives
-package import QuorumQueue
 
 /// The result of a gateway's command. The store keeps every result other than `done` until the gateway has seen it.
 package enum StoreOutcome: Hashable, Sendable {

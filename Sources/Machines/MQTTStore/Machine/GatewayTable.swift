@@ -1,5 +1,4 @@
 package import Primitives
-package import QuorumQueue
 
 /// What the store knows about one process of a gateway.
 package struct GatewayRecord: Sendable {

@@ -1,6 +1,5 @@
 import MQTT
 package import Primitives
-import QuorumQueue
 
 /// The replicated state of one virtual host's MQTT clients: sessions, shared subscriptions, wills and retained
 /// messages. The bytes of messages stay in the entries that brought them.

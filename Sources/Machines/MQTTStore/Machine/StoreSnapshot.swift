@@ -1,5 +1,4 @@
 package import Primitives
-import QuorumQueue
 
 // Equal states have equal snapshots. Indexes and totals are not encoded, but computed again.
 extension StoreMachine {

@@ -1,6 +1,5 @@
 import MQTT
-import Primitives
-package import QuorumQueue
+package import Primitives
 
 /// The costs of a store's operations. One unit is about 150 nanoseconds, such as one step of a search.
 ///

@@ -1,6 +1,5 @@
 package import MQTT
 package import Primitives
-import QuorumQueue
 
 /// The start of every payload between a gateway and a store's leader.
 ///

@@ -1,6 +1,5 @@
 package import MQTT
 package import Primitives
-import QuorumQueue
 
 /// The totals of a store, for operators.
 package struct StoreSummary: Hashable, Sendable {

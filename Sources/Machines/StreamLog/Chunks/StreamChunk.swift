@@ -1,4 +1,5 @@
 package import Primitives
+import StreamProtocol
 
 /// Consecutive records of a stream that were committed together. Chunks are equal on all replicas.
 package struct StreamChunk: Hashable, Sendable {

@@ -1,4 +1,5 @@
 package import Primitives
+import StreamProtocol
 
 /// A piece of a stream in a backup: in the management API's answers and requests, and in the backup file.
 ///

@@ -75,7 +75,7 @@ extension Simulation {
         for node in survivors.sorted() { tell(node, of: lost) }
         checker.lostMajority(gone, remains)
         rounds.restart()
-        abandoned.formUnion(checker.topology.queues.filter { !$0.isTransient && !isLeft($0, of: remains) }.map(\.group))
+        abandoned.formUnion(checker.topology.groups.filter { !$0.isTransient && !isLeft($0, of: remains) }.map(\.group))
         checker.forgetMessages(lostWith: remains)
         deleteOrphans()
     }

@@ -47,7 +47,7 @@ extension Simulation {
     /// Three nodes are to have a queue, whoever has it now; fewer where no disk is lost or damaged.
     func moveQueue(by process: SimulatedProcess) {
         process.loop(after: .zero) { [unowned self] in
-            guard hasFaults, let queue = pick(process.shard.topology.queues.filter { !$0.isTransient }) else { return }
+            guard hasFaults, let queue = pick(process.shard.topology.groups.filter { !$0.isTransient }) else { return }
             var members = nodes
             let count = plan.keepsDisks ? 1 + Int(random.next(below: 3)) : 3
             while members.count > count { members.remove(at: Int(random.next(below: UInt64(members.count)))) }

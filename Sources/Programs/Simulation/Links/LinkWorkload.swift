@@ -1,4 +1,6 @@
 import AMQP
+import AMQP10Server
+import AMQPServer
 import Gateway
 import Links
 import Primitives
@@ -63,7 +65,9 @@ final class LinkWorkload {
         let topology = process.shard.topology
         guard topology.isEnabled(.links), topology.isBootstrapped, process.isAnnounced else { return }
         if process.broker.loop.linkSupervisor == nil {
-            let supervisor = LinkSupervisor(on: process.broker.loop, dialer: SimulatedDialer(process, self))
+            let supervisor = LinkSupervisor(
+                on: process.broker.loop, dialer: SimulatedDialer(process, self),
+                adapters: LocalAdapters(amqp091: ClientConnection.self, amqp10: AMQP10Connection.self))
             supervisor.context.planted.activeBug = simulation.plant?.transferBug
         }
         for route in routes {

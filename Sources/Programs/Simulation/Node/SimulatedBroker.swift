@@ -58,7 +58,7 @@ final class SimulatedBroker {
     /// Makes the brokers release their queues when the process ends, so that no reference cycle is left in memory.
     func crash() {
         for loop in loops {
-            for queue in loop.node.topology.queues {
+            for queue in loop.node.topology.groups {
                 loop.take(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
             }
         }

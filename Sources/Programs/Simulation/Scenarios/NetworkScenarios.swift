@@ -30,7 +30,7 @@ struct NetworkScenarios {
     /// Two nodes hear of each other's subscriptions only through the MQTT store's leader, and one of them late.
     func separateMQTTGateways() throws {
         try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
-        let store = try script.unwrap(simulation.checker.topology.queues.first(where: \.isMQTTStore), "MQTT store")
+        let store = try script.unwrap(simulation.checker.topology.groups.first(where: \.isMQTTStore), "MQTT store")
         let usualDelay = simulation.plan.latency + simulation.plan.jitter
         for late in 0...1 {
             let (leader, others) = try script.roles(in: store.group)
@@ -51,7 +51,7 @@ struct NetworkScenarios {
     /// Retained messages reach the subscribers' node long before they reach the store's leader.
     func delayRetainedMessages() throws {
         try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
-        let store = try script.unwrap(simulation.checker.topology.queues.first(where: \.isMQTTStore), "MQTT store")
+        let store = try script.unwrap(simulation.checker.topology.groups.first(where: \.isMQTTStore), "MQTT store")
         let (leader, others) = try script.roles(in: store.group)
         simulation.mqtt?.move(publisherTo: others[0], subscriberTo: others[1])
         let usualDelay = simulation.plan.latency + simulation.plan.jitter

@@ -1,6 +1,7 @@
 import Primitives
 import QuorumQueue
 import StreamLog
+import StreamProtocol
 
 /// What the committed entries of one group have made of its stream or history.
 struct StreamModel {

@@ -18,7 +18,7 @@ struct ReportOptions: ParsableArguments {
         var arguments = ["warren"] + CommandLine.arguments.dropFirst()
         if let mark = arguments.firstIndex(of: "--invoked-as") { arguments.removeFirst(mark + 1) }
         let date = Date().ISO8601Format().prefix(16).replacing("T", with: " ") + " UTC"
-        return RunEnvironment(date: String(date), version: NodeBroker.version, arguments: arguments)
+        return RunEnvironment(date: String(date), version: Release.version, arguments: arguments)
     }
 
     /// Writes the page, if one was requested, and prints its path.

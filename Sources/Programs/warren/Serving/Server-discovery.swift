@@ -3,6 +3,7 @@ import Gateway
 import Logging
 import Management
 import NIOCore
+import NodeRuntime
 import PeerLink
 import Primitives
 import Replication

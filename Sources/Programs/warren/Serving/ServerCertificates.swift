@@ -5,6 +5,7 @@ import Logging
 import MQTTServer
 import Management
 import NIOCore
+import NodeRuntime
 import STOMPServer
 import Settings
 import StreamServer

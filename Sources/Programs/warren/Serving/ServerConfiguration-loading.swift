@@ -4,6 +4,7 @@ import Foundation
 import Gateway
 import Logging
 import Management
+import NodeRuntime
 import PeerLink
 import Settings
 

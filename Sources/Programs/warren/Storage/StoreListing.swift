@@ -77,7 +77,7 @@ enum StoreListing {
             let hosts = topology.virtualHosts.map(\.name)
             let exchanges = hosts.reduce(0) { $0 + topology.exchanges(vhost: $1).count }
             let bindings = hosts.reduce(0) { $0 + topology.bindings(vhost: $1).count }
-            return "\(hosts.count) virtual hosts, \(topology.queues.count) queues, \(exchanges) exchanges, "
+            return "\(hosts.count) virtual hosts, \(topology.groups.count) queues, \(exchanges) exchanges, "
                 + "\(bindings) bindings, \(topology.users.count) users, \(topology.nodes.count) nodes"
         } catch {
             return "not valid cluster metadata: \(error)"

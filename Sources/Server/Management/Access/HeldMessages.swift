@@ -1,5 +1,6 @@
 import Gateway
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import QueueHost
 import Replication
@@ -91,7 +92,7 @@ extension NodeView {
 
     /// What queues hold that nobody leads, as this node has them: their messages are still there.
     func messagesWithoutLeader() async throws -> [HeldMessagesQuestion.Part] {
-        guard try await look({ $0.replication.shard.campaigns.leaderlessGroups > 0 }) else { return [] }
+        guard try await look({ $0.shard.campaigns.leaderlessGroups > 0 }) else { return [] }
         return try await heldMessages { $1 == nil }
     }
 

@@ -2,6 +2,7 @@ import Foundation
 import Gateway
 import Hummingbird
 package import ManagementFormat
+import NodeRuntime
 import Primitives
 import Replication
 package import Topology

@@ -2,6 +2,7 @@ import Gateway
 import Hummingbird
 import ManagementFormat
 import NIOCore
+import NodeRuntime
 import Primitives
 import QueueHost
 import QuorumQueue

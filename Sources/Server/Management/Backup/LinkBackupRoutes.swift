@@ -34,7 +34,7 @@ struct LinkBackupRoutes {
             }
             return .object(members)
         }
-        let streams = topology.queues.map { JSON.string("\($0.streamIdentity)") }
+        let streams = topology.groups.map { JSON.string("\($0.streamIdentity)") }
         return JSONAnswer(value: ["links": .array(links), "streams": .array(streams)])
     }
 

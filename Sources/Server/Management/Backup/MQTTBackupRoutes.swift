@@ -4,6 +4,7 @@ import MQTT
 import MQTTStore
 import ManagementFormat
 import NIOCore
+import NodeRuntime
 import Primitives
 
 /// The routes through which `warren backup` and `warren restore` copy MQTT stores. Any node answers an administrator.

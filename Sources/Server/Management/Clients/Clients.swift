@@ -1,6 +1,7 @@
 package import Gateway
 import Hummingbird
 package import ManagementFormat
+import NodeRuntime
 import Primitives
 import Replication
 import Topology

@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 
 /// `/api/warren/protocols`: the clients and message rates of the cluster, by protocol. It needs the `monitoring` tag.
 struct Protocols {

@@ -1,6 +1,7 @@
 import Foundation
 import Gateway
 import Hummingbird
+import NodeRuntime
 import PeerLink
 package import Primitives
 package import Replication
@@ -31,7 +32,7 @@ struct Events {
 
     fileprivate func list(after sequence: UInt64, _ principal: Principal) async throws -> JournalView {
         var (result, records) = try await view.look { broker in
-            let shard = broker.replication.shard
+            let shard = broker.shard
             let result = JournalView(
                 node: Nodes.name(of: broker.nodeID, in: broker.topology), shard.journal,
                 leaderless: shard.campaigns.leaderlessGroups)

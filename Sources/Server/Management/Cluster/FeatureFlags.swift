@@ -1,5 +1,6 @@
 import Gateway
 import Hummingbird
+import NodeRuntime
 import Replication
 package import Topology
 
@@ -23,7 +24,7 @@ struct FeatureFlags {
                 guard !broker.topology.isEnabled(feature) else { return }
                 throw HTTPError(
                     .badRequest,
-                    message: broker.replication.shard.obstacle(to: feature)
+                    message: broker.shard.obstacle(to: feature)
                         ?? "all nodes support '\(name)'; it will be enabled shortly"
                 )
             }

@@ -1,5 +1,6 @@
 import Gateway
 import Hummingbird
+import NodeRuntime
 import Primitives
 import Replication
 import Topology
@@ -74,7 +75,7 @@ struct TransferRequest: PeerQuestion {
 
     func answer(_ view: NodeView) async throws -> Answer {
         try await view.look { broker in
-            let balancer = broker.replication.shard.balancer
+            let balancer = broker.shard.balancer
             if let group { balancer.returnLeadership(of: GroupID(group), now: .now) }
             for node in nodes { balancer.returnLeaderships(to: NodeID(node), now: .now) }
             broker.replication.setNeedsFlush()

@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import Replication
 import Topology
@@ -38,7 +39,7 @@ struct Membership {
             let name = try context.part("name")
             try await view.propose { broker in
                 let node = try Membership.node(named: name, broker)
-                guard let store = broker.replication.shard.clusterStore(of: node) else { throw HTTPError(.notFound) }
+                guard let store = broker.shard.clusterStore(of: node) else { throw HTTPError(.notFound) }
                 return .forgetNode(node, store)
             }.check()
             return Response(status: .noContent)
@@ -121,7 +122,7 @@ struct Membership {
     /// A node of the cluster by its name, with or without the host, or by its number.
     static func node(named name: String, _ broker: NodeBroker) throws -> NodeID {
         let topology = broker.topology
-        let found = broker.replication.shard.clusterMembers.first {
+        let found = broker.shard.clusterMembers.first {
             Nodes.name(of: $0, in: topology).isNode(name) || "\($0.rawValue)" == name
         }
         guard let found else { throw HTTPError(.notFound, message: "there is no node '\(name)' in the cluster") }
@@ -243,7 +244,7 @@ struct Membership {
         return try await perform(check, returnsLeaders: true) { records in
             let (nodes, down, left) = try await view.look { broker in
                 let left = try avoided.map { try Membership.node(named: $0, broker) }
-                let nodes = broker.replication.shard.clusterMembers.filter { !left.contains($0) }
+                let nodes = broker.shard.clusterMembers.filter { !left.contains($0) }
                 return (nodes, nodes.filter { !broker.isUp($0) }, left)
             }
             guard down.count < nodes.count else { throw HTTPError(.badRequest, message: "no other node is up") }

@@ -1,6 +1,7 @@
 import Foundation
 import Gateway
 import NIOCore
+import NodeRuntime
 import Primitives
 import QuorumQueue
 import Replication

@@ -2,6 +2,7 @@ import Foundation
 package import Gateway
 import Hummingbird
 package import Logging
+import NodeRuntime
 import Primitives
 package import Topology
 

@@ -4,6 +4,7 @@ import Gateway
 import Hummingbird
 import ManagementFormat
 import NIOCore
+import NodeRuntime
 import Topology
 
 /// `/api/definitions`: users, virtual hosts and what is in them as one document, out and in.

@@ -74,7 +74,7 @@ package enum DefinitionsDocument {
             "rabbit_version": .string(Overview.rabbitMQVersion),
             "rabbitmq_version": .string(Overview.rabbitMQVersion),
             "product_name": "Warren",
-            "product_version": .string(NodeBroker.version),
+            "product_version": .string(Release.version),
             "rabbitmq_definition_format": .string(format),
             "explanation": .string("Definitions of \(what)"),
         ]

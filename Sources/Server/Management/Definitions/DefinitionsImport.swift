@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import Hummingbird
+import NodeRuntime
 import Primitives
 import Topology
 

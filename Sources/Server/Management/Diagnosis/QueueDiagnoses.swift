@@ -2,6 +2,7 @@ import Gateway
 import History
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import Replication
 import Topology

@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import Hummingbird
 import NIOCore
+import NodeRuntime
 import Topology
 
 /// Refusals as RabbitMQ writes them: `{"error": "Object Not Found", "reason": "Not Found"}`.

@@ -3,6 +3,7 @@ import Gateway
 import Hummingbird
 import Logging
 import NIOCore
+import NodeRuntime
 import Primitives
 import Topology
 

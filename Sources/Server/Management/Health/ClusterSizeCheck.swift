@@ -1,5 +1,6 @@
 import Gateway
 import Hummingbird
+import NodeRuntime
 import Primitives
 import Topology
 

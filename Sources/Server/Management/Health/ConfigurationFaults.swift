@@ -1,5 +1,6 @@
 package import Gateway
 import Hummingbird
+import NodeRuntime
 
 /// One way in which a running node differs from what its configuration says.
 package struct ConfigurationFault: Codable, Hashable, Sendable {

@@ -2,6 +2,7 @@ import Foundation
 package import Gateway
 package import Hummingbird
 package import ManagementFormat
+import NodeRuntime
 import Primitives
 import Replication
 package import Topology
@@ -174,7 +175,7 @@ struct HealthChecks {
         let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
         let topology = try await view.look { $0.topology }
         let members =
-            try await view.look { $0.replication.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
+            try await view.look { $0.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
         if members.count <= 1 {
             var verdict = HealthVerdict()
             verdict.reason = "single node cluster"

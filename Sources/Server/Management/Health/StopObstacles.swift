@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import Replication
 import Topology
@@ -67,7 +68,7 @@ struct StopObstacles {
         let leader: NodeID?
         if group == .topology {
             members = broker.topology.voters(among: broker.clusterMembers)
-            leader = broker.replication.shard.topologyLeader
+            leader = broker.shard.topologyLeader
         } else {
             guard let queue = broker.topology.queue(group: group) else { return nil }
             members = queue.copies.filter { !$0.isLeaving }.map(\.node)
@@ -76,7 +77,7 @@ struct StopObstacles {
         let others = members.filter { $0 != broker.nodeID }
         return StopObstacle(
             members: members.count, others: others.count,
-            connected: others.count { broker.isUp($0) && broker.replication.shard.isLinked($0) },
+            connected: others.count { broker.isUp($0) && broker.shard.isLinked($0) },
             hasLeader: leader.map { broker.isUp($0) } ?? false)
     }
 }

@@ -1,4 +1,5 @@
 import Gateway
+import NodeRuntime
 import Primitives
 package import Replication
 import Topology
@@ -21,7 +22,7 @@ package struct Unreadiness: Hashable, Sendable {
     /// What keeps a node from serving as it should; nil when nothing does. Being out of service on purpose is another
     /// matter.
     init?(_ broker: NodeBroker) {
-        let shard = broker.replication.shard
+        let shard = broker.shard
         let isTelling = broker.isReady || shard.histories.obstacle != nil
         guard let obstacle = isTelling ? shard.readiness.serviceObstacle : .metadataBehind else { return nil }
         func names(_ isMeant: (NodeID) -> Bool) -> [String] {

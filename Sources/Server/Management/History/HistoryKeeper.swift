@@ -1,6 +1,7 @@
 import Foundation
 import Gateway
 import History
+import NodeRuntime
 import Primitives
 import Replication
 import Topology
@@ -41,7 +42,7 @@ actor HistoryKeeper {
         guard isOn else { return }
         let interval = ClusterHistory.interval * 1_000
         for round in UInt64(0)... {
-            let error = Int(try await view.look { $0.replication.shard.clock.error })
+            let error = Int(try await view.look { $0.shard.clock.error })
             // All nodes report at the same moments, also one whose clock is wrong.
             func now() -> Int { Int(clamping: WallClock().microseconds(at: .now) / 1_000) - error }
             let end = (now() / interval + 1) * interval
@@ -70,7 +71,7 @@ actor HistoryKeeper {
         var (tracker, attemptsLeft) = (FailoverTracker(), 0)
         while true {
             let (records, topology, error) = try await view.look { [after = tracker.lastEvent] broker in
-                let shard = broker.replication.shard
+                let shard = broker.shard
                 return (shard.journal.records(after: after), broker.topology, Int(shard.clock.error))
             }
             let clock = WallClock()
@@ -89,7 +90,7 @@ actor HistoryKeeper {
     /// between two regular reports.
     private func catchUp(_ view: NodeView) async throws {
         var pause = Duration.milliseconds(10)
-        while try await !view.look({ $0.replication.shard.isMetadataCurrent }) {
+        while try await !view.look({ $0.shard.isMetadataCurrent }) {
             try await Task.sleep(for: pause)
             pause = min(pause + .milliseconds(1), HistoryKeeper.journalInterval)
         }

@@ -1,5 +1,6 @@
 import Gateway
 import History
+import NodeRuntime
 import Primitives
 import QueueHost
 import QuorumQueue
@@ -48,7 +49,7 @@ extension NodeView {
                     confirmTimes: loop.statistics.confirmTimes)
             ]
         }) { broker, loops in
-            let shard = broker.replication.shard
+            let shard = broker.shard
             return NodeReading(
                 node: broker.nodeID, at: .now, startedAt: broker.replication.startedAt, topology: broker.topology,
                 isMetadataCurrent: shard.isMetadataCurrent, initialPolicies: broker.initialPolicies,

@@ -3,6 +3,7 @@ import Gateway
 import Hummingbird
 import Links
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import Topology
 

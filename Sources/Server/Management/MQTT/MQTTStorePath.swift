@@ -3,6 +3,7 @@ import Hummingbird
 import MQTTServer
 import MQTTStore
 import NIOCore
+import NodeRuntime
 import Topology
 
 /// Reads and changes the MQTT store of one virtual host. Any node can do so, because its gateway asks the leader.

@@ -1,5 +1,6 @@
 import Gateway
 import Links
+import NodeRuntime
 import Primitives
 
 /// The metrics of shovels and federation links. Each node reports the links that are placed on it.

@@ -1,6 +1,7 @@
 import Gateway
 import MQTTHost
 import MQTTStore
+import NodeRuntime
 import Replication
 import Topology
 

@@ -1,5 +1,6 @@
 import Foundation
 import Gateway
+import NodeRuntime
 import PeerLink
 import Primitives
 import QueueHost

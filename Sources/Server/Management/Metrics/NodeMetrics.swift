@@ -26,7 +26,7 @@ extension Exposition {
                     [
                         ("rabbitmq_version", Overview.rabbitMQVersion), ("prometheus_plugin_version", ""),
                         ("prometheus_client_version", ""), ("erlang_version", ""), ("product_name", "Warren"),
-                        ("product_version", NodeBroker.version),
+                        ("product_version", Release.version),
                     ], 1
                 )
             ])

@@ -1,5 +1,6 @@
 import Gateway
 import Hummingbird
+import NodeRuntime
 
 /// `/api/maintenance`: takes the node that is asked out of service and back, as `rabbitmq-upgrade drain` and `revive`.
 struct Maintenance {

@@ -2,6 +2,7 @@ import Foundation
 package import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import PeerLink
 import Primitives
 import Replication
@@ -79,7 +80,7 @@ struct Nodes {
     }
 
     private static func list(_ broker: NodeBroker) -> [NodeStatus] {
-        let leader = broker.replication.shard.topologyLeader
+        let leader = broker.shard.topologyLeader
         let topology = broker.topology
         return broker.clusterMembers.map { id in
             let record = topology.node(id)
@@ -176,13 +177,13 @@ struct NodeQuestion: PeerQuestion {
                 uptime: (Instant.now - broker.replication.startedAt).nanoseconds / 1_000_000,
                 processors: ProcessInfo.processInfo.activeProcessorCount, fd_used: descriptors.open,
                 fd_total: descriptors.limit, sockets_used: connections.reduce(0, +), being_drained: broker.isDrained,
-                product_version: NodeBroker.version, proc_used: threads.all, run_queue: threads.running,
+                product_version: Release.version, proc_used: threads.all, run_queue: threads.running,
                 proc_total: threads.limit, cluster_links: Nodes.links(broker),
                 not_ready: unreadiness?.description,
                 rejoining: RejoinView(unreadiness?.obstacle), set_aside: setAside,
-                voteless_copies: broker.replication.shard.readiness.votelessReplicas,
+                voteless_copies: broker.shard.readiness.votelessReplicas,
                 late_copies: lateReplicas,
-                clock_error: broker.replication.shard.clock.error, configuration_faults: view.faults.list(broker))
+                clock_error: broker.shard.clock.error, configuration_faults: view.faults.list(broker))
         }
     }
 }

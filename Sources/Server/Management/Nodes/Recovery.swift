@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 package import LogStore
+import NodeRuntime
 import Primitives
 package import Replication
 import Topology
@@ -15,7 +16,7 @@ struct Recovery {
             let name = try context.part("name")
             try context.principal.checkMonitor()
             let source = try await view.look { broker in
-                let own = Nodes.name(of: broker.replication.shard.node, in: broker.topology)
+                let own = Nodes.name(of: broker.shard.node, in: broker.topology)
                 guard name == own else {
                     throw HTTPError(.notFound, message: "this node is \(own); send the request to \(name) directly")
                 }
@@ -68,7 +69,7 @@ package struct NodeRecovery: ResponseEncodable {
         self.init(
             node: name, source.opening, scrub: source.scrub,
             metadata: row("", "", .topology),
-            queues: topology.queues.compactMap { queue in
+            queues: topology.groups.compactMap { queue in
                 row(queue.name, queue.vhost, queue.group)
             })
     }

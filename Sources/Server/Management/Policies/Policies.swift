@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 package import ManagementFormat
+import NodeRuntime
 package import Topology
 
 /// `/api/policies` and `/api/operator-policies`: what queues and exchanges do by their names.

@@ -4,6 +4,7 @@ import Gateway
 import Hummingbird
 package import ManagementFormat
 import Messages
+import NodeRuntime
 import Primitives
 import QuorumQueue
 import Topology

@@ -3,6 +3,7 @@ import Foundation
 import Gateway
 import ManagementFormat
 import Messages
+import NodeRuntime
 import Primitives
 import QueueHost
 import QuorumQueue

@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 import ManagementFormat
+import NodeRuntime
 import Primitives
 import QuorumQueue
 import Replication

@@ -1,4 +1,5 @@
 import Gateway
+import NodeRuntime
 import Primitives
 import Replication
 import Topology
@@ -39,7 +40,7 @@ extension NodeView {
         of items: ArraySlice<Item>, _ transform: @escaping @Sendable (Item, NodeBroker) throws -> Value
     ) async throws -> [Value] {
         try await look { broker in
-            try broker.replication.shard.workers.whileStopped {
+            try broker.shard.workers.whileStopped {
                 var values: [Value] = []
                 var deadline: Instant?
                 for item in items {
@@ -57,7 +58,7 @@ extension NodeView {
     /// Returns the records of the selected queues. They are collected from a copy of the metadata, off the loop.
     func queueRecords(where isMeant: (QueueRecord, Topology) -> Bool = { _, _ in true }) async throws -> [QueueRecord] {
         let topology = try await look { $0.topology }
-        return topology.queues.filter { !$0.isMQTTStore && isMeant($0, topology) }
+        return topology.queues.filter { isMeant($0, topology) }
     }
 
     /// Maps all queues, and leaves out those for which `transform` returns nil.
@@ -72,7 +73,7 @@ extension NodeView {
     func lookAtReplicas<Value: Sendable>(
         _ transform: @escaping @Sendable (ArraySlice<GroupID>, Shard) -> Value
     ) async throws -> [Value] {
-        let batches = try await look { $0.replication.shard.workers.fromAll(\.replicaGroups) }.flatMap { groups in
+        let batches = try await look { $0.shard.workers.fromAll(\.replicaGroups) }.flatMap { groups in
             stride(from: 0, to: groups.count, by: NodeView.replicaBatch).map {
                 groups[$0..<min($0 + NodeView.replicaBatch, groups.count)]
             }

@@ -1,4 +1,5 @@
 import Gateway
+import NodeRuntime
 import Primitives
 import QueueHost
 import Replication

@@ -1,6 +1,7 @@
 import Messages
 import Primitives
 import StreamLog
+import StreamProtocol
 
 /// One message of a stream or history, in the form in which a queue stores it.
 struct StreamRecord: Sendable {

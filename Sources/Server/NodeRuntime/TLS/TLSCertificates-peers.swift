@@ -1,3 +1,4 @@
+import Gateway
 import NIOSSL
 package import PeerLink
 import Primitives

@@ -1,4 +1,4 @@
-import CRelease
+package import Gateway
 import LogStore
 package import Logging
 package import NIOCore
@@ -39,8 +39,6 @@ package final class NodeBroker {
             noteReadiness()
         }
     }
-    /// The product's version.
-    package static let version = String(cString: warren_release())
     /// The name that an operator has set, or else `cluster_name` from the configuration.
     package var clusterName: String { topology.clusterName ?? configuredName }
     private let configuredName: String

@@ -1,3 +1,4 @@
+package import Gateway
 package import Logging
 package import NIOCore
 import NIOPosix

@@ -1,3 +1,4 @@
+import Gateway
 import Logging
 import NIOCore
 import NIOPosix
@@ -55,24 +56,5 @@ extension BrokerLoop {
                     "listening for \(listener.kind.displayName) clients", metadata: ["address": "\(address)"])
                 return channel
             }
-    }
-
-    /// Stops taking new connections.
-    package func stopListening() {
-        for listener in listeners { listener.close() }
-        listeners.removeAll()
-    }
-
-    /// Accepts clients again after `shutDown`.
-    package func reopen() { isShuttingDown = false }
-
-    /// Tells all clients that the node stops, and accepts no new ones. The sockets close once the clients have
-    /// answered, or after `closeTimeout`.
-    package func shutDown(reason: String = "broker forced connection closure with reason 'shutdown'") {
-        isShuttingDown = true
-        stopListening()
-        for connection in connections.values.sorted(by: { $0.id < $1.id }) {
-            connection.shutDown(reason)
-        }
     }
 }

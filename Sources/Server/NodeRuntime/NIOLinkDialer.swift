@@ -1,4 +1,5 @@
 package import Gateway
+package import Links
 package import NIOCore
 import NIOPosix
 import Networking

@@ -1,5 +1,3 @@
-public import Primitives
-
 /// Begins a round of a shovel or federation link at one of its target queues.
 ///
 /// A link starts a round whenever it may send messages again: after connecting to either end, and after a refusal.

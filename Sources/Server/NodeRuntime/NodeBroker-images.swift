@@ -1,3 +1,4 @@
+import Gateway
 package import Primitives
 package import QueueHost
 import Replication

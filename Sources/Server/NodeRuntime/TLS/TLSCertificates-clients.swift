@@ -1,3 +1,4 @@
+import Gateway
 package import Logging
 package import NIOCore
 import NIOSSL

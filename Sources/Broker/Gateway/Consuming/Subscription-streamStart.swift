@@ -1,15 +1,6 @@
+package import AMQP
 import Primitives
 package import Topology
-
-/// The start position that a shovel receives when it subscribes, so that it can resume there later.
-package struct StreamStart: Hashable, Sendable {
-    /// Tells the stream from an earlier or later one of the same name; 0 for a queue.
-    package var stream: UInt64
-    /// The first offset that the consumer can get.
-    package var offset: UInt64
-
-    package init(stream: UInt64, offset: UInt64) { (self.stream, self.offset) = (stream, offset) }
-}
 
 extension QueueRecord {
     /// A nonzero ID of the stream. Shovels store it, so it must not change between releases.

@@ -1,7 +1,4 @@
-package import AMQP
-package import Gateway
 package import Primitives
-package import QuorumQueue
 
 /// The methods that Warren adds to AMQP 0-9-1 for its shovels and federation links. They leave the messages unchanged.
 ///
@@ -85,4 +82,14 @@ package enum LinkFrame: Hashable, Sendable {
         writer.overwrite(at: start - 4, with: UInt32(writer.count - start).bigEndian)
         writer.write(FrameFormat.endOctet)
     }
+}
+
+/// The start position that a shovel receives when it subscribes, so that it can resume there later.
+package struct StreamStart: Hashable, Sendable {
+    /// Tells the stream from an earlier or later one of the same name; 0 for a queue.
+    package var stream: UInt64
+    /// The first offset that the consumer can get.
+    package var offset: UInt64
+
+    package init(stream: UInt64, offset: UInt64) { (self.stream, self.offset) = (stream, offset) }
 }

@@ -1,4 +1,5 @@
 import CCrypto
+import Gateway
 import NIOSSL
 
 /// Verifies a client's chain against the CAs. NIOSSL cannot limit a chain's depth, and it skips its own verification

@@ -1,3 +1,4 @@
+package import Gateway
 import Logging
 package import NIOCore
 import Primitives
@@ -144,7 +145,7 @@ extension NodeBroker {
     /// Closes all client connections because the node is stopping.
     package func stop() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        return closeClients().map { for link in bound.value.brokers?.links ?? [] { link.stop() } }
+        return closeClients().map { bound.value.brokers?.stop() }
     }
 
     /// Asks all clients to close (reply code 320). Waits until they have disconnected, five seconds have passed, or the

@@ -1,3 +1,4 @@
+import Gateway
 package import NIOCore
 package import Primitives
 import Replication

@@ -1,5 +1,5 @@
+package import AMQP
 package import AMQP10
-package import Gateway
 
 // How Warren's shovels and servers exchange a `StreamStart` in the properties of `attach`.
 extension StreamStart {
@@ -9,7 +9,7 @@ extension StreamStart {
     package static let linkProperty = "warren:link"
     private static let offsetProperty = "warren:offset"
 
-    var linkProperties: [AMQP10Value.Pair] {
+    package var linkProperties: [AMQP10Value.Pair] {
         [.init(.symbol(Self.streamProperty), .ulong(stream)), .init(.symbol(Self.offsetProperty), .ulong(offset))]
     }
 
