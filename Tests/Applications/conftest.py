@@ -18,14 +18,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT / "Tests/Conformance"))
-from broker import Management, path  # noqa: E402
+from broker import Management, path
+from local_cluster import CLUSTER, OFFSET
+from single import ROOT
 
-CLUSTER = pathlib.Path(os.environ.get("WARREN_CLUSTER_DIR", ROOT / ".cluster"))
 PROGRAMS = pathlib.Path(__file__).parent / "programs"
 BUILT = ROOT / ".build/applications"
-OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
 JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("amqp-client", "slf4j-api", "slf4j-nop"))
 
 

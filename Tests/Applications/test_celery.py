@@ -23,7 +23,6 @@ class Celery:
             "TASKS_RESULTS": results, "PYTHONPATH": str(PROGRAMS)}
         os.environ.update(environment)
         sys.modules.pop("tasks", None)
-        sys.path.append(str(PROGRAMS))
         import tasks
         self.tasks = tasks
         self.worker = start("-m", "celery", "--app", "tasks", "worker", "--concurrency", "2", "--loglevel", "WARNING")

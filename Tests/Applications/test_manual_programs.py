@@ -4,15 +4,12 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import time
 
 import pytest
+from broker import Management, path
 from conftest import ROOT, wait_for
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from broker import Management, path  # noqa: E402
-from manual import blocks, sections  # noqa: E402
+from manual import blocks, sections
 
 GUIDE = sections("applications")
 # More than the guide sends, so that the publisher is still at work when the nodes are killed.

@@ -1,13 +1,10 @@
 """An order service with a topic exchange, and where its orders go when it cannot ship them."""
 import json
-import sys
 
 import pika
 
-from conftest import PROGRAMS, wait_for
-
-sys.path.append(str(PROGRAMS))
-import orders  # noqa: E402
+import orders
+from conftest import wait_for
 
 
 def failed(channel, shop, count):

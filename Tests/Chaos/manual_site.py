@@ -8,16 +8,12 @@ import re
 import shutil
 import ssl
 import subprocess
-import sys
 
 import pika
-from conftest import ROOT
+from manual import blocks, sections
 from namespaces import ETC, Machines, inside
+from single import BINARY, ROOT
 
-sys.path.append(str(ROOT / "Tests/Clients"))
-from manual import blocks, sections  # noqa: E402
-
-BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 WORKSTATION = 5
 PRELUDE = r"""
 set -euo pipefail

@@ -7,9 +7,9 @@ import subprocess
 import tempfile
 
 import pytest
-from conftest import OFFSET, ROOT
+from local_cluster import OFFSET
+from single import BINARY
 
-BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 OWN_OFFSET = OFFSET + 60
 UID = 64123 if os.geteuid() == 0 else os.geteuid()
 

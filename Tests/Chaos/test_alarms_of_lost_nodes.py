@@ -4,7 +4,7 @@ import re
 import signal
 import time
 
-from conftest import CLUSTER, connect, run, wait_for
+from local_cluster import CLUSTER, connect, run, wait_for
 from test_disks import alarmed, log_of
 
 

@@ -1,15 +1,12 @@
 """AMQP 1.0 links outlive the leaders of their queue."""
 import json
-import sys
 import threading
 
 import pytest
-from conftest import OFFSET, ROOT, ask, exchange, run, wait_for
+from amqp10 import data, queue_address
+from local_cluster import OFFSET, ask, exchange, run, wait_for
 from proton.handlers import MessagingHandler
 from proton.reactor import Container
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from amqp10 import data, queue_address  # noqa: E402
 
 # The clients' node, which is never killed.
 HOME = 1

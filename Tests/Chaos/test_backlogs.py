@@ -6,7 +6,8 @@ import threading
 
 import pytest
 
-from conftest import NODES, ask, connect, discard_cluster, run, wait_for
+from conftest import discard_cluster
+from local_cluster import NODES, ask, connect, run, wait_for
 from test_chaos import PERSISTENT, leader
 from test_disks import needs_root
 from test_faults import interrupted, start

@@ -5,7 +5,8 @@ import subprocess
 
 import pika
 
-from conftest import NODES, OFFSET, ROOT, ask, connect, exchange, run, wait_for
+from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
+from single import ROOT
 from test_chaos import PERSISTENT, Publisher, drain, judge
 from test_failover import needs_root
 from test_members import fill, warren

@@ -5,7 +5,8 @@ import urllib.parse
 
 import pika
 import pytest
-from conftest import NODES, ask, connect, discard_cluster, exchange, run, wait_for
+from conftest import discard_cluster
+from local_cluster import NODES, ask, connect, exchange, run, wait_for
 
 MIB = 1 << 20
 MESSAGES = 400

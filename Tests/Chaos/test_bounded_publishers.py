@@ -4,7 +4,8 @@ import pathlib
 
 import pika
 import pytest
-from conftest import NODES, ask, connect, discard_cluster, run, wait_for
+from conftest import discard_cluster
+from local_cluster import NODES, ask, connect, run, wait_for
 
 MIB = 1 << 20
 LIMIT = 256 * MIB

@@ -8,7 +8,7 @@ import time
 import pika
 import pytest
 
-from conftest import NODES, OFFSET, ask, connect, exchange, run, wait_for
+from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 

@@ -6,9 +6,11 @@ import subprocess
 import sys
 
 import pytest
-from conftest import wait_for
+from local_cluster import wait_for
 from manual_site import blocks, sections
 from ordinary_user import BINARY, user  # noqa: F401
+from single import BINARY
+
 
 # ruff: noqa: F811
 

@@ -5,7 +5,7 @@ import urllib.parse
 import pytest
 from selenium.webdriver.common.by import By
 
-from conftest import ask, connect, exchange, run, wait_for
+from local_cluster import ask, connect, exchange, run, wait_for
 
 pytest_plugins = ["browsing"]
 

@@ -2,9 +2,10 @@
 import re
 import time
 
-from conftest import NODES, ask, connect, exchange, run, wait_for
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
+
+from local_cluster import NODES, ask, connect, exchange, run, wait_for
 
 pytest_plugins = ["browsing"]
 

@@ -5,7 +5,7 @@ import re
 import threading
 
 import pytest
-from conftest import CLUSTER, ask, exchange, run, wait_for
+from local_cluster import CLUSTER, ask, exchange, run, wait_for
 from selenium.webdriver.common.by import By
 from test_chaos import leader
 

@@ -1,8 +1,9 @@
 """The console's forms: they answer where one looks, offer what there is to choose, and keep what nobody changed."""
 import json
 
-from conftest import ask, connect, exchange
 from selenium.webdriver.common.keys import Keys
+
+from local_cluster import ask, connect, exchange
 
 pytest_plugins = ["browsing"]
 

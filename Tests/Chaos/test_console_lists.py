@@ -1,7 +1,7 @@
 """The console's lists: filtered, sorted and in pages as the address says, and changed in place under the hand."""
 import json
 
-from conftest import connect, exchange
+from local_cluster import connect, exchange
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import Select

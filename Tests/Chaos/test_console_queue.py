@@ -3,7 +3,7 @@ import re
 
 import pika
 import pytest
-from conftest import ask, connect, exchange, wait_for
+from local_cluster import ask, connect, exchange, wait_for
 from selenium.webdriver.common.by import By
 
 pytest_plugins = ["browsing"]

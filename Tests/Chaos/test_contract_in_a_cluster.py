@@ -1,18 +1,15 @@
 """What a cluster does for the clients of every protocol. Tests/Clients/test_contract.py has the rest."""
 import contextlib
 import json
-import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import NODES, ROOT, ask, ensure_up, exchange, run, wait_for
+from local_cluster import NODES, ask, ensure_up, exchange, run, wait_for
+from protocols import PROTOCOLS, Ended, is_silent, publish
 from test_chaos import leader
 from test_disks import alarmed
 from test_mqtt_clients import store_leader
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from protocols import PROTOCOLS, Ended, is_silent, publish  # noqa: E402
 
 pytest_plugins = ["protocols"]
 

@@ -7,7 +7,8 @@ import shutil
 import subprocess
 
 import pytest
-from conftest import CLUSTER, ask, connect, discard_cluster, run, wait_for
+from conftest import discard_cluster
+from local_cluster import CLUSTER, ask, connect, run, wait_for
 from test_disks import alarmed, log_of, needs_root
 from test_stream_files import read, stored_bytes
 

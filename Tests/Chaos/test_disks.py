@@ -11,7 +11,8 @@ import time
 import pika
 import pytest
 
-from conftest import NODES, ROOT, connect, exchange, run, wait_for
+from local_cluster import NODES, connect, exchange, run, wait_for
+from single import ROOT
 from test_chaos import PERSISTENT, Publisher, drain, judge, leader
 
 TRIALS = int(os.environ.get("WARREN_CHAOS_TRIALS", "1"))

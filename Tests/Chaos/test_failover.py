@@ -8,7 +8,8 @@ import subprocess
 
 import pytest
 
-from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, exchange, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, run, wait_for
+from single import ROOT
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="cuts and frozen disks are made by root only")
 # The default run measures a pause in the test of regressions, and a stop in test_reports.py.

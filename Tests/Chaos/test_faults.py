@@ -7,7 +7,8 @@ import time
 
 import pytest
 
-from conftest import CLUSTER, NODES, OFFSET, ROOT, connect, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, connect, run, wait_for
+from single import ROOT
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="packet filter and mounts are for root only")
 

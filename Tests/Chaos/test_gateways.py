@@ -6,7 +6,7 @@ import time
 import amqp
 import pika
 import pytest
-from conftest import NODES, OFFSET, ask, connect, exchange, run, wait_for
+from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
 from test_chaos import PERSISTENT, drain
 from test_disks import needs_root
 from test_faults import start

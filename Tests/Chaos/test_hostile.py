@@ -1,5 +1,5 @@
 """A client that means harm harms nobody else."""
-from conftest import run
+from local_cluster import run
 
 
 def test_hostile_clients_harm_nobody(cluster):

@@ -10,7 +10,7 @@ import time
 import pika
 import pytest
 
-from conftest import CLUSTER, NODES, ask, connect, exchange, run, wait_for
+from local_cluster import CLUSTER, NODES, ask, connect, exchange, run, wait_for
 from test_chaos import PERSISTENT, Publisher, leader
 from test_disks import log_of
 from test_members import members, warren

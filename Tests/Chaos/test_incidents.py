@@ -15,7 +15,8 @@ import uuid
 
 import pytest
 
-from conftest import NODES, OFFSET, ROOT, ask, connect, exchange, run, wait_for
+from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
+from single import ROOT
 from test_disks import needs_root
 from test_members import warren
 

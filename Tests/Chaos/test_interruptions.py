@@ -9,7 +9,8 @@ import threading
 
 import pytest
 
-from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, connect, run
+from local_cluster import CLUSTER, NODES, OFFSET, ask, connect, run
+from single import ROOT
 
 WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
 AMQP = ",".join(f"amqp://guest:guest@127.0.0.1:{5671 + node + OFFSET}/" for node in NODES)

@@ -8,7 +8,7 @@ import os
 import re
 import urllib.request
 
-from conftest import NODES, OFFSET, connect, exchange, wait_for
+from local_cluster import NODES, OFFSET, connect, exchange, wait_for
 
 QUEUES = int(os.environ.get("WARREN_LISTED_QUEUES", "1100"))
 NAMES = [f"queue-{number:06}" for number in range(QUEUES)]

@@ -3,7 +3,8 @@ import os
 import subprocess
 
 import pytest
-from conftest import CLUSTER, NODES, OFFSET, ask, discard_cluster, run, wait_for
+from conftest import discard_cluster
+from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for
 from test_members import Load, fill, warren
 from test_shards import connections
 

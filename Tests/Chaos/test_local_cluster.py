@@ -10,9 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from conftest import wait_for
+from local_cluster import wait_for
 from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
 from test_failover import needs_root
+
 
 # ruff: noqa: F811
 

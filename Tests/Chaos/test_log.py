@@ -2,7 +2,7 @@
 import re
 import uuid
 
-from conftest import ask, connect, exchange, run, wait_for
+from local_cluster import ask, connect, exchange, run, wait_for
 from test_disks import log_of
 from test_members import warren
 

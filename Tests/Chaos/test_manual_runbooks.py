@@ -3,7 +3,7 @@ import json
 import os
 
 import pytest
-from conftest import wait_for
+from local_cluster import wait_for
 from manual_site import WORKSTATION, Site, blocks, sections
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")

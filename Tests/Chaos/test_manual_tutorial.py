@@ -5,7 +5,8 @@ import subprocess
 import sys
 
 import pytest
-from manual_site import BINARY, blocks, sections
+from manual_site import blocks, sections
+from single import BINARY
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="the default ports need a network namespace, which needs root")

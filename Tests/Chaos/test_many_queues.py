@@ -9,7 +9,7 @@ import re
 import time
 import urllib.request
 
-from conftest import CLUSTER, NODES, OFFSET, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, run, wait_for
 from test_chaos import drain, judge
 from test_members import Load
 

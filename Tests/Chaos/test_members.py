@@ -8,7 +8,8 @@ import urllib.request
 
 import pika
 
-from conftest import CLUSTER, OFFSET, ROOT, ask, connect, run, wait_for
+from local_cluster import CLUSTER, OFFSET, ask, connect, run, wait_for
+from single import ROOT
 from test_chaos import PERSISTENT, drain, judge
 
 QUEUES = int(os.environ.get("WARREN_MOVE_QUEUES", "20"))

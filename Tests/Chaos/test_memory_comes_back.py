@@ -1,7 +1,7 @@
 """What clients took goes back to the system when they have gone, also when the node grows no more."""
 import pathlib
 
-from conftest import ask, connect, run, wait_for
+from local_cluster import ask, connect, run, wait_for
 
 
 def resident(pid, kind="RssAnon"):

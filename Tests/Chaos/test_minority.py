@@ -3,15 +3,13 @@ import contextlib
 import json
 import os
 import signal
-import sys
 
 import pika
 import pytest
-from conftest import CLUSTER, ROOT, ask, connect, discard_cluster, exchange, run, wait_for
+from conftest import discard_cluster
+from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
+from protocols import PROTOCOLS, TIMEOUT, Ended, publish
 from test_disks import needs_root
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from protocols import PROTOCOLS, TIMEOUT, Ended, publish  # noqa: E402
 
 pytestmark = needs_root
 BY_NAME = {protocol.name: protocol for protocol in PROTOCOLS}

@@ -2,16 +2,13 @@
 import contextlib
 import itertools
 import ssl
-import sys
 import threading
 
 import pytest
-from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, ensure_up, run, wait_for
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from mqtt_clients import Paho, accepts_mqtt  # noqa: E402
-from mqtt_wire import MQTT, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, V311, Will  # noqa: E402
-from stomp_wire import local_port  # noqa: E402
+from local_cluster import CLUSTER, NODES, OFFSET, ask, ensure_up, run, wait_for
+from mqtt_clients import Paho, accepts_mqtt
+from mqtt_wire import MQTT, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, V311, Will
+from stomp_wire import local_port
 
 
 def port(node, transport="tcp"):

@@ -1,17 +1,13 @@
 """Clean MQTT sessions on several nodes: the order of wills and retained messages, cut links and lost nodes."""
 import contextlib
-import sys
 
 import amqp
 import pytest
-from conftest import NODES, OFFSET, ROOT, ask, run, wait_for
-from conftest import connect as connect_amqp
+from local_cluster import NODES, OFFSET, ask, connect as connect_amqp, run, wait_for
+from mqtt_wire import MQTT, PUBACK, PUBLISH, Will, connect_packet
 from test_chaos import drain
 from test_failover import needs_root
 from test_mqtt_clients import await_all_nodes, keep, port, running, store_leader  # noqa: F401
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from mqtt_wire import MQTT, PUBACK, PUBLISH, Will, connect_packet  # noqa: E402
 
 BODIES = [b"%d" % number for number in range(100)]
 

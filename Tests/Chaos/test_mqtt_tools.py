@@ -2,14 +2,12 @@
 import subprocess
 import sys
 
+import manual
 import pytest
-from conftest import OFFSET, ROOT, ask, exchange, wait_for
+from local_cluster import OFFSET, ask, exchange, wait_for
+from mqtt_wire import MQTT
 from test_console import AUDIT
 from test_stream_probes import measure
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-import manual  # noqa: E402
-from mqtt_wire import MQTT  # noqa: E402
 
 pytest_plugins = ["browsing"]
 

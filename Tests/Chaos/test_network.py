@@ -4,19 +4,16 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 
 import pytest
 
-from conftest import NODES, OFFSET, ROOT, connect, exchange, wait_for
+from authority import Authority
+from local_cluster import NODES, OFFSET, connect, exchange, wait_for
 from namespaces import Machines, MachinesWithIPv6Alone, MachinesWithRouter, MachinesWithTwoAddresses, inside
+from single import BINARY
 from test_chaos import drain, judge
 from test_members import Load
 
-sys.path.append(str(ROOT / "Tests/Clients"))
-from authority import Authority
-
-BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 QUEUE = "orders"
 
 pytestmark = pytest.mark.skipif(

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from conftest import NODES, connect, run
+from local_cluster import NODES, connect, run
 from test_chaos import PERSISTENT
 from test_disks import needs_root
 

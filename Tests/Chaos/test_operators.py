@@ -12,10 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from conftest import CLUSTER, OFFSET, ROOT, ask, connect, exchange, run, wait_for
+from local_cluster import CLUSTER, OFFSET, ask, connect, exchange, run, wait_for
+from single import BINARY, ROOT
 from test_chaos import PERSISTENT, Publisher, drain, judge
-
-BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 
 
 def leader(queue):

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from conftest import CLUSTER, ask, connect, exchange, run, wait_for
+from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
 
 SINGLE = {"x-single-active-consumer": True}
 

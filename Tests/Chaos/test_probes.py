@@ -12,7 +12,8 @@ import time
 import pika
 import pytest
 
-from conftest import CLUSTER, NODES, ROOT, ask, connect, run, wait_for
+from local_cluster import CLUSTER, NODES, ask, connect, run, wait_for
+from single import ROOT
 from test_chaos import PERSISTENT, drain, judge
 from test_disks import needs_root, short
 from test_members import fill, have_three_voters, warren

@@ -4,17 +4,15 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 
-from conftest import ROOT, ask, connect, exchange, run, wait_for
+from local_cluster import ask, connect, exchange, run, wait_for
+from protocols import PROTOCOLS
+from single import ROOT
 from test_chaos import PERSISTENT, drain, judge, leader
 from test_disks import log_of
 from test_failover import needs_root
 from test_members import fill, have_three_voters, members, warren
 from test_rejoin import after, directory
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from protocols import PROTOCOLS  # noqa: E402
 
 QUEUES = [f"left-{number}" for number in range(5)]
 

@@ -7,10 +7,10 @@ import shutil
 import pika
 import pytest
 
-from conftest import OFFSET, ROOT, ask, connect, run, wait_for
+from local_cluster import OFFSET, ask, connect, run, wait_for
+from single import BINARY
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
-BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 
 
 def status(node, *options, offset=OFFSET, check=True):

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from conftest import CLUSTER, NODES, run, wait_for
+from local_cluster import CLUSTER, NODES, run, wait_for
 from test_chaos import Publisher, drain, judge, leader
 from test_disks import log_of
 

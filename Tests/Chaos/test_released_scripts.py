@@ -8,9 +8,11 @@ import subprocess
 import time
 
 import pytest
-from conftest import ROOT, run
+from local_cluster import run
 from ordinary_user import OWN_OFFSET, UID, user  # noqa: F401
+from single import ROOT
 from test_failover import needs_root
+
 
 # ruff: noqa: F811
 

@@ -7,7 +7,8 @@ import subprocess
 
 import pika
 import pytest
-from conftest import NODES, OFFSET, ROOT, run
+from local_cluster import NODES, OFFSET, run
+from single import ROOT
 
 WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
 

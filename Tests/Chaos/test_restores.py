@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from conftest import NODES, ask, exchange, run, wait_for
+from local_cluster import NODES, ask, exchange, run, wait_for
 from test_disks import log_of
 from test_identity import await_new_number, count, declare, keep_copy, publish, put_back
 from test_members import warren

@@ -3,7 +3,7 @@ import json
 import pathlib
 import subprocess
 
-from conftest import CLUSTER, NODES, OFFSET, ask, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for
 from test_chaos import drain, judge
 from test_members import Load, fill
 from test_storm import KINDS

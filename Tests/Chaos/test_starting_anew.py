@@ -8,7 +8,7 @@ import signal
 import subprocess
 
 import pytest
-from conftest import OFFSET, run, wait_for
+from local_cluster import OFFSET, run, wait_for
 from test_disks import log_of
 from test_identity import await_new_number, count, declare, keep_copy, publish, put_back
 from test_rejoin import after

@@ -7,14 +7,13 @@ import subprocess
 import sys
 import threading
 
+import manual
 import pytest
 import stomp
-from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, exchange, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, run, wait_for
+from single import ROOT
+from stomp_wire import local_port
 from test_chaos import leader
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-import manual  # noqa: E402
-from stomp_wire import local_port  # noqa: E402
 
 pytest_plugins = ["browsing"]
 

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from conftest import CLUSTER, NODES, OFFSET, ask, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for
 from test_disks import log_of
 from test_identity import FAKETIME, wrong_clock
 from test_rejoin import directory

@@ -7,7 +7,8 @@ import subprocess
 
 import pytest
 
-from conftest import OFFSET, ROOT, ask, exchange, run, wait_for
+from local_cluster import OFFSET, ask, exchange, run, wait_for
+from single import ROOT
 
 KINDS = "kill,kill-all,stop,pause,corrupt,disconnect"
 

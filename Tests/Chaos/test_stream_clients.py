@@ -4,13 +4,11 @@ import subprocess
 import sys
 import uuid
 
+import manual
 import pytest
 import rstream
-from conftest import NODES, OFFSET, ROOT, exchange, run
+from local_cluster import NODES, OFFSET, exchange, run
 from test_chaos import leader
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-import manual  # noqa: E402
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """Streams over AMQP 0-9-1 when their leader is killed, and during a disk alarm."""
 import threading
 
-from conftest import CLUSTER, ask, connect, exchange, run, wait_for
+from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
 from test_disks import alarmed
 
 COUNT = 1_500

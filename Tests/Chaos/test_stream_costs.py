@@ -7,12 +7,10 @@ import sys
 
 import pytest
 
-from conftest import CLUSTER, OFFSET, ROOT, ask, connect, wait_for
+from local_cluster import CLUSTER, OFFSET, ask, connect, wait_for
+from stream_wire import NEXT, QUERY_OFFSET, STORE_OFFSET, StreamWire, entry, text
 from test_disks import log_of
 from test_stream_files import data, segments
-
-sys.path.append(str(ROOT / "Tests/Clients"))
-from stream_wire import NEXT, QUERY_OFFSET, STORE_OFFSET, StreamWire, entry, text
 
 MIB = 1 << 20
 

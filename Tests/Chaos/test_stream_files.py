@@ -7,7 +7,8 @@ import shutil
 import struct
 import zlib
 
-from conftest import CLUSTER, NODES, ROOT, connect, exchange, run, wait_for
+from local_cluster import CLUSTER, NODES, connect, exchange, run, wait_for
+from single import ROOT
 from test_disks import log_of
 from test_members import members, warren
 

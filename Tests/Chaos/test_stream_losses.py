@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from conftest import exchange, run, wait_for
+from local_cluster import exchange, run, wait_for
 from test_disks import log_of
 from test_members import members, warren
 from test_stream_files import publish, read, segments, stored_bytes

@@ -1,14 +1,12 @@
 """Streams and replays in the console, and a replay whose node fails."""
 import json
-import os
 import subprocess
 import uuid
 
-from conftest import NODES, OFFSET, ROOT, ask, connect, exchange, run, wait_for
+from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
+from single import BINARY
 
 pytest_plugins = ["browsing"]
-
-BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 
 
 def declare(make, **arguments):

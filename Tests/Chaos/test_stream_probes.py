@@ -4,7 +4,8 @@ import os
 
 import pytest
 
-from conftest import NODES, OFFSET, ROOT, run
+from local_cluster import NODES, OFFSET, run
+from single import ROOT
 
 WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
 AMQP = ",".join(f"amqp://127.0.0.1:{5671 + node + OFFSET}" for node in NODES)

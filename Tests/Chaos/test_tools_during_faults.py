@@ -1,15 +1,14 @@
 """The command line and the local scripts describe faults correctly, repair them, and follow membership changes."""
 
 import json
-import os
 import shutil
 
 import pytest
 
-from conftest import CLUSTER, OFFSET, ROOT, ask, connect, run, wait_for
+from local_cluster import CLUSTER, OFFSET, ask, connect, run, wait_for
+from single import BINARY
 from test_faults import needs_root
 
-BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 CAVEAT = "warren-1 cannot reach warren-2 or warren-3; they may still be serving."
 
 

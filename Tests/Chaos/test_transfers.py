@@ -6,7 +6,8 @@ import subprocess
 import pika
 import pytest
 
-from conftest import CLUSTER, ROOT, connect, run, wait_for
+from local_cluster import CLUSTER, connect, run, wait_for
+from single import ROOT
 from test_chaos import leader
 from test_disks import log_of, needs_root
 

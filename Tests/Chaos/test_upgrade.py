@@ -6,7 +6,7 @@ import urllib.parse
 
 import pytest
 
-from conftest import ask, connect, exchange, run, wait_for
+from local_cluster import ask, connect, exchange, run, wait_for
 from test_chaos import drain, judge
 from test_members import Load, fill
 

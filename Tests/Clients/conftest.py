@@ -3,7 +3,6 @@ import base64
 import contextlib
 import itertools
 import json
-import os
 import time
 import urllib.error
 import urllib.request
@@ -12,19 +11,9 @@ import uuid
 import pika
 import pytest
 
+from local_cluster import amqp_port, http_port
 from peers import Proxy, RabbitMQCluster, WarrenCluster
 from single import Node
-
-OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
-NODES = [1, 2, 3]
-
-
-def amqp_port(node):
-    return 5671 + node + OFFSET
-
-
-def http_port(node):
-    return 15671 + node + OFFSET
 
 
 @pytest.fixture

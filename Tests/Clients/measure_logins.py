@@ -6,9 +6,11 @@ import resource
 import selectors
 import socket
 import statistics
+import sys
 import tempfile
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
 from login_service import LoginService
 from protocols import PROTOCOLS, AMQPClient, publish
 from single import Node

@@ -16,11 +16,14 @@ import resource
 import select
 import socket
 import struct
+import sys
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
 
 import pika
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
 from mqtt_clients import MQTTCluster, metric
 from mqtt_wire import CONNACK, DISCONNECT, MQTT, SUBACK, connect_packet, packet, subscribe_packet
 from peers import Broker, wait_for

@@ -13,10 +13,12 @@ import os
 import pathlib
 import resource
 import socket
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
 from measure_mqtt import Fleet
 from mqtt_clients import MQTTCluster, Site
 from mqtt_loads import peak_mebibytes, publish_all, slow_reader

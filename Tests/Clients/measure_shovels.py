@@ -3,7 +3,7 @@
 usage: .build/venv/bin/python Tests/Clients/measure_shovels.py [MESSAGES]
 
 Each cluster has three nodes and one quorum queue. The shovel runs in the source's cluster and moves a backlog of random
-bodies of 1 KiB. peers.py says where RabbitMQ comes from.
+bodies of 1 KiB. Tests/Support/peers.py says where RabbitMQ comes from.
 """
 import os
 import pathlib
@@ -12,6 +12,7 @@ import sys
 import tempfile
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
 from peers import Cluster, RabbitMQCluster, WarrenCluster, wait_for
 from shovels import LOCAL, Shovel
 

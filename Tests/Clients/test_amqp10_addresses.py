@@ -6,7 +6,8 @@ import pytest
 import rabbitmq_amqp_python_client as rabbitmq
 from amqp10 import data, exchange_address, queue_address, symbols
 from amqp10_wire import RECEIVER, SENDER, SETTLED, bodies, composite, encode, frame
-from conftest import Management, amqp_port, process_until, take
+from conftest import Management, process_until, take
+from local_cluster import amqp_port
 from proton import Delivery, Message
 from proton.utils import LinkDetached, SyncRequestResponse
 from rabbitmq_amqp_python_client.qpid.proton.utils import SendException

@@ -3,7 +3,7 @@ import json
 import subprocess
 
 import pytest
-from conftest import NODES, amqp_port
+from local_cluster import NODES, amqp_port
 from single import BINARY
 
 

@@ -5,8 +5,9 @@ import uuid
 
 import pika
 import pytest
-from amqp10 import OFFSET, data, symbols
+from amqp10 import data, symbols
 from amqp10_wire import AMQP_HEADER, RECEIVER, RELEASED, SENDER, UNSETTLED, bodies, composite, encode
+from local_cluster import OFFSET
 from mqtt_wire import MQTT
 from proton import UNDESCRIBED, Array, Data, Described, byte, int32, symbol, ulong
 from stomp_wire import Stomp

@@ -3,7 +3,7 @@ import struct
 
 import pytest
 
-from conftest import amqp_port
+from local_cluster import amqp_port
 from wire import HEADER, Wire, frame, long, method, short
 
 

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from conftest import amqp_port
+from local_cluster import amqp_port
 from single import BINARY, ROOT
 
 # Records how it was called, plans the kind of build that the manifest would, and fails on request.
@@ -137,8 +137,8 @@ def test_bench_names_the_kind_of_build(connect):
 def test_lanes_hold_every_test_file_once(lanes):
     suites = ["clients", "conformance", "applications", "chaos"]
     plan = subprocess.run(
-        [sys.executable, "Tests/Tools/Lanes/lanes.py", "plan", str(lanes), *suites], cwd=ROOT, capture_output=True, text=True,
-        check=True).stdout
+        [sys.executable, "Tests/Tools/Lanes/lanes.py", "plan", str(lanes), *suites], cwd=ROOT, capture_output=True,
+        text=True, check=True).stdout
     runs = [line.split() for line in plan.splitlines()]
     files = [
         str(path.relative_to(ROOT))

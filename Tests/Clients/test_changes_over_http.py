@@ -6,7 +6,8 @@ import socket
 
 import pika
 import pytest
-from conftest import Management, http_port
+from conftest import Management
+from local_cluster import http_port
 
 
 @pytest.fixture

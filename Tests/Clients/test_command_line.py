@@ -14,7 +14,8 @@ import time
 
 import pytest
 
-from conftest import NODES, http_port, take
+from conftest import take
+from local_cluster import NODES, http_port
 from single import BINARY, ROOT, free_port
 
 

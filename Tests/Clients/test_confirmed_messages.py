@@ -6,7 +6,7 @@ import time
 import amqp
 import pika
 import pytest
-from conftest import amqp_port
+from local_cluster import amqp_port
 from wire import HEADER, Wire, frame, long, method, short
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)

@@ -8,7 +8,8 @@ import urllib.request
 import pika
 import pytest
 
-from conftest import NODES, Management, http_port, take
+from conftest import Management, take
+from local_cluster import NODES, http_port
 from single import BINARY
 
 # What `rabbitmqadmin export` of RabbitMQ 3.10 writes, an item a line.

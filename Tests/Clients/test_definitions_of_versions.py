@@ -8,7 +8,8 @@ import subprocess
 
 import pika
 import pytest
-from conftest import Management, http_port, take
+from conftest import Management, take
+from local_cluster import http_port
 from single import BINARY
 
 FILES = pathlib.Path(__file__).with_name("definitions")

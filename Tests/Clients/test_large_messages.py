@@ -6,7 +6,8 @@ import threading
 import pika
 import pytest
 
-from conftest import NODES, amqp_port, take
+from conftest import take
+from local_cluster import NODES, amqp_port
 
 LIMIT = 16 << 20
 PERSISTENT = pika.BasicProperties(delivery_mode=2)

@@ -7,7 +7,8 @@ import urllib.request
 import uuid
 
 import pytest
-from conftest import NODES, Management, amqp_port
+from conftest import Management
+from local_cluster import NODES, amqp_port
 from manual import sections
 from prometheus_client.parser import text_string_to_metric_families
 from single import BINARY, Node

@@ -3,7 +3,7 @@ import urllib.parse
 
 import pytest
 
-from conftest import NODES
+from local_cluster import NODES
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import urllib.error
 import urllib.request
 
 import pytest
-from conftest import http_port
+from local_cluster import http_port
 from manual import DOCS, blocks, page, sections
 from single import BINARY, ROOT
 

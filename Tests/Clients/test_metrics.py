@@ -6,8 +6,9 @@ import urllib.request
 import pika
 import pytest
 
-from conftest import NODES, Management, http_port, process_until, take
+from conftest import Management, process_until, take
 from debian_packages import program
+from local_cluster import NODES, http_port
 
 # By the two Grafana dashboards of RabbitMQ: Overview, and Quorum Queues Raft.
 GAUGES = """

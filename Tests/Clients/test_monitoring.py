@@ -13,8 +13,8 @@ import urllib.request
 import pika
 import pytest
 import yaml
-from conftest import OFFSET
 from debian_packages import program
+from local_cluster import OFFSET
 from single import BINARY, ROOT, free_port
 
 PLACE = ROOT / "Cluster/monitoring"

@@ -5,7 +5,7 @@ import socket
 import aio_pika
 import amqp
 
-from conftest import amqp_port
+from local_cluster import amqp_port
 
 
 def test_aio_pika_publishes_and_consumes(name):

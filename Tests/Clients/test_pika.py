@@ -4,7 +4,8 @@ import threading
 import pika
 import pytest
 
-from conftest import NODES, process_until, take
+from conftest import process_until, take
+from local_cluster import NODES
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 

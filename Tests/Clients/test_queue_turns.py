@@ -5,7 +5,7 @@ import threading
 import amqp
 import pika
 import pytest
-from conftest import amqp_port
+from local_cluster import amqp_port
 from test_confirmed_messages import PERSISTENT, bodies, confirming, count, wait_for
 
 ROUNDS = 100

@@ -7,7 +7,7 @@ import urllib.request
 
 import pika
 import pytest
-from conftest import http_port
+from local_cluster import http_port
 from prometheus_client.parser import text_string_to_metric_families
 
 

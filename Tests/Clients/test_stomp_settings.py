@@ -5,7 +5,7 @@ import json
 import subprocess
 
 import pytest
-from conftest import NODES, OFFSET, amqp_port
+from local_cluster import NODES, OFFSET, amqp_port
 from single import BINARY, free_port
 from stomp_wire import Stomp, WebSocketStream, local_port
 from websocket import ABNF

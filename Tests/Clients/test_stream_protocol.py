@@ -7,7 +7,7 @@ import pika
 import pytest
 import rstream
 import stream_wire as wire
-from conftest import OFFSET
+from local_cluster import OFFSET
 from stream_wire import StreamWire, at, entry, table, text, texts
 
 

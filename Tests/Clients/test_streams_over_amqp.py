@@ -5,7 +5,7 @@ import struct
 
 import pytest
 import rstream
-from conftest import OFFSET
+from local_cluster import OFFSET
 from stream_wire import StreamWire, entry, text
 
 

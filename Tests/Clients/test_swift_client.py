@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 from authority import Authority
-from conftest import OFFSET
+from local_cluster import OFFSET
 from single import BINARY, CLIENT_EXAMPLE, ROOT, free_port
 
 OWN_OFFSET = OFFSET + 60

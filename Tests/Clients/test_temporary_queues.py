@@ -4,7 +4,8 @@ import time
 import pika
 import pytest
 
-from conftest import NODES, process_until, take
+from conftest import process_until, take
+from local_cluster import NODES
 
 
 def exists(connect, name, node=2):

@@ -2,7 +2,7 @@
 import pika
 import pytest
 
-from conftest import NODES
+from local_cluster import NODES
 
 ANY = pika.BasicProperties()
 

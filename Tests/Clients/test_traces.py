@@ -6,7 +6,8 @@ import urllib.parse
 import pika
 import pytest
 
-from conftest import NODES, http_port, take
+from conftest import take
+from local_cluster import NODES, http_port
 from single import BINARY
 
 WAY = {"received", "appended", "stored", "committed", "confirmed", "delivered", "acknowledged"}

@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 
-from conftest import NODES, http_port
+from local_cluster import NODES, http_port
 
 UNKNOWN = b"\0\0\7from a newer release"
 

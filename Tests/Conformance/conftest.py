@@ -6,23 +6,18 @@ With --amqp, the cases for STOMP and WebSockets are skipped unless their address
 """
 import contextlib
 import json
-import os
 import pathlib
-import sys
 import uuid
 
 import pytest
 from pika.exceptions import AMQPError
 
-HERE = pathlib.Path(__file__).parent
-sys.path[:0] = [str(HERE)]
-sys.path.append(str(HERE.parent / "Clients"))
+from broker import Broker, x
+from local_cluster import OFFSET
+from stomp_wire import Stomp, WebSocketStream, local_port
 
-pytest.register_assert_rewrite("broker", "raw", "stomp_wire")
-from broker import Broker, x  # noqa: E402
-from stomp_wire import Stomp, WebSocketStream, local_port  # noqa: E402
+pytest.register_assert_rewrite("raw")
 
-OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
 LOCAL_AMQP = ",".join(f"127.0.0.1:{5671 + node + OFFSET}" for node in (1, 2, 3))
 LOCAL_STOMP = ",".join(f"127.0.0.1:{local_port(61612, node, OFFSET)}" for node in (1, 2, 3))
 LOCAL_WEB_STOMP = f"ws://127.0.0.1:{15711 + OFFSET}/ws"

@@ -6,7 +6,7 @@ import struct
 import pytest
 import stream_wire as wire
 from broker import Management, bodies, is_empty, path, take, wait_for
-from conftest import OFFSET
+from local_cluster import OFFSET
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,8 @@ import struct
 import types
 
 import pytest
-from amqp10 import OFFSET, TIMEOUT, data
+from amqp10 import TIMEOUT, data
+from local_cluster import OFFSET
 from proton import UNDESCRIBED, Array, Data, Described, Message, symbol, ubyte, uint, ulong, ushort
 
 SASL_HEADER, AMQP_HEADER = b"AMQP\3\1\0\0", b"AMQP\0\1\0\0"

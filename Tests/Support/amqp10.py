@@ -3,7 +3,6 @@
 Test modules load this file as a pytest plugin. amqp10_wire.py sends the frames that Proton cannot send.
 """
 import contextlib
-import os
 import urllib.parse
 import uuid
 
@@ -12,7 +11,8 @@ from proton import Delivery, Described, Message, ProtonException, Timeout, symbo
 from proton.reactor import Filter, LinkOption
 from proton.utils import BlockingConnection
 
-OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
+from local_cluster import OFFSET
+
 TIMEOUT = 20
 
 

@@ -6,7 +6,6 @@ import collections
 import contextlib
 import dataclasses
 import functools
-import os
 import socket
 import ssl
 import struct
@@ -16,11 +15,11 @@ import mqtt_wire
 import pytest
 import rstream
 import stream_wire
+from local_cluster import OFFSET
 from stomp_wire import Stomp, WebSocketStream, encode, local_port
 from stream_wire import StreamWire, entry
 from wire import HEADER, frame, long, method, short
 
-OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
 TIMEOUT = 30
 Delivery = collections.namedtuple("Delivery", "body is_redelivered handle")
 

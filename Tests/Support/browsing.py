@@ -3,7 +3,7 @@ import json
 import shutil
 
 import pytest
-from conftest import OFFSET, exchange, run
+from local_cluster import OFFSET, exchange, run
 from selenium import webdriver
 from selenium.common import exceptions
 from selenium.webdriver.common.by import By

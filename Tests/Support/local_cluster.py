@@ -1,0 +1,81 @@
+"""The cluster of `Cluster/up`: its addresses, and how to reach it by script, AMQP and HTTP."""
+import base64
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import subprocess
+import time
+import urllib.error
+import urllib.request
+
+import pika
+import pytest
+
+from single import ROOT
+
+CLUSTER = pathlib.Path(os.environ.get("WARREN_CLUSTER_DIR", ROOT / ".cluster"))
+OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
+NODES = [1, 2, 3]
+
+
+def amqp_port(node):
+    return 5671 + node + OFFSET
+
+
+def http_port(node):
+    return 15671 + node + OFFSET
+
+
+def run(*command, check=True, env=None, timeout=120):
+    """Runs a script of the repository."""
+    done = subprocess.run(
+        [str(ROOT / command[0]), *map(str, command[1:])], capture_output=True, text=True, timeout=timeout,
+        env={**os.environ, **(env or {})})
+    if check and done.returncode != 0:
+        pytest.fail(f"{' '.join(map(str, command))} ended with {done.returncode}:\n{done.stdout}\n{done.stderr}")
+    return done
+
+
+def wait_for(condition, seconds=20, what="the condition"):
+    deadline = time.monotonic() + seconds
+    while True:
+        result = condition()
+        if result:
+            return result
+        assert time.monotonic() < deadline, f"{what} did not come true in {seconds} s"
+        time.sleep(0.01)
+
+
+def connect(node, **parameters):
+    # A blocking connection sends no heartbeats while the test does something else.
+    parameters.setdefault("heartbeat", 150)
+    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", 5671 + node + OFFSET, **parameters))
+
+
+def exchange(node, path, body=None, method=None):
+    """Asks a node's management API, or tells it something: the status, and what it says."""
+    request = urllib.request.Request(f"http://127.0.0.1:{15671 + node + OFFSET}/api/{path}", body, method=method)
+    request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
+    try:
+        with urllib.request.urlopen(request, timeout=20) as answer:
+            return answer.status, answer.read()
+    except urllib.error.HTTPError as refusal:
+        return refusal.code, refusal.read()
+
+
+def ask(path, node=2, body=None):
+    """What a node's management API answers, from JSON."""
+    status, answer = exchange(node, path, body)
+    assert status // 100 == 2, answer
+    return json.loads(answer)
+
+
+def ensure_up():
+    """Runs `Cluster/up` unless the usual nodes are all ready: the script would still take a CPU second."""
+    is_usual = len(list(CLUSTER.glob("node-*"))) == len(NODES) and not list(CLUSTER.glob("node-*/removed"))
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        if is_usual and all(exchange(node, "health/checks/ready-to-serve-clients")[0] == 200 for node in NODES):
+            return
+    run("Cluster/up")
