@@ -12,7 +12,6 @@ import shlex
 import subprocess
 import sys
 import threading
-import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -159,14 +158,3 @@ def start():
     yield start_program
     for program in started:
         program.stop()
-
-
-def wait_for(condition, seconds=30, what="the condition"):
-    """The first true value of `condition`."""
-    deadline = time.monotonic() + seconds
-    while True:
-        result = condition()
-        if result:
-            return result
-        assert time.monotonic() < deadline, f"{what} did not come true in {seconds} s"
-        time.sleep(0.05)

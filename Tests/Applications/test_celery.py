@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from conftest import PROGRAMS, wait_for
+from conftest import PROGRAMS
+from waiting import wait_for
 
 
 class Celery:

@@ -8,8 +8,9 @@ import time
 
 import pytest
 from broker import Management, path
-from conftest import ROOT, wait_for
+from conftest import ROOT
 from manual import blocks, sections
+from waiting import wait_for
 
 GUIDE = sections("applications")
 # More than the guide sends, so that the publisher is still at work when the nodes are killed.

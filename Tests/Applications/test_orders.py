@@ -4,7 +4,7 @@ import json
 import pika
 
 import orders
-from conftest import wait_for
+from waiting import wait_for
 
 
 def failed(channel, shop, count):

@@ -2,7 +2,7 @@
 import pika
 import pytest
 
-from conftest import wait_for
+from waiting import wait_for
 
 QUORUM = {"x-queue-type": "quorum"}
 JOBS = 10_000

@@ -6,7 +6,7 @@ import threading
 import pika
 import pytest
 
-from conftest import wait_for
+from waiting import wait_for
 
 
 class Downstream(http.server.ThreadingHTTPServer):

@@ -4,8 +4,8 @@ import re
 import signal
 import time
 
+from cluster_state import alarmed, log_of
 from local_cluster import CLUSTER, connect, run, wait_for
-from test_disks import alarmed, log_of
 
 
 def test_an_alarm_ends_with_its_node(alone):

@@ -6,12 +6,13 @@ import threading
 
 import pytest
 
+from channels import PERSISTENT
+from cluster_state import leader
 from conftest import discard_cluster
+from fault_scripts import interrupted, start
 from local_cluster import NODES, ask, connect, run, wait_for
-from test_chaos import PERSISTENT, leader
-from test_disks import needs_root
-from test_faults import interrupted, start
-from test_identity import count, declare, publish
+from machine import needs_root
+from traffic import count, declare, publish
 
 MIB = 1 << 20
 

@@ -5,12 +5,12 @@ import subprocess
 
 import pika
 
-from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
+from channels import PERSISTENT
+from cluster_state import metadata_leader
+from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for, warren
+from machine import needs_root
 from single import ROOT
-from test_chaos import PERSISTENT, Publisher, drain, judge
-from test_failover import needs_root
-from test_members import fill, warren
-from test_recover import metadata_leader
+from traffic import Publisher, drain, fill, judge
 
 
 def test_a_backup_comes_back_in_another_cluster(alone, tmp_path):

@@ -3,14 +3,13 @@ import json
 import pathlib
 import urllib.parse
 
-import pika
 import pytest
+from channels import PERSISTENT
 from conftest import discard_cluster
 from local_cluster import NODES, ask, connect, exchange, run, wait_for
 
 MIB = 1 << 20
 MESSAGES = 400
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 @pytest.fixture

@@ -2,76 +2,14 @@
 import json
 import shutil
 import subprocess
-import threading
 import time
 
-import pika
 import pytest
 
+from channels import PERSISTENT
+from cluster_state import leader
 from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
-
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
-
-
-class Publisher(threading.Thread):
-    """Publishes with confirms, one at a time, until it is stopped or its connection breaks."""
-
-    padding = b""
-
-    def __init__(self, node, queue, mark):
-        super().__init__(daemon=True)
-        self.node, self.queue, self.mark = node, queue, mark
-        self.confirmed, self.sent, self.stopped = [], 0, threading.Event()
-        self.start()
-
-    def run(self):
-        try:
-            channel = connect(self.node).channel()
-            channel.confirm_delivery()
-            while not self.stopped.is_set():
-                body = f"{self.mark}-{self.sent}".encode()
-                self.sent += 1
-                channel.basic_publish("", self.queue, body + self.padding, PERSISTENT)
-                self.confirmed.append(body)
-            channel.connection.close()
-        except (pika.exceptions.AMQPError, OSError):
-            pass
-
-    def stop(self):
-        self.stopped.set()
-        self.join(30)
-        assert not self.is_alive()
-        return self.confirmed
-
-
-def drain(queue, node=1, **parameters):
-    """Everything in the queue, in order."""
-    connection = connect(node, **parameters)
-    channel = connection.channel()
-    expected = channel.queue_declare(queue, passive=True).method.message_count
-    channel.basic_qos(prefetch_count=200)
-    bodies = []
-    if expected:
-        for method, _, body in channel.consume(queue, inactivity_timeout=10):
-            assert method is not None, f"{len(bodies)} of {expected} messages came"
-            bodies.append(body)
-            channel.basic_ack(method.delivery_tag)
-            if len(bodies) == expected:
-                break
-        channel.cancel()
-    connection.close()
-    return bodies
-
-
-def judge(confirmed, bodies):
-    """Every confirmed message is there once; what one connection published is in order."""
-    assert len(bodies) == len(set(bodies)), "a message is there twice"
-    missing = set(confirmed) - set(bodies)
-    assert not missing, f"{len(missing)} confirmed messages are lost"
-    marks = {body.split(b"-")[0] for body in bodies}
-    for mark in marks:
-        numbers = [int(body.split(b"-")[1]) for body in bodies if body.startswith(mark + b"-")]
-        assert numbers == sorted(numbers)
+from traffic import Publisher, drain, judge
 
 
 @pytest.mark.long
@@ -109,10 +47,6 @@ def test_kill_leader_script(queue):
     confirmed = publisher.stop()
     run("Cluster/up")
     judge(confirmed, drain(queue, before))
-
-
-def leader(queue):
-    return int(wait_for(lambda: run("Cluster/leader", queue, check=False).stdout, what="a leader").split()[0])
 
 
 def test_all_nodes_killed_at_once(queue):

@@ -8,7 +8,7 @@ import sys
 import pytest
 from local_cluster import wait_for
 from manual_site import blocks, sections
-from ordinary_user import BINARY, user  # noqa: F401
+from ordinary_user import user  # noqa: F401
 from single import BINARY
 
 

@@ -5,9 +5,9 @@ import re
 import threading
 
 import pytest
+from cluster_state import leader
 from local_cluster import CLUSTER, ask, exchange, run, wait_for
 from selenium.webdriver.common.by import By
-from test_chaos import leader
 
 pytest_plugins = ["browsing"]
 

@@ -5,7 +5,7 @@ from local_cluster import connect, exchange
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import Select
-from test_chaos import Publisher
+from traffic import Publisher
 
 pytest_plugins = ["browsing"]
 

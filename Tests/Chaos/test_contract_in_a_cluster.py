@@ -5,11 +5,10 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from cluster_state import alarmed, leader
 from local_cluster import NODES, ask, ensure_up, exchange, run, wait_for
+from local_mqtt import store_leader
 from protocols import PROTOCOLS, Ended, is_silent, publish
-from test_chaos import leader
-from test_disks import alarmed
-from test_mqtt_clients import store_leader
 
 pytest_plugins = ["protocols"]
 

@@ -7,10 +7,11 @@ import shutil
 import subprocess
 
 import pytest
+from cluster_state import alarmed, log_of
 from conftest import discard_cluster
 from local_cluster import CLUSTER, ask, connect, run, wait_for
-from test_disks import alarmed, log_of, needs_root
-from test_stream_files import read, stored_bytes
+from local_streams import read, stored_bytes
+from machine import needs_root
 
 QUEUES = int(os.environ.get("WARREN_DISK_QUEUES", "180"))
 DISK_MIB = int(os.environ.get("WARREN_DISK_MIB", "640"))

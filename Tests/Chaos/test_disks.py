@@ -11,31 +11,20 @@ import time
 import pika
 import pytest
 
-from local_cluster import NODES, connect, exchange, run, wait_for
+from channels import PERSISTENT
+from cluster_state import alarmed, leader, log_of
+from local_cluster import NODES, connect, run, wait_for
+from machine import needs_root
 from single import ROOT
-from test_chaos import PERSISTENT, Publisher, drain, judge, leader
+from traffic import Publisher, drain, judge, short
 
 TRIALS = int(os.environ.get("WARREN_CHAOS_TRIALS", "1"))
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="a node's disk can be mounted by root only")
 
 
 class LargePublisher(Publisher):
     """Publishes 64 KiB a message, so that the log fills segments."""
 
     padding = b"-" + bytes(65_000)
-
-
-def alarmed(node):
-    return exchange(node, "health/checks/alarms")[0] == 503
-
-
-def log_of(node):
-    return run("Cluster/node", node, "log").stdout
-
-
-def short(bodies):
-    """Without the padding."""
-    return [b"-".join(body.split(b"-")[:2]) for body in bodies]
 
 
 def declare(*names):

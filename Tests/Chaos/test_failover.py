@@ -1,7 +1,6 @@
 """The failover probe with each of its faults, for a few trials: it measures, heals, and tells a regression."""
 import contextlib
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -9,9 +8,9 @@ import subprocess
 import pytest
 
 from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, run, wait_for
+from machine import needs_root
 from single import ROOT
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="cuts and frozen disks are made by root only")
 # The default run measures a pause in the test of regressions, and a stop in test_reports.py.
 FAULTS = [
     "kill", *(pytest.param(fault, marks=pytest.mark.long) for fault in ("pause", "stop")),

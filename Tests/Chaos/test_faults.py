@@ -1,32 +1,14 @@
 """The scripts that pause, cut off and slow down nodes do what they say, end it, and clean up after each other."""
 import os
-import signal
 import socket
 import subprocess
 import time
 
 import pytest
 
+from fault_scripts import interrupted, start
 from local_cluster import CLUSTER, NODES, OFFSET, connect, run, wait_for
-from single import ROOT
-
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="packet filter and mounts are for root only")
-
-
-def start(*command, env=None):
-    """Starts a script and waits for the first line it says."""
-    process = subprocess.Popen(
-        [str(ROOT / command[0]), *map(str, command[1:])], stdout=subprocess.PIPE, text=True,
-        env={**os.environ, **(env or {})})
-    return process, process.stdout.readline()
-
-
-def interrupted(process):
-    """Ends it as Ctrl-C does, and returns what it still said."""
-    process.send_signal(signal.SIGINT)
-    rest, _ = process.communicate(timeout=20)
-    assert process.returncode == 130
-    return rest
+from machine import needs_root
 
 
 def state(node):

@@ -6,18 +6,19 @@ import time
 import amqp
 import pika
 import pytest
+from channels import PERSISTENT
+from cluster_state import await_metadata_leader
+from fault_scripts import start
 from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
-from test_chaos import PERSISTENT, drain
-from test_disks import needs_root
-from test_faults import start
-from test_identity import FAKETIME, metadata_leader, wrong_clock
+from machine import FAKETIME, needs_root, wrong_clock
+from traffic import drain
 
 pytestmark = needs_root
 
 
 def roles():
     """The metadata's leader and the other nodes."""
-    leading = metadata_leader()
+    leading = await_metadata_leader()
     return leading, *[node for node in NODES if node != leading]
 
 

@@ -3,8 +3,8 @@ import json
 import time
 import urllib.parse
 
+from cluster_state import leader
 from local_cluster import NODES, ask, connect, exchange, run, wait_for
-from test_chaos import leader
 
 RANGES = "&".join(f"{name}_age=600&{name}_incr=5" for name in ("lengths", "msg_rates", "data_rates", "node_stats"))
 

@@ -7,79 +7,20 @@ import shutil
 import threading
 import time
 
-import pika
 import pytest
 
-from local_cluster import CLUSTER, NODES, ask, connect, exchange, run, wait_for
-from test_chaos import PERSISTENT, Publisher, leader
-from test_disks import log_of
-from test_members import members, warren
-from test_recover import recover
-from test_rejoin import after, directory
-
-FAKETIME = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1"
-
-
-def wrong_clock(shift):
-    """The environment of a node whose time of day is off by `shift`, such as "-1h"; its monotonic clock is right."""
-    return {"LD_PRELOAD": FAKETIME, "FAKETIME": shift, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-
-
-def publish(node, queue, count, size=100, vhost="/"):
-    """Publishes with confirms, each message with its number in front."""
-    connection = connect(node, virtual_host=vhost)
-    channel = connection.channel()
-    channel.confirm_delivery()
-    for number in range(count):
-        channel.basic_publish("", queue, (b"%08d" % number).ljust(size, b"."), PERSISTENT)
-    connection.close()
-
-
-def declare(node, queue, vhost="/"):
-    connection = connect(node, virtual_host=vhost)
-    connection.channel().queue_declare(queue, durable=True)
-    connection.close()
-
-
-def count(node, queue, vhost="/"):
-    """How many messages the queue has; None while nobody can say."""
-    try:
-        connection = connect(node, virtual_host=vhost, blocked_connection_timeout=5, socket_timeout=5)
-        found = connection.channel().queue_declare(queue, passive=True).method.message_count
-        connection.close()
-        return found
-    except (pika.exceptions.AMQPError, OSError):
-        return None
-
-
-def await_new_number(node):
-    """Starts are numbered by the second, or by one more where it was taken: a copy of a directory can be given a number
-    twice, and its process be taken for the one before."""
-    last = int(re.findall(r"incarnation=inc(\d+)", log_of(node))[-1])
-    wait_for(lambda: int(time.time()) > last, what="a number that no start has had")
-
-
-def keep_copy(node):
-    """Stops a node and copies its directory, for `put_back`."""
-    run("Cluster/node", node, "stop")
-    shutil.copytree(directory(node), directory(node) + ".copy")
-
-
-def put_back(node):
-    """The copy takes the place of the directory of a node that is down."""
-    shutil.rmtree(directory(node))
-    shutil.move(directory(node) + ".copy", directory(node))
-
-
-def metadata_leader():
-    return wait_for(
-        lambda: next((node["id"] for node in ask("nodes", 1) if node["cluster_leader"]), None), what="a leader")
+from cluster_state import after, await_metadata_leader, leader, log_of, members
+from data_directories import await_new_number, directory, keep_copy, put_back
+from last_node import recover
+from local_cluster import CLUSTER, NODES, ask, exchange, run, wait_for, warren
+from machine import FAKETIME, wrong_clock
+from traffic import Publisher, count, declare, publish
 
 
 def test_a_deletion_that_is_sent_again_happens_once(alone):
     """Its answer is lost, and somebody makes the virtual host again before it is asked for once more."""
     exchange(1, "vhosts/v", b"{}", method="PUT")
-    leading = metadata_leader()
+    leading = await_metadata_leader()
     deaf, other = [node for node in NODES if node != leading]
     wait_for(lambda: exchange(deaf, "vhosts/v")[0] == 200, what="the virtual host")
     offset = len(log_of(deaf))
@@ -128,7 +69,7 @@ def test_a_disk_that_was_away_is_welcome_while_it_is_needed(alone):
 def test_what_a_discarded_copy_has_counts_for_nobody(alone):
     """A node hears neither that it left a queue nor that it is to have it again, and stores messages all the while."""
     run("Cluster/up", "--fresh", "--nodes", 5)
-    deciding = metadata_leader()
+    deciding = await_metadata_leader()
     asked = next(node for node in NODES if node != deciding)
     for queue in (f"q{number}" for number in range(50)):
         declare(asked, queue)

@@ -15,10 +15,9 @@ import uuid
 
 import pytest
 
-from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
+from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for, warren
+from machine import needs_root
 from single import ROOT
-from test_disks import needs_root
-from test_members import warren
 
 PATIENCE = 90
 RATE = r"[\d.,]+ messages?/s"

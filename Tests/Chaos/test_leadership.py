@@ -1,16 +1,14 @@
 """Leaders move when they should, and only then."""
-import os
 import subprocess
 
 import pytest
+from cluster_state import connections
 from conftest import discard_cluster
-from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for
-from test_members import Load, fill, warren
-from test_shards import connections
+from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for, warren
+from machine import needs_root
+from traffic import Load, fill
 
 QUEUES = [f"led-{number}" for number in range(6)]
-
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="packet filters need root")
 
 
 @pytest.fixture

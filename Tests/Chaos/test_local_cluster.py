@@ -11,8 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 from local_cluster import wait_for
+from machine import needs_root
 from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
-from test_failover import needs_root
 
 
 # ruff: noqa: F811

@@ -2,9 +2,8 @@
 import re
 import uuid
 
-from local_cluster import ask, connect, exchange, run, wait_for
-from test_disks import log_of
-from test_members import warren
+from cluster_state import log_of
+from local_cluster import ask, connect, exchange, run, wait_for, warren
 
 LINE = re.compile(
     r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}[+-]\d{4} info \S+: after=n1, which is lost began_ms_ago=\d+ "

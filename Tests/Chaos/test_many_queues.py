@@ -10,8 +10,7 @@ import time
 import urllib.request
 
 from local_cluster import CLUSTER, NODES, OFFSET, run, wait_for
-from test_chaos import drain, judge
-from test_members import Load
+from traffic import Load, drain, judge
 
 COUNT = int(os.environ.get("MANY_QUEUES", "900"))
 TIMEOUT = 60 + COUNT // 100

@@ -2,87 +2,16 @@
 import os
 import re
 import shutil
-import threading
 import time
 import urllib.request
 
-import pika
-
-from local_cluster import CLUSTER, OFFSET, ask, connect, run, wait_for
-from single import ROOT
-from test_chaos import PERSISTENT, drain, judge
+from cluster_state import have_three_voters, members
+from local_cluster import CLUSTER, OFFSET, ask, run, wait_for, warren
+from traffic import Load, drain, fill, judge
 
 QUEUES = int(os.environ.get("WARREN_MOVE_QUEUES", "20"))
 MESSAGES = int(os.environ.get("WARREN_MOVE_MESSAGES", "20000"))
 ROUNDS = int(os.environ.get("WARREN_RESTART_ROUNDS", "1"))
-
-
-def warren(*arguments, node=2, timeout=900, check=True):
-    binary = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
-    return run(os.path.relpath(binary, ROOT), *arguments, "--node", f"http://127.0.0.1:{15671 + node + OFFSET}",
-               timeout=timeout, check=check)
-
-
-def members(queue, node=2):
-    """The numbers of the nodes that have a queue, and what each is there."""
-    return {int(re.search(r"-(\d+)@", member["Node Name"])[1]): member["Membership"]
-            for member in ask(f"queues/quorum/%2F/{queue}/status", node)}
-
-
-def have_three_voters(queues, node=2):
-    return all(list(members(queue, node).values()) == ["voter"] * 3 for queue in queues)
-
-
-class Load(threading.Thread):
-    """Publishes to all queues in turn with one connection, and notes the longest wait for a confirm."""
-
-    def __init__(self, node, queues, mark):
-        super().__init__(daemon=True)
-        self.node, self.queues, self.mark = node, queues, mark
-        self.confirmed = {queue: [] for queue in queues}
-        self.gaps, self.error, self.stopped = [], None, threading.Event()
-        self.start()
-
-    def run(self):
-        try:
-            channel = connect(self.node).channel()
-            channel.confirm_delivery()
-            number = 0
-            while not self.stopped.is_set():
-                queue = self.queues[number % len(self.queues)]
-                body = b"%s-%d" % (self.mark, number)
-                began = time.monotonic()
-                channel.basic_publish("", queue, body, PERSISTENT)
-                self.gaps.append(time.monotonic() - began)
-                self.confirmed[queue].append(body)
-                number += 1
-            channel.connection.close()
-        except (pika.exceptions.AMQPError, OSError) as error:
-            self.error = error
-
-    def stop(self):
-        self.stopped.set()
-        self.join(30)
-        assert not self.is_alive() and self.error is None, f"node {self.node}: {self.error!r}"
-        return self.confirmed
-
-
-def fill(queues, messages):
-    """Publishes without waiting for confirms, and waits until all is there; says what that is."""
-    connection = connect(1)
-    channel = connection.channel()
-    bodies = {queue: [] for queue in queues}
-    for queue in queues:
-        channel.queue_declare(queue, durable=True)
-    for number in range(messages):
-        queue = queues[number % len(queues)]
-        bodies[queue].append(b"f-%d" % number)
-        channel.basic_publish("", queue, b"f-%d" % number, PERSISTENT)
-    wait_for(
-        lambda: sum(channel.queue_declare(queue, passive=True).method.message_count for queue in queues) == messages,
-        seconds=120, what="all messages in their queues")
-    connection.close()
-    return bodies
 
 
 def written(*nodes):

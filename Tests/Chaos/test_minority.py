@@ -8,8 +8,8 @@ import pika
 import pytest
 from conftest import discard_cluster
 from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
+from machine import needs_root
 from protocols import PROTOCOLS, TIMEOUT, Ended, publish
-from test_disks import needs_root
 
 pytestmark = needs_root
 BY_NAME = {protocol.name: protocol for protocol in PROTOCOLS}

@@ -5,43 +5,13 @@ import ssl
 import threading
 
 import pytest
-from local_cluster import CLUSTER, NODES, OFFSET, ask, ensure_up, run, wait_for
+from local_cluster import CLUSTER, NODES, run, wait_for
+from local_mqtt import await_all_nodes, keep, port, running, store_leader  # noqa: F401
 from mqtt_clients import Paho, accepts_mqtt
 from mqtt_wire import MQTT, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, V311, Will
-from stomp_wire import local_port
 
 
-def port(node, transport="tcp"):
-    return local_port({"tcp": 1882, "tls": 8882, "websockets": 15700}[transport], node, OFFSET)
-
-
-def store_leader(node=2):
-    """Returns the number of the node that leads the MQTT store of the default virtual host."""
-    [name] = wait_for(
-        lambda: [each["leader"] for each in ask("warren/mqtt", node) if each["vhost"] == "/" and each.get("leader")],
-        what="a leader of the MQTT store")
-    return int(name.partition("@")[0].removeprefix("warren-"))
-
-
-def await_all_nodes():
-    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
-    wait_for(lambda: all(accepts_mqtt(port(node)) for node in NODES), what="MQTT on all nodes")
-
-
-@pytest.fixture(scope="module")
-def running():
-    """Other tests do not expect the MQTT store that these leave behind."""
-    yield
-    run("Cluster/up", "--fresh")
-
-
-@pytest.fixture
-def keep(running):
-    """Starts all nodes, and closes the clients that it is given at the end of the test."""
-    ensure_up()
-    await_all_nodes()
-    with contextlib.ExitStack() as opened:
-        yield lambda client: opened.enter_context(contextlib.closing(client))
+# ruff: noqa: F811
 
 
 class Device(threading.Thread):

@@ -4,10 +4,10 @@ import contextlib
 import amqp
 import pytest
 from local_cluster import NODES, OFFSET, ask, connect as connect_amqp, run, wait_for
+from local_mqtt import await_all_nodes, keep, port, running, store_leader  # noqa: F401
+from machine import needs_root
 from mqtt_wire import MQTT, PUBACK, PUBLISH, Will, connect_packet
-from test_chaos import drain
-from test_failover import needs_root
-from test_mqtt_clients import await_all_nodes, keep, port, running, store_leader  # noqa: F401
+from traffic import drain
 
 BODIES = [b"%d" % number for number in range(100)]
 

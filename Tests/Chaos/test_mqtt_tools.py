@@ -4,10 +4,10 @@ import sys
 
 import manual
 import pytest
+from browsing import AUDIT
+from fault_scripts import measure
 from local_cluster import OFFSET, ask, exchange, wait_for
 from mqtt_wire import MQTT
-from test_console import AUDIT
-from test_stream_probes import measure
 
 pytest_plugins = ["browsing"]
 

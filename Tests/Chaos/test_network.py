@@ -11,8 +11,7 @@ from authority import Authority
 from local_cluster import NODES, OFFSET, connect, exchange, wait_for
 from namespaces import Machines, MachinesWithIPv6Alone, MachinesWithRouter, MachinesWithTwoAddresses, inside
 from single import BINARY
-from test_chaos import drain, judge
-from test_members import Load
+from traffic import Load, drain, judge
 
 QUEUE = "orders"
 

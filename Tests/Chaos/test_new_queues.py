@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
+from channels import PERSISTENT
 from local_cluster import NODES, connect, run
-from test_chaos import PERSISTENT
-from test_disks import needs_root
+from machine import needs_root
 
 QUEUES = int(os.environ.get("WARREN_NEW_QUEUES", "200"))
 LONGEST_CUT = int(os.environ.get("WARREN_LONGEST_CUT", "2"))

@@ -12,9 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from channels import PERSISTENT
 from local_cluster import CLUSTER, OFFSET, ask, connect, exchange, run, wait_for
 from single import BINARY, ROOT
-from test_chaos import PERSISTENT, Publisher, drain, judge
+from traffic import Publisher, drain, judge
 
 
 def leader(queue):

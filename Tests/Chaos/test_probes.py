@@ -12,13 +12,14 @@ import time
 import pika
 import pytest
 
-from local_cluster import CLUSTER, NODES, ask, connect, run, wait_for
+from channels import PERSISTENT
+from cluster_state import have_three_voters
+from data_directories import directory
+from last_node import count, recover
+from local_cluster import CLUSTER, NODES, ask, connect, run, wait_for, warren
+from machine import needs_root
 from single import ROOT
-from test_chaos import PERSISTENT, drain, judge
-from test_disks import needs_root, short
-from test_members import fill, have_three_voters, warren
-from test_recover import count, recover
-from test_rejoin import directory
+from traffic import drain, fill, judge, short
 
 # A megabyte each: what copying them takes is more than a start.
 MESSAGES = int(os.environ.get("WARREN_PROBE_MESSAGES", "300"))

@@ -1,29 +1,18 @@
 """The disks of a majority are lost for good: the node that is left goes on with all that it had, and gets company again."""
 import json
-import os
 import pathlib
 import shutil
-import subprocess
 
-from local_cluster import ask, connect, exchange, run, wait_for
+from channels import PERSISTENT
+from cluster_state import after, have_three_voters, leader, log_of, members, metadata_leader
+from data_directories import directory
+from last_node import count, recover
+from local_cluster import ask, connect, exchange, run, wait_for, warren
+from machine import needs_root
 from protocols import PROTOCOLS
-from single import ROOT
-from test_chaos import PERSISTENT, drain, judge, leader
-from test_disks import log_of
-from test_failover import needs_root
-from test_members import fill, have_three_voters, members, warren
-from test_rejoin import after, directory
+from traffic import drain, fill, judge
 
 QUEUES = [f"left-{number}" for number in range(5)]
-
-
-def recover(*arguments, code=0, node=3):
-    binary = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
-    done = subprocess.run(
-        [binary, "recover", directory(node), *map(str, arguments)], input="", capture_output=True, text=True,
-        timeout=120, check=False)
-    assert done.returncode == code, done.stdout + done.stderr
-    return done
 
 
 def publish_without_the_first(there):
@@ -37,13 +26,6 @@ def publish_without_the_first(there):
         there[queue].append(body)
     channel.queue_declare("declared last", durable=True)
     connection.close()
-
-
-def count(queue):
-    connection = connect(3)
-    found = connection.channel().queue_declare(queue, passive=True).method.message_count
-    connection.close()
-    return found
 
 
 def test_the_last_node_goes_on(alone):
@@ -154,10 +136,6 @@ def test_no_survivor_goes_on_without_the_others(alone):
     run("Cluster/node", new, "start", "--no-wait")
     wait_for(lambda: leader("q") in (behind, new), what="a leader")
     judge([b"m-%d" % number for number in range(100)], drain("q", new))
-
-
-def metadata_leader(node=1):
-    return next(other["id"] for other in ask("nodes", node) if other["cluster_leader"])
 
 
 def place(queue, having, node):

@@ -7,10 +7,9 @@ import shutil
 import pika
 import pytest
 
+from channels import PERSISTENT
 from local_cluster import OFFSET, ask, connect, run, wait_for
 from single import BINARY
-
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 def status(node, *options, offset=OFFSET, check=True):

@@ -4,19 +4,12 @@ import shutil
 
 import pytest
 
-from local_cluster import CLUSTER, NODES, run, wait_for
-from test_chaos import Publisher, drain, judge, leader
-from test_disks import log_of
+from cluster_state import after, leader, log_of
+from data_directories import directory
+from local_cluster import NODES, run, wait_for
+from traffic import Publisher, drain, judge
 
 TRIALS = int(os.environ.get("WARREN_CHAOS_TRIALS", "1"))
-
-
-def directory(node):
-    return str(CLUSTER / f"node-{node}" / "data")
-
-
-def after(node, offset, text, seconds=60):
-    wait_for(lambda: text in log_of(node)[offset:], seconds=seconds, what=f"'{text}' in the log of node {node}")
 
 
 @pytest.mark.parametrize("trial", range(TRIALS))

@@ -9,9 +9,9 @@ import time
 
 import pytest
 from local_cluster import run
+from machine import needs_root
 from ordinary_user import OWN_OFFSET, UID, user  # noqa: F401
 from single import ROOT
-from test_failover import needs_root
 
 
 # ruff: noqa: F811

@@ -4,12 +4,11 @@ import shutil
 
 import pytest
 
-from local_cluster import NODES, ask, exchange, run, wait_for
-from test_disks import log_of
-from test_identity import await_new_number, count, declare, keep_copy, publish, put_back
-from test_members import warren
-from test_recover import recover
-from test_rejoin import after, directory
+from cluster_state import after, log_of
+from data_directories import await_new_number, directory, keep_copy, put_back
+from last_node import recover
+from local_cluster import NODES, ask, exchange, run, wait_for, warren
+from traffic import count, declare, publish
 
 
 def readiness(node):

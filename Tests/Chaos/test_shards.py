@@ -1,12 +1,11 @@
 """Nodes with several shards: their number can change at a restart and differ between nodes, and nothing is lost."""
 import json
 import pathlib
-import subprocess
 
-from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for
-from test_chaos import drain, judge
-from test_members import Load, fill
-from test_storm import KINDS
+from cluster_state import connections
+from fault_scripts import KINDS
+from local_cluster import CLUSTER, NODES, ask, run, wait_for
+from traffic import Load, drain, fill, judge
 
 QUEUES = [f"sharded-{number}" for number in range(8)]
 
@@ -15,14 +14,6 @@ def shard_threads(node):
     pid = (CLUSTER / f"node-{node}/pid").read_text().strip()
     names = [path.read_text().strip() for path in pathlib.Path(f"/proc/{pid}/task").glob("*/comm")]
     return sorted(name for name in names if name.startswith("shard "))
-
-
-def connections(lower, upper):
-    """Returns the local addresses of the connections that a node has opened to the peer port of a higher one."""
-    listed = subprocess.run(
-        ["ss", "-Htn", "state", "established", "src", f"127.0.0.{lower}", "dst",
-         f"127.0.0.{upper}:{25671 + upper + OFFSET}"], capture_output=True, text=True, check=True)
-    return {line.split()[2] for line in listed.stdout.splitlines()}
 
 
 def is_healthy():

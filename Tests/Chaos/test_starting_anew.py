@@ -8,10 +8,10 @@ import signal
 import subprocess
 
 import pytest
+from cluster_state import after, log_of
+from data_directories import await_new_number, keep_copy, put_back
 from local_cluster import OFFSET, run, wait_for
-from test_disks import log_of
-from test_identity import await_new_number, count, declare, keep_copy, publish, put_back
-from test_rejoin import after
+from traffic import count, declare, publish
 
 PROGRAM = "/proc/self/exe"
 

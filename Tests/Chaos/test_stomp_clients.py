@@ -10,10 +10,10 @@ import threading
 import manual
 import pytest
 import stomp
+from cluster_state import leader
 from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, run, wait_for
 from single import ROOT
 from stomp_wire import local_port
-from test_chaos import leader
 
 pytest_plugins = ["browsing"]
 

@@ -10,10 +10,10 @@ import time
 
 import pytest
 
+from cluster_state import log_of
+from data_directories import directory
 from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for
-from test_disks import log_of
-from test_identity import FAKETIME, wrong_clock
-from test_rejoin import directory
+from machine import FAKETIME, wrong_clock
 
 STORED = pathlib.Path(__file__).with_name("stored")
 # The releases, and when their data were written, in seconds since 1970.

@@ -7,10 +7,9 @@ import subprocess
 
 import pytest
 
+from fault_scripts import KINDS
 from local_cluster import OFFSET, ask, exchange, run, wait_for
 from single import ROOT
-
-KINDS = "kill,kill-all,stop,pause,corrupt,disconnect"
 
 
 def test_a_storm_passes(cluster, tmp_path):

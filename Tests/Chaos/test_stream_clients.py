@@ -7,8 +7,8 @@ import uuid
 import manual
 import pytest
 import rstream
+from cluster_state import leader
 from local_cluster import NODES, OFFSET, exchange, run
-from test_chaos import leader
 
 
 @pytest.fixture

@@ -1,8 +1,8 @@
 """Streams over AMQP 0-9-1 when their leader is killed, and during a disk alarm."""
 import threading
 
+from cluster_state import alarmed
 from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
-from test_disks import alarmed
 
 COUNT = 1_500
 

@@ -7,10 +7,11 @@ import sys
 
 import pytest
 
+from cluster_state import log_of
+from data_directories import data
 from local_cluster import CLUSTER, OFFSET, ask, connect, wait_for
+from local_streams import segments
 from stream_wire import NEXT, QUERY_OFFSET, STORE_OFFSET, StreamWire, entry, text
-from test_disks import log_of
-from test_stream_files import data, segments
 
 MIB = 1 << 20
 

@@ -1,60 +1,15 @@
 """The files of streams survive restarts, are repaired from other replicas, and are part of a backup."""
 import datetime
-import itertools
 import os
-import random
 import shutil
 import struct
 import zlib
 
-from local_cluster import CLUSTER, NODES, connect, exchange, run, wait_for
+from cluster_state import log_of, members
+from data_directories import data
+from local_cluster import NODES, exchange, run, wait_for, warren
+from local_streams import publish, read, segments, stored_bytes
 from single import ROOT
-from test_disks import log_of
-from test_members import members, warren
-
-ARGUMENTS = {"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500_000}
-
-
-def publish(stream, count, size, replicas=3):
-    """Publishes incompressible messages with confirms, and returns their bodies."""
-    bodies = [random.Random(number).randbytes(size) for number in range(count)]
-    with connect(1) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        channel.queue_declare(stream, durable=True, arguments={**ARGUMENTS, "x-initial-cluster-size": replicas})
-        for body in bodies:
-            channel.basic_publish("", stream, body)
-    return bodies
-
-
-def read(stream, node, count, start="first"):
-    """Returns the offsets and bodies of `count` messages."""
-    found = []
-    with connect(node) as connection:
-        channel = connection.channel()
-        channel.basic_qos(prefetch_count=50)
-        deliveries = channel.consume(stream, arguments={"x-stream-offset": start}, inactivity_timeout=30)
-        for method, properties, body in itertools.islice(deliveries, count):
-            assert method, f"only {len(found)} of {count} messages arrived at node {node}"
-            found.append((properties.headers["x-stream-offset"], body))
-            channel.basic_ack(method.delivery_tag)
-    return found
-
-
-def data(node):
-    return CLUSTER / f"node-{node}" / "data"
-
-
-def segments(node):
-    """The node's segment files, by their first offset."""
-    return sorted(data(node).glob("stream-*.seg"), key=lambda path: int(path.stem.split("-")[3]))
-
-
-def stored_bytes(node):
-    try:
-        return sum(path.stat().st_size for path in segments(node))
-    except FileNotFoundError:
-        return 0
 
 
 def verify(node):

@@ -5,10 +5,9 @@ import re
 
 import pytest
 
-from local_cluster import exchange, run, wait_for
-from test_disks import log_of
-from test_members import members, warren
-from test_stream_files import publish, read, segments, stored_bytes
+from cluster_state import log_of, members
+from local_cluster import exchange, run, wait_for, warren
+from local_streams import publish, read, segments, stored_bytes
 
 # More than a log keeps, so that the first messages are only in the stream's files.
 COUNT, SIZE = 100, 120_000

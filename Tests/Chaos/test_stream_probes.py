@@ -1,23 +1,15 @@
 """Streams in `warren bench`, `Chaos/failover` and `Chaos/storm`."""
-import json
 import os
 
 import pytest
 
-from local_cluster import NODES, OFFSET, run
+from fault_scripts import measure
+from local_cluster import NODES, OFFSET
 from single import ROOT
 
 WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
 AMQP = ",".join(f"amqp://127.0.0.1:{5671 + node + OFFSET}" for node in NODES)
 STREAM = ",".join(f"127.0.0.1:{5551 + node + OFFSET}" for node in NODES)
-
-
-def measure(tmp_path, *command):
-    """Runs a measuring command that must pass, and returns its JSON report."""
-    report = tmp_path / "report.json"
-    done = run(*command, "--json", report, check=False, timeout=300)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return json.loads(report.read_text())
 
 
 @pytest.mark.parametrize("load", [["--seconds", 0.5, "--warmup", 0], ["--backlog", 2000]], ids=["live", "replay"])

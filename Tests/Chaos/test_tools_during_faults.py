@@ -6,8 +6,8 @@ import shutil
 import pytest
 
 from local_cluster import CLUSTER, OFFSET, ask, connect, run, wait_for
+from machine import needs_root
 from single import BINARY
-from test_faults import needs_root
 
 CAVEAT = "warren-1 cannot reach warren-2 or warren-3; they may still be serving."
 

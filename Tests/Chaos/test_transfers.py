@@ -3,15 +3,14 @@ import os
 import signal
 import subprocess
 
-import pika
 import pytest
 
+from channels import PERSISTENT
+from cluster_state import leader, log_of
 from local_cluster import CLUSTER, connect, run, wait_for
+from machine import needs_root
 from single import ROOT
-from test_chaos import leader
-from test_disks import log_of, needs_root
 
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 MARK = b"a message that the snapshot refers to"
 MIB = 1 << 20
 

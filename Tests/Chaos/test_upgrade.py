@@ -7,8 +7,7 @@ import urllib.parse
 import pytest
 
 from local_cluster import ask, connect, exchange, run, wait_for
-from test_chaos import drain, judge
-from test_members import Load, fill
+from traffic import Load, drain, fill, judge
 
 OLD = os.environ.get("WARREN_OLD_BINARY")
 pytestmark = pytest.mark.skipif(

@@ -14,6 +14,7 @@ import pytest
 from local_cluster import amqp_port, http_port
 from peers import Proxy, RabbitMQCluster, WarrenCluster
 from single import Node
+from waiting import waiter
 
 
 @pytest.fixture
@@ -66,16 +67,8 @@ class Management:
     def delete(self, path):
         return self.ask("DELETE", path)[0]
 
-    @staticmethod
-    def wait(condition):
-        """The first true value of `condition`: other nodes hear of a change a moment later."""
-        deadline = time.monotonic() + 10
-        while True:
-            found = condition()
-            if found:
-                return found
-            assert time.monotonic() < deadline, "it did not happen in time"
-            time.sleep(0.05)
+    # Other nodes hear of a change a moment later.
+    wait = staticmethod(waiter(10))
 
 
 @pytest.fixture

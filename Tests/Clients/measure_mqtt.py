@@ -26,7 +26,8 @@ import pika
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
 from mqtt_clients import MQTTCluster, metric
 from mqtt_wire import CONNACK, DISCONNECT, MQTT, SUBACK, connect_packet, packet, subscribe_packet
-from peers import Broker, wait_for
+from peers import Broker
+from waiting import wait_for
 
 # A client's port, and the packets that it sends when its socket is connected.
 Request = tuple[int, bytes]

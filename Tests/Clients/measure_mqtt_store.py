@@ -23,7 +23,7 @@ from measure_mqtt import Fleet
 from mqtt_clients import MQTTCluster, Site
 from mqtt_loads import peak_mebibytes, publish_all, slow_reader
 from mqtt_wire import MQTT, PUBACK, SUBACK, Will, connect_packet, subscribe_packet
-from peers import wait_for
+from waiting import wait_for
 
 SETTINGS = ("vm_memory_high_watermark.absolute=256MiB", "event_loops=1", "shards=1",
             "mqtt.retained_message_store.max_messages=1000000")

@@ -13,8 +13,9 @@ import tempfile
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
-from peers import Cluster, RabbitMQCluster, WarrenCluster, wait_for
+from peers import Cluster, RabbitMQCluster, WarrenCluster
 from shovels import LOCAL, Shovel
+from waiting import wait_for
 
 RUNS = 3
 

@@ -6,11 +6,11 @@ import sys
 import pytest
 from proton import ConnectionException
 
+from api_users import get
 from conftest import Management
 from manual import blocks, page
+from scraping import scrape_port, total
 from single import BINARY
-from test_metrics import scrape_port, total
-from test_protocol_statistics import get
 
 pytest_plugins = ["amqp10"]
 

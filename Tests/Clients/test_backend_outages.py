@@ -5,14 +5,14 @@ import threading
 import time
 
 import pytest
-from login_service import LoginService
+from api_users import api
+from login_service import ALICE, CHAIN, LoginService
 from mqtt_wire import MQTT, PUBACK, V311
 from oauth_provider import Provider
-from peers import wait_for
 from protocols import PROTOCOLS, Ended, publish
 from single import Node, free_port
 from slapd import PEOPLE, Slapd, dn, password
-from test_http_backend import ALICE, CHAIN, api
+from waiting import wait_for
 
 ADAPTERS = [each for each in PROTOCOLS if not each.subprotocol]
 # The manual's times, in seconds.

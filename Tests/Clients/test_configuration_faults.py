@@ -10,8 +10,8 @@ import urllib.request
 import pytest
 from mqtt_wire import MQTT
 from nameserver import private_network
-from peers import wait_for
 from single import BINARY, free_port
+from waiting import wait_for
 
 
 def warren(*arguments):

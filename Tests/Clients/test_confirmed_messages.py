@@ -6,37 +6,9 @@ import time
 import amqp
 import pika
 import pytest
+from channels import PERSISTENT, bodies, confirming, count, wait_for
 from local_cluster import amqp_port
 from wire import HEADER, Wire, frame, long, method, short
-
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
-
-
-def confirming(connection):
-    channel = connection.channel()
-    channel.confirm_delivery()
-    return channel
-
-
-def count(channel, queue):
-    return channel.queue_declare(queue, passive=True).method.message_count
-
-
-def bodies(channel, queue):
-    """All messages of a queue, which is empty afterwards."""
-    found = []
-    while True:
-        method, _, body = channel.basic_get(queue, auto_ack=True)
-        if method is None:
-            return found
-        found.append(body)
-
-
-def wait_for(condition, what, seconds=10):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, f"{what} did not come"
-        time.sleep(0.02)
 
 
 def test_a_new_queue_takes_messages_through_every_node(connect, name):
@@ -97,13 +69,14 @@ def test_a_dead_letter_is_in_each_queue_once_though_another_is_full(connect, nam
         method = next(channel.consume(source, inactivity_timeout=5))[0]
         channel.basic_reject(method.delivery_tag, requeue=False)
     channel.cancel()
-    wait_for(lambda: count(channel, archive) >= 10, "the dead letters")
+    wait_for(lambda: count(channel, archive) >= 10, what="the dead letters")
     # What is refused is tried again each second.
     time.sleep(3.5)
     assert sorted(bodies(channel, archive)) == [b"%d" % number for number in range(10)]
     # The first letter can arrive as soon as there is room.
     found = [body for body in bodies(channel, small) if body != b"full"]
-    wait_for(lambda: found.extend(bodies(channel, small)) or len(found) >= 10, "the letters that had no room", 30)
+    wait_for(lambda: found.extend(bodies(channel, small)) or len(found) >= 10,
+             what="the letters that had no room", seconds=30)
     assert sorted(found) == [b"%d" % number for number in range(10)]
     for queue in (source, archive, small):
         channel.queue_delete(queue)
@@ -134,7 +107,7 @@ def test_a_transaction_keeps_what_it_could_not_store(connect, name, target):
     mover.basic_ack(method.delivery_tag)
     with pytest.raises(pika.exceptions.ChannelClosedByBroker):
         mover.tx_commit()
-    wait_for(lambda: count(channel, source) >= before, "the order")
+    wait_for(lambda: count(channel, source) >= before, what="the order")
     assert b"order" in bodies(channel, source)
     for queue in {source, small}:
         channel.queue_delete(queue)
@@ -209,7 +182,7 @@ def test_a_moved_message_goes_to_that_queue_only(connect, management, name):
         channel.queue_declare(queue, durable=True)
     properties = pika.BasicProperties(delivery_mode=2, headers={"CC": [audit]})
     channel.basic_publish("", name, b"x", properties)
-    wait_for(lambda: count(channel, audit) == 1 == count(channel, name), "the copy")
+    wait_for(lambda: count(channel, audit) == 1 == count(channel, name), what="the copy")
     status, answer = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": parking})
     assert (status, answer) == (200, {"messages": 1})
     assert [count(channel, queue) for queue in (name, audit, parking)] == [0, 1, 1]
@@ -234,7 +207,7 @@ def test_a_move_that_is_refused_is_no_failure(connect, management, name):
     for _ in range(8):
         status, answer = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": parking})
         assert status == 400 and "full" in answer["reason"]
-    wait_for(lambda: count(channel, name) == 1, "the message")
+    wait_for(lambda: count(channel, name) == 1, what="the message")
     for queue in (name, parking):
         channel.queue_delete(queue)
 
@@ -259,7 +232,7 @@ def test_workers_that_take_one_job_have_not_failed_at_the_others(connect, name, 
             done.append(jobs[0].body.encode() if isinstance(jobs[0].body, str) else jobs[0].body)
             if cancels:
                 worker.basic_cancel(jobs[0].delivery_info["consumer_tag"], nowait=True)
-    wait_for(lambda: count(channel, name) == 35, "the other jobs")
+    wait_for(lambda: count(channel, name) == 35, what="the other jobs")
     assert sorted(done + bodies(channel, name)) == sorted(b"%d" % number for number in range(60))
     channel.queue_delete(name)
 
@@ -308,7 +281,7 @@ def test_a_policy_that_is_answered_is_in_force(connect, management, name):
         assert management(1 + (number + 1) % 3).put(f"policies/%2F/{queue}", policy) == 201
         own.basic_reject(method.delivery_tag, requeue=False)
         own.connection.close()
-    wait_for(lambda: count(channel, f"{name}-dead") == 60, "the dead letters")
+    wait_for(lambda: count(channel, f"{name}-dead") == 60, what="the dead letters")
     for number in range(60):
         channel.queue_delete(f"{name}-{number}")
         management(1).delete(f"policies/%2F/{name}-{number}")
@@ -325,13 +298,13 @@ def test_the_deaths_that_a_publisher_sends_are_not_the_brokers(connect, name, re
         "x-message-ttl": 100, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": name})
     deaths = [{"queue": name, "reason": reason, "count": 1}]
     channel.basic_publish("", wait, b"x", pika.BasicProperties(delivery_mode=2, headers={"x-death": deaths}))
-    wait_for(lambda: count(channel, name) == 1, "the message")
+    wait_for(lambda: count(channel, name) == 1, what="the message")
     # As often as somebody brings it back.
     for _ in range(3):
         method, properties, body = channel.basic_get(name)
         channel.basic_publish("", wait, body, properties)
         channel.basic_ack(method.delivery_tag)
-        wait_for(lambda: count(channel, name) == 1, "the message again")
+        wait_for(lambda: count(channel, name) == 1, what="the message again")
     for queue in (name, wait):
         channel.queue_delete(queue)
 
@@ -343,7 +316,7 @@ def test_dead_letters_in_a_circle_end(connect, name):
         channel.queue_declare(queue, durable=True, arguments={
             "x-message-ttl": 50, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": other})
     channel.basic_publish("", name, b"x", PERSISTENT)
-    wait_for(lambda: sum(count(channel, queue) for queue in queues) == 1, "the message")
+    wait_for(lambda: sum(count(channel, queue) for queue in queues) == 1, what="the message")
     empty = 0
 
     def is_over():
@@ -351,7 +324,7 @@ def test_dead_letters_in_a_circle_end(connect, name):
         empty = empty + 1 if sum(count(channel, queue) for queue in queues) == 0 else 0
         return empty == 20
 
-    wait_for(is_over, "the end of the circle")
+    wait_for(is_over, what="the end of the circle")
     for queue in queues:
         channel.queue_delete(queue)
 
@@ -365,7 +338,7 @@ def test_every_key_is_matched_at_every_exchange(connect, name):
     channel.exchange_bind(topic, direct, "a")
     channel.queue_bind(name, topic, "b")
     channel.basic_publish(direct, "x", b"m", pika.BasicProperties(headers={"CC": ["a"], "BCC": ["b"]}))
-    wait_for(lambda: count(channel, name) == 1, "the message")
+    wait_for(lambda: count(channel, name) == 1, what="the message")
     channel.queue_delete(name)
     for exchange in (direct, topic):
         channel.exchange_delete(exchange)
@@ -405,7 +378,7 @@ def test_what_was_sent_before_a_close_is_done(connect, name, closes):
     answers = [struct.unpack(">HH", wire.frame()[2][:4]) for _ in range(2)]
     assert answers == [(50, 11), (10, 51) if closes == "connection" else (20, 41)]
     channel = connect(1).channel()
-    wait_for(lambda: count(channel, name) == 50, "all messages")
+    wait_for(lambda: count(channel, name) == 50, what="all messages")
     channel.queue_delete(name)
 
 
@@ -456,7 +429,7 @@ def test_a_delayed_message_waits_its_turn(connect, name):
     delayed = pika.BasicProperties(delivery_mode=2, headers={"x-delay": 200})
     for number in range(5):
         channel.basic_publish("", name, b"%d" % number, delayed if number == 3 else PERSISTENT)
-    wait_for(lambda: count(channel, name) == 5, "the delayed message")
+    wait_for(lambda: count(channel, name) == 5, what="the delayed message")
     assert numbers(channel, name) == list(range(5))
     channel.queue_delete(name)
 
@@ -474,7 +447,7 @@ def test_dead_letters_that_had_to_wait_keep_their_order(connect, name):
     channel.connection.sleep(1.5)
     assert count(channel, dead) == 0
     channel.queue_bind(dead, dead, "k")
-    wait_for(lambda: count(channel, dead) == 30, "the dead letters")
+    wait_for(lambda: count(channel, dead) == 30, what="the dead letters")
     assert numbers(channel, dead) == list(range(30))
     for queue in (name, dead):
         channel.queue_delete(queue)

@@ -6,17 +6,17 @@ import time
 
 import pika
 import pytest
+from channels import PERSISTENT
 from conftest import Management
 from protocols import PROTOCOLS, Ended, is_silent, publish
-from peers import wait_for
 from proton import Described, symbol, ulong
 from single import free_port
+from waiting import wait_for
 
 pytest_plugins = ["protocols"]
 wait = Management.wait
 MIB = 1 << 20
 LIMIT = "vm_memory_high_watermark.absolute=256MiB"
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 plain_sockets = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if not each.subprotocol], ids=lambda each: each.name)
 

@@ -4,7 +4,8 @@ import itertools
 
 import pytest
 
-from peers import WarrenCluster, wait_for
+from peers import WarrenCluster
+from waiting import wait_for
 
 _numbers = itertools.count(1)
 FULL_AT_50 = {"x-max-length": 50, "x-overflow": "reject-publish"}

@@ -1,28 +1,23 @@
 """Chains of login backends, the cache and the HTTP backend, with the clients of every protocol."""
-import base64
 import concurrent.futures
 import contextlib
-import json
 import ssl
 import struct
 import subprocess
-import urllib.error
-import urllib.request
 
 import mqtt_wire
 import pika
 import pytest
 import stream_wire
+from api_users import api
 from authority import Authority
 from conftest import Management
-from login_service import LoginService
+from login_service import ALICE, CHAIN, LoginService
 from protocols import PROTOCOLS, Ended, is_silent, publish
 from single import BINARY, free_port
 
 pytest_plugins = ["protocols"]
 wait = Management.wait
-ALICE = {"user": "alice", "password": "secret"}
-CHAIN = ("auth_backends.1=internal", "auth_backends.2=http")
 # The WebSocket variants use the same adapters.
 adapters = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if not each.subprotocol], ids=lambda each: each.name)
@@ -46,17 +41,6 @@ def logs_in(server, *credentials):
     except (pika.exceptions.ProbableAuthenticationError, pika.exceptions.ProbableAccessDeniedError):
         return False
     return True
-
-
-def api(server, method, path, body=None, login="alice:secret"):
-    request = urllib.request.Request(
-        f"http://127.0.0.1:{server.http}/api/{path}", body and json.dumps(body).encode(), method=method,
-        headers={"Authorization": "Basic " + base64.b64encode(login.encode()).decode()})
-    try:
-        with urllib.request.urlopen(request) as answer:
-            return answer.status, json.loads(answer.read() or b"null")
-    except urllib.error.HTTPError as refusal:
-        return refusal.code, None
 
 
 @adapters

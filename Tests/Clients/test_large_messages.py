@@ -6,11 +6,11 @@ import threading
 import pika
 import pytest
 
+from channels import PERSISTENT
 from conftest import take
 from local_cluster import NODES, amqp_port
 
 LIMIT = 16 << 20
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 def body_of(size, seed=0):

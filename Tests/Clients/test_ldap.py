@@ -13,8 +13,8 @@ import pika
 import pytest
 
 from authority import Authority
-from peers import wait_for
 from slapd import BASE, GROUPS, PEOPLE, SERVICE, Slapd, dn, password
+from waiting import wait_for
 
 PATTERN = f"user_dn_pattern=uid=${{username}},{PEOPLE}"
 LOOKUP = ("user_dn_pattern=${username}@example.com", "dn_lookup_attribute=mail", f"dn_lookup_base={BASE}")
@@ -95,7 +95,7 @@ def publish(key):
 
 
 def wait_for_log(server, text):
-    wait_for(lambda: text in server.text(), 10, server.text)
+    wait_for(lambda: text in server.text(), 10, describe=server.text)
 
 
 def test_a_simple_bind_allows_everything_but_gives_no_tag(broker):
@@ -284,7 +284,7 @@ def test_a_changed_password_causes_one_rejected_bind(broker, slapd):
     slapd.change_password("alice", "secret-of-today")
     for channel in channels:
         channel.basic_publish("amq.direct", "key", b"")
-    wait_for(lambda: sum("amq.direct" in line for line in server.text().splitlines()) >= 8, 30, server.text)
+    wait_for(lambda: sum("amq.direct" in line for line in server.text().splitlines()) >= 8, 30, describe=server.text)
     with connect(server, "alice", "secret-of-today") as connection:
         channel = connection.channel()
         channel.confirm_delivery()

@@ -5,8 +5,9 @@ import pika
 import pytest
 
 from amqp10 import queue_address
-from peers import RabbitMQCluster, WarrenCluster, wait_for
+from peers import RabbitMQCluster, WarrenCluster
 from shovels import Shovel, collect, numbered
+from waiting import wait_for
 
 LONG = pytest.mark.long
 FULL = {"max-length": 1, "overflow": "reject-publish"}

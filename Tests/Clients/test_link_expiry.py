@@ -2,8 +2,9 @@
 import pytest
 
 from amqp10 import queue_address
-from peers import WarrenCluster, quote, wait_for
+from peers import WarrenCluster, quote
 from shovels import Shovel, bodies, collect, numbered
+from waiting import wait_for
 
 EXPIRY = 2000
 LONG = pytest.mark.long

@@ -7,13 +7,13 @@ import urllib.request
 import uuid
 
 import pytest
+from api_users import User
+from command_line import fine, listed, refused, warren
 from conftest import Management
 from local_cluster import NODES, amqp_port
 from manual import sections
 from prometheus_client.parser import text_string_to_metric_families
 from single import BINARY, Node
-from test_command_line import fine, listed, refused, warren
-from test_rights import User
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 SECRET = "s3cr3t-password"

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from amqp10 import queue_address
-from peers import wait_for
 from shovels import LOCAL, Shovel, bodies, numbered
+from waiting import wait_for
 
 MIB = 1 << 20
 FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
@@ -65,7 +65,7 @@ def test_many_backlogs_move_within_a_small_limit(request, warren_cluster, name, 
     def moved():
         return sum(shovel.get("forwarded", 0) for shovel in node.get("shovels"))
 
-    wait_for(lambda: moved() >= links * count, 120, lambda: (moved(), peak_memory(node) // MIB))
+    wait_for(lambda: moved() >= links * count, 120, describe=lambda: (moved(), peak_memory(node) // MIB))
     print(f"peak memory: {peak_memory(node) // MIB} MiB")
     assert [node.depth(f"{queue}-moved") for queue in queues[::10]] == [count] * (links // 10)
     assert peak_memory(node) < 192 * MIB * 3 // 2

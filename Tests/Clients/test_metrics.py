@@ -1,5 +1,4 @@
 """What Prometheus scrapes: the names that RabbitMQ's public dashboards ask for, with values that are true."""
-import re
 import subprocess
 import urllib.request
 
@@ -9,6 +8,7 @@ import pytest
 from conftest import Management, process_until, take
 from debian_packages import program
 from local_cluster import NODES, http_port
+from scraping import scrape_port, total
 
 # By the two Grafana dashboards of RabbitMQ: Overview, and Quorum Queues Raft.
 GAUGES = """
@@ -25,35 +25,10 @@ COUNTERS = """
     global_messages_delivered_get_auto_ack global_messages_delivered_get_manual_ack global_messages_get_empty
     global_messages_redelivered global_messages_acknowledged queues_declared queues_created queues_deleted
     channels_opened channels_closed connections_opened connections_closed""".split()
-SAMPLE = re.compile(r'([a-z_0-9]+)(?:\{(.*)\})? (\S+)')
 
 
 def scrape(node, path="metrics"):
     return scrape_port(http_port(node), path)
-
-
-def scrape_port(port, path="metrics"):
-    """Samples by name and labels; what it says of each family's type besides."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{port}/{path}", timeout=10) as answer:
-        assert answer.headers["content-type"].startswith("text/plain; version=0.0.4")
-        text = answer.read().decode()
-    samples, types = {}, {}
-    for line in text.splitlines():
-        if line.startswith("# TYPE "):
-            _, _, name, kind = line.split()
-            assert name not in types, f"{name} is there twice"
-            types[name] = kind
-        elif not line.startswith("#"):
-            name, labels, value = SAMPLE.fullmatch(line).groups()
-            labels = dict(re.findall(r'(\w+)="((?:[^"\\]|\\.)*)"', labels or ""))
-            key = name, frozenset(labels.items())
-            assert key not in samples, f"{line} is there twice"
-            samples[key] = float(value)
-    return samples, types
-
-
-def total(samples, name, **labels):
-    return sum(value for (found, own), value in samples.items() if found == name and labels.items() <= set(own))
 
 
 @pytest.mark.parametrize("path", ["metrics", "metrics/per-object"])

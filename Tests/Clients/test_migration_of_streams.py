@@ -13,10 +13,10 @@ import re
 
 import pytest
 import stream_wire as wire
-from peers import wait_for
+from migrations import Migration
 from single import free_port
 from stream_clients import query, read, send, store_offset, stream_client, tracking
-from test_migration import Migration
+from waiting import wait_for
 
 STREAM = {"x-queue-type": "stream"}
 RESERVE = 10**12

@@ -22,7 +22,7 @@ from mqtt_wire import (
     packet,
     subscribe_packet,
 )
-from peers import wait_for
+from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
 sessions = pytest.mark.parametrize("expiry", [0, 3600], ids=["clean", "persistent"])

@@ -1,7 +1,7 @@
 """At-least-once dead letters for amq.topic while the MQTT store cannot say whether they have a subscriber."""
 import pytest
 from mqtt_loads import peak_mebibytes
-from peers import wait_for
+from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
 
@@ -47,7 +47,7 @@ def test_a_letter_stays_if_its_last_queue_goes_before_the_store_answers(nodes):
     node.delete("queues/%2F/crammed")
     wait_for(lambda: "crammed" not in obstacle(node))
     store.start()
-    wait_for(lambda: "'jobs'" in obstacle(node), 20, lambda: obstacle(node))
+    wait_for(lambda: "'jobs'" in obstacle(node), 20, describe=lambda: obstacle(node))
     bind(node, "rescue")
     wait_for(lambda: node.depth("rescue") == 20)
 
@@ -56,7 +56,8 @@ def test_a_backlog_is_not_loaded_faster_than_the_store_answers(nodes):
     node, store = nodes
     for _ in range(25):
         node.publish("jobs", [bytes(1 << 20)] * 10)
-    wait_for(lambda: obstacle(node).startswith("250 ") and "'jobs'" in obstacle(node), 60, lambda: obstacle(node))
+    wait_for(lambda: obstacle(node).startswith("250 ") and "'jobs'" in obstacle(node), 60,
+             describe=lambda: obstacle(node))
     before = peak_mebibytes(node)
     kill(store, node)
     bind(node, "rescue")

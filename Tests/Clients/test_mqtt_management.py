@@ -8,8 +8,9 @@ import urllib.request
 import pytest
 from mqtt_clients import metric
 from mqtt_wire import PUBACK, Will
-from peers import quote, wait_for
+from peers import quote
 from single import BINARY
+from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
 

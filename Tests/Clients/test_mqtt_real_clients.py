@@ -12,8 +12,8 @@ from mqtt_clients import accepts_mqtt
 from mqtt_wire import (
     MQTT, PUBCOMP, PUBREC, PUBREL, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE, V5, V31, V311, Will, packet, string,
     subscribe_packet)
-from peers import wait_for
 from single import ROOT, free_port
+from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
 UNPACKED = ROOT / ".build/mosquitto"

@@ -5,7 +5,7 @@ import pika
 import pytest
 from mqtt_clients import metric
 from mqtt_wire import PINGREQ, PUBACK, PUBCOMP, PUBREC, PUBREL, V311, Will, packet
-from peers import wait_for
+from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
 

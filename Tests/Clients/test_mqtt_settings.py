@@ -7,8 +7,9 @@ import pytest
 from authority import Authority
 from mqtt_clients import Paho, metric
 from mqtt_wire import MQTT, PUBACK, PUBREC, V5, V31, V311, Will, connect_packet
-from peers import quote, wait_for
+from peers import quote
 from single import free_port
+from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
 

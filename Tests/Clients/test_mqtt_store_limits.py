@@ -5,7 +5,7 @@ import pytest
 from mqtt_clients import metric
 from mqtt_loads import peak_mebibytes, publish_all, slow_reader
 from mqtt_wire import Will
-from peers import wait_for
+from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
 

@@ -7,7 +7,7 @@ import pika
 import pytest
 from login_service import LoginService
 from oauth_provider import Provider, encode
-from peers import wait_for
+from waiting import wait_for
 
 DISCOVERY = "/.well-known/openid-configuration"
 

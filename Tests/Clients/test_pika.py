@@ -4,10 +4,9 @@ import threading
 import pika
 import pytest
 
+from channels import PERSISTENT
 from conftest import process_until, take
 from local_cluster import NODES
-
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 @pytest.mark.parametrize("node", NODES)

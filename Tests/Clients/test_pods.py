@@ -58,7 +58,8 @@ def await_one_cluster(pods):
     pods.await_ready()
     running = pods.pods.values()
     names = sorted(pod.name for pod in running)
-    until(lambda: all(sorted(name.split("@")[0] for name in members(pod).values()) == names for pod in running), names)
+    until(lambda: all(sorted(name.split("@")[0] for name in members(pod).values()) == names for pod in running),
+          what=names)
 
 
 def deploy(pods, *ordinals):
@@ -116,7 +117,7 @@ def test_a_pod_with_a_wrong_secret_can_be_rolled_back(pods):
     pods.delete(2)
     pods.manifest.configure({"cluster.secret": "wrong"})
     pods.create(2)
-    until(lambda: pods[2].passes("startup"), "the start of the broken pod")
+    until(lambda: pods[2].passes("startup"), what="the start of the broken pod")
     assert not pods[2].passes("readiness")
     assert "this node is not part of a quorum" in pods.delete(2)
     pods.manifest = Manifest()
@@ -129,7 +130,7 @@ def test_a_pod_with_a_wrong_secret_can_be_rolled_back(pods):
 def test_a_pod_can_be_deleted_before_the_cluster_has_formed(any_pods):
     pods = any_pods
     pods.create(0)
-    until(lambda: "peer discovery is waiting" in pods[0].log() or pods[0].passes("startup"), "the start")
+    until(lambda: "peer discovery is waiting" in pods[0].log() or pods[0].passes("startup"), what="the start")
     assert "warren: waiting" not in pods.delete(0)
     deploy(pods)
 
@@ -184,11 +185,11 @@ def test_two_clusters_behind_one_name_are_not_healthy(pods):
     pods.await_ready()
     for pod, others in [(pods[0], "warren-3, warren-4, warren-5"), (pods[3], "warren-0, warren-1, warren-2")]:
         pod.await_log("DNS shows nodes of another cluster")
-        until(lambda pod=pod, others=others: f"another cluster: {others}" in pod.warren("status")[1], "the report")
+        until(lambda pod=pod, others=others: f"another cluster: {others}" in pod.warren("status")[1], what="the report")
         assert pod.warren("status")[0] == 1
     for ordinal in (3, 4, 5):
         pods.crash(ordinal)
-    until(lambda: pods[0].warren("status")[0] == 0, "a healthy cluster")
+    until(lambda: pods[0].warren("status")[0] == 0, what="a healthy cluster")
 
 
 @pytest.mark.long
@@ -222,4 +223,4 @@ def test_the_discovery_settings_of_rabbitmqs_operator(pods):
     pods.create()
     pods.await_ready()
     expected = {ordinal + 1: f"rabbit@warren-{ordinal}.{pods.manifest.domain}" for ordinal in range(3)}
-    until(lambda: members(pods[2]) == expected, expected)
+    until(lambda: members(pods[2]) == expected, what=expected)

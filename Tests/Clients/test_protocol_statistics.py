@@ -2,14 +2,14 @@
 import json
 import queue
 import subprocess
-import urllib.parse
 
 import pytest
 import stomp
 
+from api_users import get
 from conftest import Management
+from scraping import scrape_port, total
 from single import BINARY, free_port
-from test_metrics import scrape_port, total
 
 
 class Frames(stomp.ConnectionListener):
@@ -54,12 +54,6 @@ def client(request, broker):
     if connection.is_connected():
         connection.disconnect()
     channel.connection.close()
-
-
-def get(broker, *path):
-    status, answer = broker.get("/".join(urllib.parse.quote(part, safe="") for part in path))
-    assert status == 200, answer
-    return answer
 
 
 def test_the_api_names_the_protocol(broker, client):

@@ -2,8 +2,8 @@
 import pika
 import pytest
 
-from peers import wait_for
 from single import Node
+from waiting import wait_for
 
 QUORUM = {"x-queue-type": "quorum"}
 

@@ -5,8 +5,8 @@ import threading
 import amqp
 import pika
 import pytest
+from channels import PERSISTENT, bodies, confirming, count, wait_for
 from local_cluster import amqp_port
-from test_confirmed_messages import PERSISTENT, bodies, confirming, count, wait_for
 
 ROUNDS = 100
 
@@ -36,7 +36,7 @@ def test_a_waiting_consumer_comes_before_a_get(connect, name):
         channel.basic_publish("", name, b"x", PERSISTENT)
         taken.append(channel.basic_get(name, auto_ack=True)[2])
     assert taken == [None] * ROUNDS
-    wait_for(lambda: other.connection.process_data_events(0.05) or len(got) == ROUNDS, "the messages")
+    wait_for(lambda: other.connection.process_data_events(0.05) or len(got) == ROUNDS, what="the messages")
     channel.queue_delete(name)
 
 
@@ -73,7 +73,7 @@ def test_a_queue_with_delayed_messages_is_not_empty(connect, management, name):
     assert refuses(channel, name, if_empty=True)
     assert management(2).delete(f"queues/%2f/{name}?if-empty=true") == 400
     channel = connection.channel()
-    wait_for(lambda: count(channel, name) == 1, "the message")
+    wait_for(lambda: count(channel, name) == 1, what="the message")
     assert bodies(channel, name) == [b"x"]
     channel.queue_delete(name, if_empty=True, if_unused=True)
 
@@ -84,7 +84,7 @@ def test_a_queue_with_messages_set_aside_is_not_empty(connect, name):
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})
     channel.basic_publish("", name, b"x", PERSISTENT)
     channel.basic_nack(channel.basic_get(name)[0].delivery_tag, requeue=True)
-    wait_for(lambda: count(channel, name) == 0, "the end of the message")
+    wait_for(lambda: count(channel, name) == 0, what="the end of the message")
     assert refuses(channel, name, if_empty=True)
     connection.channel().queue_delete(name)
 
@@ -96,7 +96,7 @@ def test_a_quorum_queue_whose_last_message_is_worked_on_is_not_empty(connect, na
     jobs = []
     worker.basic_consume(name, lambda *delivery: jobs.append(delivery))
     channel.basic_publish("", name, b"x", PERSISTENT)
-    wait_for(lambda: worker.connection.process_data_events(0.05) or jobs, "the job")
+    wait_for(lambda: worker.connection.process_data_events(0.05) or jobs, what="the job")
     other = connect(3)
     assert refuses(other.channel(), name, if_empty=True)
     assert refuses(other.channel(), name, if_unused=True)

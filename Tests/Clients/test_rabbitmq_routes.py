@@ -10,9 +10,10 @@ import socket
 import pika
 import pytest
 from manual import page
-from peers import WarrenCluster, quote, wait_for
+from peers import WarrenCluster, quote
 from single import free_port
 from stream_wire import StreamWire
+from waiting import wait_for
 
 ROWS = [line.split() for line in pathlib.Path(__file__).with_name("rabbitmq-routes.txt").read_text().splitlines()
         if not line.startswith("#")]

@@ -8,8 +8,8 @@ import pika
 import pytest
 
 from authority import Authority
-from peers import wait_for
 from single import BINARY, free_port
+from waiting import wait_for
 
 LOGIN = "default_user = app\ndefault_pass = s3cret\n"
 TERMS = '[{rabbit, [{default_user, <<"app">>}, {default_pass, <<"s3cret">>}]}].'

@@ -1,32 +1,12 @@
 """What users with few rights may do and see by the management API, and what pages of other sites may."""
-import base64
-import json
-import urllib.error
 import urllib.parse
 import urllib.request
 
 import pika
 import pytest
+from api_users import User
 from local_cluster import http_port
 from prometheus_client.parser import text_string_to_metric_families
-
-
-class User:
-    """Somebody who asks node 1."""
-
-    def __init__(self, name, password="p"):
-        self.name = name
-        self.credentials = base64.b64encode(f"{name}:{password}".encode()).decode()
-
-    def ask(self, method, path, body=None, headers=None):
-        request = urllib.request.Request(
-            f"http://127.0.0.1:{http_port(1)}/api/{path}", None if body is None else json.dumps(body).encode(),
-            {"Authorization": "Basic " + self.credentials, **(headers or {})}, method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=20) as answer:
-                return answer.status, json.loads(answer.read() or b"null")
-        except urllib.error.HTTPError as refusal:
-            return refusal.code, json.loads(refusal.read() or b"null")
 
 
 @pytest.fixture

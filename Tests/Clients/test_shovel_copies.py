@@ -4,8 +4,9 @@ import time
 import pytest
 
 from amqp10 import exchange_address, queue_address
-from peers import WarrenCluster, wait_for
+from peers import WarrenCluster
 from shovels import Shovel, bodies, numbered
+from waiting import wait_for
 
 LOOP = "back to the shovel's source"
 

@@ -7,9 +7,10 @@ import time
 import pytest
 
 from authority import Authority, openssl
-from peers import WarrenCluster, wait_for
+from peers import WarrenCluster
 from shovels import Shovel, bodies, numbered
 from single import BINARY, free_port
+from waiting import wait_for
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,9 @@ import pytest
 from proton import Message, symbol
 
 from amqp10 import Client, exchange_address, queue_address
-from peers import WarrenCluster, wait_for
+from peers import WarrenCluster
 from shovels import LOCAL, Shovel, bodies, collect, numbered
+from waiting import wait_for
 
 PAIRS = [("amqp10", "amqp10"), ("amqp10", "amqp091"), ("amqp091", "amqp10")]
 

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from peers import wait_for
 from shovels import LOCAL, Shovel, bodies, numbered
+from waiting import wait_for
 
 MESSAGES = int(os.environ.get("WARREN_SHOVEL_MESSAGES", "15000"))
 KILLS = int(os.environ.get("WARREN_SHOVEL_KILLS", "3"))

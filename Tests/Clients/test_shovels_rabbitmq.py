@@ -2,8 +2,9 @@
 import pika
 import pytest
 
-from peers import WarrenCluster, wait_for
+from peers import WarrenCluster
 from shovels import Shovel, bodies, collect, numbered
+from waiting import wait_for
 
 CLASSIC = {"x-queue-type": "classic"}
 both_directions = pytest.mark.parametrize("origin", ["from-rabbitmq", "from-warren"])

@@ -4,9 +4,10 @@ import subprocess
 
 import pytest
 
-from peers import WarrenCluster, wait_for
+from peers import WarrenCluster
 from shovels import bodies, numbered
 from single import BINARY
+from waiting import wait_for
 
 ADVANCED = """[{rabbitmq_shovel, [{shovels, [
   {current, [

@@ -6,11 +6,12 @@ import time
 import pytest
 
 from amqp10 import queue_address
-from peers import WarrenCluster, wait_for
+from peers import WarrenCluster
 from shovels import LOCAL, Shovel, bodies, collect, numbered
 from single import free_port
 from stream_clients import store_offset, stream_client
 from stream_wire import entry
+from waiting import wait_for
 
 STREAM = {"x-queue-type": "stream"}
 

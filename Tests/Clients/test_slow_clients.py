@@ -1,6 +1,6 @@
 """Clients that do not read: what they leave waits in its queue, for whoever reads."""
 import pytest
-from test_confirmed_messages import PERSISTENT, confirming, count, wait_for
+from channels import PERSISTENT, confirming, count, wait_for
 
 MESSAGES = 64
 BODY = bytes(1 << 20)
@@ -16,7 +16,7 @@ def test_what_a_client_does_not_read_waits_in_its_queue(connect, name, auto_ack)
     for number in range(MESSAGES):
         channel.basic_publish("", name, b"%02d" % number + BODY, PERSISTENT)
     # Its node has some for it, and the sockets.
-    wait_for(lambda: count(channel, name) >= MESSAGES // 3, "what was not read")
-    wait_for(lambda: slow.connection.process_data_events(0.05) or len(got) == MESSAGES, "all messages")
+    wait_for(lambda: count(channel, name) >= MESSAGES // 3, what="what was not read")
+    wait_for(lambda: slow.connection.process_data_events(0.05) or len(got) == MESSAGES, what="all messages")
     assert got == [b"%02d" % number for number in range(MESSAGES)]
     channel.queue_delete(name)

@@ -7,10 +7,10 @@ import subprocess
 import threading
 
 import pytest
-from peers import wait_for
 from shovels import LOCAL, Shovel, collect, numbered
 from single import BINARY, free_port
 from stream_clients import read, send, stream_client, tracking
+from waiting import wait_for
 
 STREAM = {"x-queue-type": "stream"}
 

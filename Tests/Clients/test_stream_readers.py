@@ -10,9 +10,9 @@ import threading
 
 import pytest
 import stream_wire as wire
-from peers import wait_for
 from single import free_port
 from stream_wire import StreamWire, at, entry, text, texts
+from waiting import wait_for
 
 MIB = 1 << 20
 NOT_AVAILABLE = 6

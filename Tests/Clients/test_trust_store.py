@@ -3,12 +3,14 @@ import shutil
 import signal
 import socket
 import ssl
-import time
 
 import pytest
 
 from authority import Authority
 from single import Node, free_port
+from waiting import waiter
+
+until = waiter(20)
 
 
 class Server:
@@ -47,13 +49,6 @@ class Server:
 
     def accepts(self, files):
         return self.connect(self.client(files)) is not None
-
-
-def until(condition):
-    deadline = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 @pytest.fixture

@@ -4,14 +4,11 @@ import re
 
 import pytest
 
+from manual import is_documented
+
 HERE = pathlib.Path(__file__).parent
-PAGE = HERE.parents[1] / "docs/differences.md"
 REASONS = sorted({
     reason for file in HERE.glob("test_*.py") for reason in re.findall(r'\bdiffers\("([^"]+)"', file.read_text())})
-
-
-def is_documented(difference):
-    return f"**{difference}".lower() in PAGE.read_text().lower()
 
 
 @pytest.mark.parametrize("reason", REASONS)

@@ -10,7 +10,7 @@ import time
 import pytest
 from api_answers import covers, differences, members, read_list
 from api_scenario import Scenario
-from test_documentation import is_documented
+from manual import is_documented
 
 HERE = pathlib.Path(__file__).parent
 RECORD = HERE / "management-answers-rabbitmq.json"

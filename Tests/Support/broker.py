@@ -12,7 +12,10 @@ import pika
 import pytest
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ConnectionClosedByBroker, NackError, UnroutableError
 
+from waiting import waiter
+
 CLOSED = (ChannelClosedByBroker, ConnectionClosedByBroker)
+wait_for = waiter(15, pause=0.02)
 
 
 def differs(reason, *, rabbitmq, warren):
@@ -153,20 +156,6 @@ def closing(channel):
         raise channel._closing_reason
 
 
-def wait_for(condition, seconds=15, connection=None, what="the condition"):
-    """Waits until it holds, and meanwhile serves the connection."""
-    deadline = time.monotonic() + seconds
-    while True:
-        result = condition()
-        if result:
-            return result
-        assert time.monotonic() < deadline, f"{what} did not come true in {seconds} s"
-        if connection:
-            connection.process_data_events(time_limit=0.02)
-        else:
-            time.sleep(0.02)
-
-
 class Message:
     """A message as it was delivered."""
 
@@ -223,8 +212,8 @@ class Consumer:
 
     def wait(self, count, seconds=15):
         """The messages, once there are so many."""
-        wait_for(lambda: len(self.messages) >= count, seconds, self.channel.connection,
-                 f"{count} messages instead of {self.bodies[:20]}")
+        wait_for(lambda: len(self.messages) >= count, seconds, connection=self.channel.connection,
+                 what=f"{count} messages instead of {self.bodies[:20]}")
         return self.messages
 
     def rest(self, seconds=0.25):

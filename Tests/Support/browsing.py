@@ -25,6 +25,38 @@ IN_SIGHT = """
 const box = arguments[0].getBoundingClientRect(), screen = document.documentElement
 return box.top >= 0 && box.left >= 0 && box.bottom <= screen.clientHeight && box.right <= screen.clientWidth
 """
+# What a checker of accessibility looks at first: names of what can be used, headings, and contrast.
+AUDIT = r"""
+const problems = []
+const name = e => (e.getAttribute("aria-label") || e.labels?.[0]?.textContent || e.textContent || "").trim()
+for (const e of document.querySelectorAll("a, button, input, select, textarea, [role=img], [role=region]"))
+  if (!name(e)) problems.push("no name: " + e.outerHTML.slice(0, 100))
+if (document.querySelectorAll("h1").length !== 1) problems.push("not one h1")
+const ids = [...document.querySelectorAll("[id]")].map(e => e.id)
+if (new Set(ids).size !== ids.length) problems.push("ids are not unique")
+const parse = text => text.match(/[\d.]+/g).map(Number)
+const shade = ([r, g, b]) => {
+  const [x, y, z] = [r, g, b].map(v => (v /= 255) <= 0.03928 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4)
+  return 0.2126 * x + 0.7152 * y + 0.0722 * z
+}
+const ground = e => {
+  for (; e; e = e.parentElement) {
+    const color = parse(getComputedStyle(e).backgroundColor)
+    if (color.length < 4 || color[3] > 0) return color
+  }
+  return [255, 255, 255]
+}
+for (const e of document.querySelectorAll("body *")) {
+  const hasText = [...e.childNodes].some(n => n.nodeType === 3 && n.data.trim())
+  if (!hasText || e.closest("svg, noscript") || e.disabled || !e.checkVisibility()) continue
+  const [a, b] = [shade(parse(getComputedStyle(e).color)), shade(ground(e))].sort((x, y) => y - x)
+  if ((a + 0.05) / (b + 0.05) < 4.5) problems.push("contrast: " + e.outerHTML.slice(0, 100))
+}
+if (document.documentElement.scrollWidth > innerWidth) problems.push("wider than the screen")
+for (const e of document.querySelectorAll("nav a"))
+  if (e.getBoundingClientRect().right > innerWidth) problems.push("out of sight: " + e.textContent)
+return problems
+"""
 
 
 class Page:

@@ -5,9 +5,9 @@ import re
 import resource
 import shutil
 import subprocess
-import time
 
 from single import BINARY, ROOT
+from waiting import waiter
 
 BASE = ROOT / ".build/base-image.tar"
 CLEAN_ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("WARREN_", "RABBITMQ_"))}
@@ -38,13 +38,7 @@ driver = "overlay"
 graphroot = "{directory}/storage"
 runroot = "{directory}/run"
 """
-
-
-def until(condition, seconds=90):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.1)
+until = waiter(90, pause=0.1)
 
 
 class Podman:

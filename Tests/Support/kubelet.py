@@ -11,12 +11,12 @@ import shutil
 import signal
 import socket
 import subprocess
-import time
 
 import yaml
 
 from nameserver import A, NameServer
 from single import BINARY, ROOT
+from waiting import waiter
 
 PACKAGING = ROOT / "Cluster/packaging"
 NAMESPACE = "shop"
@@ -34,14 +34,7 @@ while [ "$1" != -- ]; do
 done
 shift; exec "$@"
 """
-
-
-def until(condition, what):
-    deadline = time.monotonic() + 120
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.2)
-    return result
+until = waiter(120, pause=0.2)
 
 
 def run(line):
@@ -156,7 +149,7 @@ class Pod:
                 [*self.in_network.split(), "unshare", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-ec", ENTER,
                  "-", root, self.name, *self.mounts(), "--", "chroot", "--userspec={}:{}".format(*self.user), root,
                  *command], env=self.variables, stdout=log, stderr=log)
-        until(self.log, f"the first output of {self.name}")
+        until(self.log, what=f"the first output of {self.name}")
 
     def pid(self):
         found = subprocess.run(["ps", "-o", "pid=", "--ppid", str(self.process.pid)], capture_output=True).stdout
@@ -185,7 +178,7 @@ class Pod:
         return all(self.execute(self.manifest.container[f"{name}Probe"]["exec"]["command"])[0] == 0 for name in probes)
 
     def await_log(self, text):
-        until(lambda: self.pid() and text in self.log(), f"'{text}' in the log of {self.name}")
+        until(lambda: self.pid() and text in self.log(), what=f"'{text}' in the log of {self.name}")
 
     def stop(self, number):
         if self.process.poll() is None:
@@ -227,7 +220,7 @@ class Kubelet:
 
     def await_ready(self):
         for pod in self.pods.values():
-            until(lambda pod=pod: pod.passes("readiness", "startup", "liveness"), f"the probes of {pod.name}")
+            until(lambda pod=pod: pod.passes("readiness", "startup", "liveness"), what=f"the probes of {pod.name}")
 
     def delete(self, ordinal, with_volume=False):
         """Runs the hook, stops the pod whatever the hook's status is, and returns the pod's log."""

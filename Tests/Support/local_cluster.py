@@ -6,18 +6,19 @@ import json
 import os
 import pathlib
 import subprocess
-import time
 import urllib.error
 import urllib.request
 
 import pika
 import pytest
 
-from single import ROOT
+from single import BINARY, ROOT
+from waiting import waiter
 
 CLUSTER = pathlib.Path(os.environ.get("WARREN_CLUSTER_DIR", ROOT / ".cluster"))
 OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
 NODES = [1, 2, 3]
+wait_for = waiter(20, pause=0.01)
 
 
 def amqp_port(node):
@@ -36,16 +37,6 @@ def run(*command, check=True, env=None, timeout=120):
     if check and done.returncode != 0:
         pytest.fail(f"{' '.join(map(str, command))} ended with {done.returncode}:\n{done.stdout}\n{done.stderr}")
     return done
-
-
-def wait_for(condition, seconds=20, what="the condition"):
-    deadline = time.monotonic() + seconds
-    while True:
-        result = condition()
-        if result:
-            return result
-        assert time.monotonic() < deadline, f"{what} did not come true in {seconds} s"
-        time.sleep(0.01)
 
 
 def connect(node, **parameters):
@@ -79,3 +70,8 @@ def ensure_up():
         if is_usual and all(exchange(node, "health/checks/ready-to-serve-clients")[0] == 200 for node in NODES):
             return
     run("Cluster/up")
+
+
+def warren(*arguments, node=2, timeout=900, check=True):
+    return run(os.path.relpath(BINARY, ROOT), *arguments, "--node", f"http://127.0.0.1:{15671 + node + OFFSET}",
+               timeout=timeout, check=check)

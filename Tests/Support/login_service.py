@@ -3,6 +3,9 @@ import http.server
 import threading
 import urllib.parse
 
+ALICE = {"user": "alice", "password": "secret"}
+CHAIN = ("auth_backends.1=internal", "auth_backends.2=http")
+
 
 class LoginService(http.server.ThreadingHTTPServer):
     """Knows the user alice with the password `secret`, and allows her everything that `denies` does not match."""

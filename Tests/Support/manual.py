@@ -19,3 +19,7 @@ def sections(name):
 
 def blocks(text, language):
     return [textwrap.dedent(code) for _, kind, code in FENCE.findall(text) if kind == language]
+
+
+def is_documented(difference):
+    return f"**{difference}".lower() in page("differences").lower()

@@ -10,8 +10,9 @@ import pytest
 from mqtt_wire import MQTT, V5
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
-from peers import WarrenCluster, quote, wait_for
+from peers import WarrenCluster, quote
 from single import free_port
+from waiting import wait_for
 
 TIMEOUT = 30
 

@@ -12,7 +12,6 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -21,15 +20,7 @@ import pika
 import pytest
 
 from single import BINARY, ROOT, free_port
-
-
-def wait_for(condition, seconds=30, describe=lambda: ""):
-    """Returns the first true value of `condition`. `describe` adds details to the failure after a timeout."""
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"the condition did not hold within {seconds} s\n{describe()}"
-        time.sleep(0.05)
-    return found
+from waiting import wait_for
 
 
 def quote(name):
@@ -62,7 +53,7 @@ class Broker:
             except (pika.exceptions.AMQPError, OSError):
                 return False
 
-        wait_for(is_ready, 180, lambda: self.log()[-3000:])
+        wait_for(is_ready, 180, describe=lambda: self.log()[-3000:])
 
     def start(self):
         """Starts the node again after `kill`, with its data and ports."""

@@ -1,5 +1,6 @@
 """What the tests of shovels share."""
-from peers import quote, wait_for
+from peers import quote
+from waiting import wait_for
 
 LOCAL = "amqp://"
 
@@ -51,7 +52,7 @@ class Shovel:
             status = self.status()
             return members.items() <= status.items() and reason in status.get("reason", "") and status
 
-        return wait_for(matching, 60, self.status)
+        return wait_for(matching, 60, describe=self.status)
 
     def wait_until_deleted(self):
         wait_for(lambda: self.broker.ask("GET", self.path)[0] == 404, describe=self.status)

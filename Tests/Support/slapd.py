@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from authority import Authority
-from peers import wait_for
 from single import free_port
+from waiting import wait_for
 
 BASE = "dc=example,dc=com"
 PEOPLE, GROUPS = f"ou=people,{BASE}", f"ou=groups,{BASE}"

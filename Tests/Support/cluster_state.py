@@ -1,0 +1,48 @@
+"""Reads leaders, members, alarms and logs from the local cluster."""
+import re
+import subprocess
+
+from local_cluster import OFFSET, ask, exchange, run, wait_for
+
+
+def leader(queue):
+    return int(wait_for(lambda: run("Cluster/leader", queue, check=False).stdout, what="a leader").split()[0])
+
+
+def alarmed(node):
+    return exchange(node, "health/checks/alarms")[0] == 503
+
+
+def log_of(node):
+    return run("Cluster/node", node, "log").stdout
+
+
+def after(node, offset, text, seconds=60):
+    wait_for(lambda: text in log_of(node)[offset:], seconds=seconds, what=f"'{text}' in the log of node {node}")
+
+
+def members(queue, node=2):
+    """The numbers of the nodes that have a queue, and what each is there."""
+    return {int(re.search(r"-(\d+)@", member["Node Name"])[1]): member["Membership"]
+            for member in ask(f"queues/quorum/%2F/{queue}/status", node)}
+
+
+def have_three_voters(queues, node=2):
+    return all(list(members(queue, node).values()) == ["voter"] * 3 for queue in queues)
+
+
+def metadata_leader(node=1):
+    return next(other["id"] for other in ask("nodes", node) if other["cluster_leader"])
+
+
+def await_metadata_leader():
+    return wait_for(
+        lambda: next((node["id"] for node in ask("nodes", 1) if node["cluster_leader"]), None), what="a leader")
+
+
+def connections(lower, upper):
+    """Returns the local addresses of the connections that a node has opened to the peer port of a higher one."""
+    listed = subprocess.run(
+        ["ss", "-Htn", "state", "established", "src", f"127.0.0.{lower}", "dst",
+         f"127.0.0.{upper}:{25671 + upper + OFFSET}"], capture_output=True, text=True, check=True)
+    return {line.split()[2] for line in listed.stdout.splitlines()}
