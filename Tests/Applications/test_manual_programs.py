@@ -8,8 +8,8 @@ import time
 
 import pytest
 from broker import Management, path
-from conftest import ROOT
 from manual import blocks, sections
+from single import ROOT
 from waiting import wait_for
 
 GUIDE = sections("applications")

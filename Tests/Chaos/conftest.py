@@ -1,10 +1,11 @@
-"""A cluster whose nodes the tests kill, and pika connections to it."""
+"""A cluster whose nodes the tests kill."""
 import signal
 import uuid
 
 import pytest
 
-from local_cluster import CLUSTER, connect, ensure_up, run, wait_for
+from local_cluster import CLUSTER, connect, ensure_up, is_healthy, run, wait_for
+from traffic import declare
 
 # A job in the background is started with this signal ignored, and so would be the scripts that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -52,7 +53,7 @@ def pytest_sessionfinish():
 def cluster():
     """All nodes up, before and after."""
     ensure_up()
-    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
     yield
     ensure_up()
 
@@ -77,9 +78,7 @@ def sharded(request, monkeypatch):
 @pytest.fixture
 def queue(cluster, request):
     name = f"{request.node.name.split('[')[0]}-{uuid.uuid4().hex[:8]}"
-    connection = connect(1)
-    connection.channel().queue_declare(name, durable=True)
-    connection.close()
+    declare(1, name)
     yield name
     ensure_up()
     connection = connect(1)

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from channels import PERSISTENT
+from channels import PERSISTENT, confirming
 from cluster_state import leader
 from conftest import discard_cluster
 from fault_scripts import interrupted, start
@@ -45,8 +45,7 @@ def is_up_to_date(node):
 def test_drained_queues_give_their_memory_back(limited):
     queues = [f"q{number}" for number in range(160)]
     with connect(1, blocked_connection_timeout=20) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         for queue in queues:
             channel.queue_declare(queue, durable=True)
             channel.basic_publish("", queue, bytes(1_200_000), PERSISTENT)
@@ -73,8 +72,7 @@ def test_snapshots_of_many_queues_do_not_flood_the_leader(limited):
         declare(1, queue)
     run("Cluster/node", 3, "stop")
     with connect(1, blocked_connection_timeout=20) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         for queue in queues:
             # The purged message makes the leader take a snapshot, which refers to the second one.
             channel.basic_publish("", queue, bytes(10 * MIB), PERSISTENT)
@@ -106,8 +104,7 @@ def test_clients_behind_a_cut_link_are_served(alone):
     leading = leader("q")
     behind, middle = [node for node in NODES if node != leading]
     with connect(behind) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         run("Chaos/partition", behind, "--from", leading)
         try:
             wait_for(lambda: leader("q") == middle, what="a leader that all nodes reach")

@@ -5,6 +5,7 @@ import time
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 
+from channels import confirming
 from local_cluster import NODES, ask, connect, exchange, run, wait_for
 
 pytest_plugins = ["browsing"]
@@ -42,8 +43,7 @@ def test_a_policy_that_is_set_right_after_a_start_is_marked(make):
 
 def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, page):
     with connect(2) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         for _ in range(37):
             channel.basic_publish("", queue, b"x")
     make(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"max-length": 100}})
@@ -89,8 +89,7 @@ def test_marks_that_are_close_together_are_drawn_as_one(cluster, page):
 
 def test_confirm_latency_is_charted_from_the_history(queue, page):
     with connect(2) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
 
         def has_percentile():
             for _ in range(100):

@@ -3,6 +3,7 @@ import re
 
 import pika
 import pytest
+from channels import confirming, publish_and_close
 from local_cluster import ask, connect, exchange, wait_for
 from selenium.webdriver.common.by import By
 
@@ -10,11 +11,7 @@ pytest_plugins = ["browsing"]
 
 
 def publish(queue, *bodies):
-    with connect(1) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for body in bodies:
-            channel.basic_publish("", queue, body)
+    publish_and_close(connect(1), queue, bodies, properties=None)
 
 
 def test_a_consumer_that_does_not_acknowledge_is_named_and_can_be_closed(queue, page):
@@ -66,8 +63,7 @@ def test_a_page_of_the_list_is_diagnosed_like_each_queue(queue, make):
 def test_a_long_routing_key_leaves_room_for_the_body(queue, page):
     key = "k" * 250
     with connect(1) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         channel.queue_bind(queue, "amq.direct", key)
         channel.basic_publish("amq.direct", key, b"body " * 100)
     page.log_in(1, f"queues/%2F/{queue}")

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cluster_state import alarmed, leader
-from local_cluster import NODES, ask, ensure_up, exchange, run, wait_for
+from local_cluster import NODES, ask, ensure_up, exchange, is_healthy, run, wait_for
 from local_mqtt import store_leader
 from protocols import PROTOCOLS, Ended, is_silent, publish
 
@@ -29,7 +29,7 @@ def running():
 @pytest.fixture
 def queue(running, protocol, log_in):
     """Like the shared fixture, but it starts the cluster only once for each test."""
-    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
     name = f"contract-{uuid.uuid4().hex[:8]}"
     assert exchange(1, f"queues/%2F/{name}", json.dumps(protocol.queue).encode(), "PUT")[0] == 201
     if protocol.is_mqtt:

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, is_healthy, run, wait_for
 from machine import needs_root
 from single import ROOT
 
@@ -41,10 +41,6 @@ def paused():
     return None
 
 
-def healthy():
-    return run("Cluster/status", check=False).returncode == 0
-
-
 @pytest.mark.parametrize("fault", FAULTS)
 def test_each_fault_is_measured_and_healed(cluster, tmp_path, fault):
     picture = tmp_path / "report.svg"
@@ -58,7 +54,7 @@ def test_each_fault_is_measured_and_healed(cluster, tmp_path, fault):
         assert sum(trial["outage_stages"].values()) == pytest.approx(trial["unavailability_ms"], abs=0.01)
     assert picture.read_text().startswith("<svg ") and "election" in picture.read_text()
     assert not drop_rules() and paused() is None
-    wait_for(healthy, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
 
 
 @pytest.mark.parametrize("fault", [pytest.param("kill", marks=pytest.mark.long), "pause"])
@@ -120,7 +116,7 @@ def test_an_interrupted_run_heals(cluster, fault, is_made):
         probe.kill()
     assert probe.returncode == 130, output
     assert not is_made()
-    wait_for(healthy, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
     assert not [queue["name"] for queue in ask("queues") if queue["name"].startswith("failover-")]
 
 
@@ -136,7 +132,7 @@ def test_a_killed_probe_leaves_no_cut(cluster):
         probe.kill()
         probe.wait()
     wait_for(lambda: not drop_rules(), what="the end of the cut")
-    wait_for(healthy, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
 
 
 def test_events_tell_who_leads(cluster, queue):

@@ -6,7 +6,7 @@ import time
 import amqp
 import pika
 import pytest
-from channels import PERSISTENT
+from channels import PERSISTENT, confirming
 from cluster_state import await_metadata_leader
 from fault_scripts import start
 from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
@@ -51,8 +51,7 @@ def test_a_node_that_hears_no_news_confirms_nothing_that_is_lost(queue, mandator
         other.queue_declare(queue, durable=True)
         other.queue_declare(bound, durable=True)
         other.queue_bind(bound, bound, "k")
-        channel = connect(deaf).channel()
-        channel.confirm_delivery()
+        channel = confirming(connect(deaf))
         end = time.monotonic() + 6
         number = 0
         while time.monotonic() < end or number < 4:
@@ -188,8 +187,7 @@ def test_a_dead_nodes_clients_find_everything_free(queue, place):
 def test_a_lost_node_fails_one_message_of_each_consumer(queue):
     """What else its consumers were sent nobody has tried."""
     leading, second, _ = roles()
-    channel = connect(leading).channel()
-    channel.confirm_delivery()
+    channel = confirming(connect(leading))
     for number in range(10):
         channel.basic_publish("", queue, b"%d" % number, PERSISTENT)
     worker = connect(second)
@@ -212,8 +210,7 @@ def test_one_wrong_clock_ends_no_lives(queue):
     run("Cluster/node", wrong, "stop")
     run("Cluster/node", wrong, "start", env=wrong_clock("+20m"))
     try:
-        channel = connect(1).channel()
-        channel.confirm_delivery()
+        channel = confirming(connect(1))
         channel.queue_declare(name, durable=True, arguments={"x-message-ttl": 900_000})
         for number in range(100):
             channel.basic_publish("", name, b"%d" % number, PERSISTENT)
@@ -249,8 +246,7 @@ def test_a_queue_that_nobody_may_delete_yet_takes_nothing(queue, lease):
             channel.connection.sleep(2.5)
         else:
             channel.basic_cancel(tag)
-        late = connect(deaf, blocked_connection_timeout=30).channel()
-        late.confirm_delivery()
+        late = confirming(connect(deaf, blocked_connection_timeout=30))
         got, cancelled = [], []
         late.add_on_cancel_callback(cancelled.append)
         stored = 0

@@ -3,6 +3,7 @@ import json
 import time
 import urllib.parse
 
+from channels import confirming
 from cluster_state import leader
 from local_cluster import NODES, ask, connect, exchange, run, wait_for
 
@@ -28,8 +29,7 @@ def publish(channel, count, key, to=""):
 
 def test_every_node_has_the_samples_of_all_that_there_is(queue):
     connection = connect(3, client_properties={"connection_name": queue})
-    channel = connection.channel()
-    channel.confirm_delivery()
+    channel = confirming(connection)
     channel.exchange_declare(queue, "direct", auto_delete=True)
     channel.queue_bind(queue, queue, "meant")
     publish(channel, 30, "meant", queue)
@@ -65,8 +65,7 @@ def test_a_leader_that_was_killed_gathers_what_it_had_and_what_it_missed(queue):
     lost = leader(queue)
     other = lost % 3 + 1
     connection = connect(other)
-    channel = connection.channel()
-    channel.confirm_delivery()
+    channel = confirming(connection)
     publish(channel, 25, queue)
     wait_for(lambda: newest(other, path, *figure) == 25, 60, "the first samples")
     policy = {"pattern": f"^{queue}$", "definition": {"max-length": 1000}}
@@ -112,8 +111,7 @@ def test_a_node_that_stood_still_goes_on(queue):
     # Across a report, and longer than it waits for their answers.
     run("Chaos/pause-node", 1, "--for", 8)
     connection = connect(1)
-    channel = connection.channel()
-    channel.confirm_delivery()
+    channel = confirming(connection)
     publish(channel, 3, queue)
     wait_for(lambda: newest(1, path, *figure) == 3, 60, "samples behind the pause")
     connection.close()

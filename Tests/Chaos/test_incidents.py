@@ -15,7 +15,7 @@ import uuid
 
 import pytest
 
-from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for, warren
+from local_cluster import NODES, OFFSET, ask, connect, exchange, is_healthy, run, wait_for, warren
 from machine import needs_root
 from single import ROOT
 
@@ -129,7 +129,7 @@ class Shop:
 @pytest.fixture(scope="class")
 def shop():
     run("Cluster/up")
-    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, PATIENCE, "a healthy cluster")
+    wait_for(is_healthy, PATIENCE, "a healthy cluster")
     shop = Shop()
     try:
         shop.open()
@@ -237,7 +237,7 @@ def test_a_second_outage_has_its_own_start(alone, queue):
     finally:
         for node in (2, 3):
             run("Cluster/node", node, "resume")
-    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
     second = time.time()
     for node in (2, 3):
         run("Cluster/node", node, "kill")

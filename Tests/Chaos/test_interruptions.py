@@ -1,7 +1,6 @@
 """Ctrl-C at a measuring command, at the moments that chance seldom hits: it blames nobody and leaves nothing down."""
 import contextlib
 import http.server
-import os
 import signal
 import socket
 import subprocess
@@ -10,16 +9,16 @@ import threading
 import pytest
 
 from local_cluster import CLUSTER, NODES, OFFSET, ask, connect, run
-from single import ROOT
+from machine import script
+from single import BINARY, ROOT
 
-WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
 AMQP = ",".join(f"amqp://guest:guest@127.0.0.1:{5671 + node + OFFSET}/" for node in NODES)
 
 
 @contextlib.contextmanager
 def warren(*arguments):
     with subprocess.Popen(
-            [WARREN, *map(str, arguments)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+            [BINARY, *map(str, arguments)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:
             yield process
         finally:
@@ -31,12 +30,6 @@ def interrupt(process):
     process.send_signal(signal.SIGINT)
     output, _ = process.communicate(timeout=100)
     return process.returncode, output
-
-
-def script(path, text):
-    path.write_text(f"#!/bin/sh\n{text}\n")
-    path.chmod(0o755)
-    return path
 
 
 @contextlib.contextmanager

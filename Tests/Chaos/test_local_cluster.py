@@ -1,5 +1,4 @@
 """`warren demo`, `warren local` and `warren chaos` for a user who has only the executable."""
-import contextlib
 import json
 import os
 import re
@@ -11,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 from local_cluster import wait_for
-from machine import needs_root
+from machine import mounted, needs_root
 from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
 
 
@@ -233,16 +232,6 @@ def test_a_wrong_configuration_is_named_and_changes_nothing(user):
         user.warren("local", "down", env=environment)
 
 
-@contextlib.contextmanager
-def mounted(directory, *source):
-    directory.mkdir(exist_ok=True)
-    subprocess.run(["mount", *source, directory], check=True)
-    try:
-        yield directory
-    finally:
-        subprocess.run(["umount", "--quiet", directory], check=False)
-
-
 @needs_root
 def test_a_file_system_that_the_user_has_mounted_is_the_nodes_disk(user):
     user.warren("local", "up", "--nodes", 1)
@@ -294,8 +283,7 @@ def test_a_mount_that_hides_an_image_does_not_replace_its_data(user):
 def test_a_disk_fault_ends_when_another_command_takes_the_disk_away(user):
     """The directory below is a tmpfs, so that a failure cannot freeze the machine's disk."""
     user.cluster.mkdir(parents=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size=600m,uid={UID}", "none", user.cluster], check=True)
-    try:
+    with mounted(user.cluster, "-t", "tmpfs", "-o", f"size=600m,uid={UID}", "none", umount="--recursive", check=True):
         user.warren("local", "up", "--nodes", 1)
         user.warren("local", "down")
         with user.start_sudo("chaos", "slow-disk", 1, "--for", 20) as fault:
@@ -303,8 +291,6 @@ def test_a_disk_fault_ends_when_another_command_takes_the_disk_away(user):
             user.sudo("local", "down")
             assert "cannot freeze" not in fault.stdout.read()
         assert not list(user.cluster.glob("node-1/disk.*"))
-    finally:
-        subprocess.run(["umount", "--recursive", user.cluster], check=True)
 
 
 @needs_root

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from channels import PERSISTENT
+from channels import PERSISTENT, confirming
 from local_cluster import CLUSTER, OFFSET, ask, connect, exchange, run, wait_for
 from single import BINARY, ROOT
 from traffic import Publisher, drain, judge
@@ -44,8 +44,7 @@ def test_a_restart_brings_no_old_definitions_back(alone, tmp_path):
     run("Cluster/up", "--fresh", "--config", settings)
     assert exchange(1, "policies/%2F/limit", json.dumps(limit(100_000)).encode(), "PUT")[0] == 204
     assert exchange(1, "users/ann", b'{"password": "new", "tags": ""}', "PUT")[0] == 204
-    channel = connect(1).channel()
-    channel.confirm_delivery()
+    channel = confirming(connect(1))
     bodies = [b"p-%d" % number for number in range(1_000)]
     for body in bodies:
         channel.basic_publish("", "kept", body, PERSISTENT)
@@ -93,8 +92,7 @@ def test_clients_leave_the_node_its_descriptors(queue):
     with crowd(1, FILES), crowd(3, FILES):
         run("Cluster/node", 2, "start", env={"WARREN_START_TIMEOUT": "8"})
         assert exchange(1, "health/checks/below-node-connection-limit")[0] == 503
-        channel = connect(2).channel()
-        channel.confirm_delivery()
+        channel = confirming(connect(2))
         channel.basic_publish("", queue, b"p-0", PERSISTENT)
         channel.connection.close()
     assert [run("Cluster/node", node, "pid").stdout for node in (1, 3)] == processes
@@ -112,8 +110,7 @@ def test_those_of_http_do_too(queue):
     process = run("Cluster/node", 3, "pid").stdout
     with crowd(3, FILES, port=15671):
         assert len(os.listdir(f"/proc/{process.strip()}/fd")) < FILES - 50
-        channel = connect(3).channel()
-        channel.confirm_delivery()
+        channel = confirming(connect(3))
         channel.basic_publish("", queue, b"p-0", PERSISTENT)
         channel.connection.close()
     assert exchange(3, "health/checks/ready-to-serve-clients")[0] == 200
@@ -148,8 +145,7 @@ def unread(node):
 def test_a_log_that_nobody_reads_holds_nothing_up(queue):
     with unread(3) as (process, log):
         run("Cluster/node", 3, "wait")
-        channel = connect(3).channel()
-        channel.confirm_delivery()
+        channel = confirming(connect(3))
         # Some lines for each connection.
         for number in range(200):
             connect(3).close()
@@ -197,8 +193,7 @@ def test_a_drain_that_is_called_off(queue):
         draining.result()
     assert is_listening() and exchange(1, "health/checks/is-in-service")[0] == 200
     assert run("Cluster/node", 1, "pid").stdout == process
-    channel = connect(1).channel()
-    channel.confirm_delivery()
+    channel = confirming(connect(1))
     channel.basic_publish("", queue, b"p-0", PERSISTENT)
     channel.connection.close()
 

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
+from channels import confirming
 from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
 
 SINGLE = {"x-single-active-consumer": True}
@@ -61,8 +62,7 @@ def filled(queue):
     def declare(arguments=None, node=1):
         names.append(f"{queue}-{len(names)}")
         with connect(node) as connection:
-            channel = connection.channel()
-            channel.confirm_delivery()
+            channel = confirming(connection)
             channel.queue_declare(names[-1], durable=True, arguments=arguments)
             for body in (b"1", b"2"):
                 channel.basic_publish("", names[-1], body)
@@ -78,8 +78,7 @@ def test_a_short_pause_does_not_replace_a_single_active_consumer(filled):
     active = [Consumer(2, name) for name in names]
     assert [consumer.next() for consumer in active] == [(b"1", False)] * 2
     waiting = [Consumer(3, name) for name in names]
-    publisher = connect(1).channel()
-    publisher.confirm_delivery()
+    publisher = confirming(connect(1))
     with paused(2):
         for name in names:
             publisher.basic_publish("", name, b"3")
@@ -123,8 +122,7 @@ def test_only_a_long_pause_moves_a_shovel(filled):
 
 def test_a_pause_of_ten_seconds_keeps_exclusive_and_auto_delete_queues(cluster):
     with connect(2) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         names = [channel.queue_declare("", **{kind: True}).method.queue for kind in ("exclusive", "auto_delete")]
         for name in names:
             channel.basic_publish("", name, b"confirmed")
@@ -172,8 +170,7 @@ def test_clients_that_reconnect_are_not_locked_out_by_their_old_connections(queu
         old[0].channel.queue_declare(f"{queue}-{kind}", **{kind: True})
     with fault(2), ThreadPoolExecutor() as pool:
         consumers = [pool.submit(Consumer, 1, single), pool.submit(Consumer, 1, alone, exclusive=True)]
-        channel = connect(1).channel()
-        channel.confirm_delivery()
+        channel = confirming(connect(1))
         for kind in ("exclusive", "auto_delete"):
             channel.queue_declare(f"{queue}-{kind}", **{kind: True})
             channel.basic_publish("", f"{queue}-{kind}", b"new", mandatory=True)

@@ -12,7 +12,7 @@ import time
 import pika
 import pytest
 
-from channels import PERSISTENT
+from channels import PERSISTENT, confirming
 from cluster_state import have_three_voters
 from data_directories import directory
 from last_node import count, recover
@@ -48,8 +48,7 @@ class Traveller(threading.Thread):
     def publish(self, node, mark):
         connection = connect(node, socket_timeout=5)
         try:
-            channel = connection.channel()
-            channel.confirm_delivery()
+            channel = confirming(connection)
             for number in itertools.count():
                 if self.stopped.is_set():
                     return
@@ -237,8 +236,7 @@ def test_a_node_has_a_certificate_that_the_others_do_not_know(encrypted):
     until("ready", 3, seconds=60)
     until("quorum", 1, seconds=60)
     run("Cluster/node", 1, "kill")
-    channel = connect(2).channel()
-    channel.confirm_delivery()
+    channel = confirming(connect(2))
     channel.basic_publish("", "q", b"n-0", PERSISTENT)
     channel.connection.close()
     judge([*there["q"], b"n-0"], drain("q", 3))
@@ -249,8 +247,7 @@ def test_a_node_has_a_certificate_that_the_others_do_not_know(encrypted):
 def test_a_node_that_was_down_is_ready_when_it_has_what_was_confirmed_meanwhile(alone, declared):
     run("Chaos/slow-disk", 3, "--prepare")
     connection = connect(1)
-    channel = connection.channel()
-    channel.confirm_delivery()
+    channel = confirming(connection)
     if declared == "before":
         channel.queue_declare("q", durable=True)
     run("Cluster/node", 3, "stop")

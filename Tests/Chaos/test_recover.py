@@ -3,7 +3,7 @@ import json
 import pathlib
 import shutil
 
-from channels import PERSISTENT
+from channels import PERSISTENT, publish_and_close
 from cluster_state import after, have_three_voters, leader, log_of, members, metadata_leader
 from data_directories import directory
 from last_node import count, recover
@@ -172,12 +172,9 @@ def lose(lost, survivors):
 
 
 def publish(queue, node, count):
-    channel = connect(node, blocked_connection_timeout=30).channel()
-    channel.confirm_delivery()
-    for number in range(count):
-        channel.basic_publish("", queue, b"p-%d" % number, PERSISTENT)
-    channel.connection.close()
-    return [b"p-%d" % number for number in range(count)]
+    bodies = [b"p-%d" % number for number in range(count)]
+    publish_and_close(connect(node, blocked_connection_timeout=30), queue, bodies)
+    return bodies
 
 
 @needs_root

@@ -7,7 +7,7 @@ import shutil
 import pika
 import pytest
 
-from channels import PERSISTENT
+from channels import publish_and_close
 from local_cluster import OFFSET, ask, connect, run, wait_for
 from single import BINARY
 
@@ -18,16 +18,8 @@ def status(node, *options, offset=OFFSET, check=True):
     return run(BINARY, "status", "--recovery", "--node", address, *options, check=check)
 
 
-def publish(queue, bodies, connection):
-    channel = connection.channel()
-    channel.confirm_delivery()
-    for body in bodies:
-        channel.basic_publish("", queue, body, PERSISTENT)
-    connection.close()
-
-
 def test_a_restart_tells_what_it_read(queue):
-    publish(queue, [b"%d" % number for number in range(200)], connect(1))
+    publish_and_close(connect(1), queue, [b"%d" % number for number in range(200)])
 
     def written():
         return {member["Last Written"] for member in ask(f"queues/quorum/%2F/{queue}/status")}
@@ -75,7 +67,7 @@ def test_the_scrub_repairs_what_nobody_reads(scrubbed):
     connection.channel().queue_declare("cold", durable=True)
     # The first segment has 4 MiB, so it is sealed.
     bodies = [os.urandom(64 << 10) for _ in range(100)]
-    publish("cold", bodies, connection)
+    publish_and_close(connection, "cold", bodies)
     segment = pathlib.Path(environment["WARREN_CLUSTER_DIR"]) / "node-2/data/segment-0000000001"
     place = segment.read_bytes().index(bodies[5][1000:1100])
     with open(segment, "r+b") as file:

@@ -9,7 +9,7 @@ import time
 
 import pytest
 from local_cluster import run
-from machine import needs_root
+from machine import mounted, needs_root
 from ordinary_user import OWN_OFFSET, UID, user  # noqa: F401
 from single import ROOT
 
@@ -43,16 +43,13 @@ def test_fresh_keeps_a_directory_that_neither_was_nor_becomes_a_node(directory):
 
 @needs_root
 def test_fresh_replaces_a_cluster_that_has_filled_the_disk(directory):
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300m", "none", directory], check=True)
-    try:
+    with mounted(directory, "-t", "tmpfs", "-o", "size=300m", "none", umount="--lazy", check=True):
         up()
         run("Cluster/down")
         with pytest.raises(OSError, match="No space"), (directory / "node-1/log").open("ab") as log:
             log.writelines(bytes(1 << 20) for _ in range(300))
         up("--fresh")
         run("Cluster/down")
-    finally:
-        subprocess.run(["umount", "--lazy", directory], check=True)
 
 
 @needs_root
@@ -158,12 +155,9 @@ def test_down_keeps_the_owners_on_a_file_system_that_the_user_has_mounted(user):
     other, data = user.home / "other", user.cluster / "node-1/data"
     other.mkdir()
     (other / "file").touch()
-    subprocess.run(["mount", "--bind", other, data], check=True)
-    try:
+    with mounted(data, "--bind", other):
         user.sudo("local", "down")
         assert (other / "file").stat().st_uid == 0
-    finally:
-        subprocess.run(["umount", "--quiet", data], check=False)
 
 
 @needs_root

@@ -1,6 +1,5 @@
 """The HTML reports of `failover` and `bench`, several faults in one run, and the comparison with another cluster."""
 import json
-import os
 import pathlib
 import re
 import subprocess
@@ -8,9 +7,8 @@ import subprocess
 import pika
 import pytest
 from local_cluster import NODES, OFFSET, run
-from single import ROOT
-
-WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
+from machine import script
+from single import BINARY, ROOT
 
 
 def amqp(offset=OFFSET, nodes=NODES):
@@ -21,16 +19,10 @@ def http(offset=OFFSET):
     return ",".join(f"http://127.0.0.1:{15671 + node + offset}" for node in NODES)
 
 
-def script(path, text):
-    path.write_text(f"#!/bin/sh\n{text}\n")
-    path.chmod(0o755)
-    return path
-
-
 def read_page(path, done):
     """The page's text, after the checks that every report must pass."""
     page = path.read_text()
-    assert f"Warren {run(str(WARREN), '--version').stdout.strip()}" in page and "4.3.0" not in page
+    assert f"Warren {run(BINARY, '--version').stdout.strip()}" in page and "4.3.0" not in page
     assert not re.search(r"<script|<link|<img|src=|href=|url\(|@import|guest:guest", page)
     assert f"Report: {path}" in done.stdout
     assert all(len(line) <= 100 for line in done.stdout.splitlines() if str(path) not in line), done.stdout
@@ -41,13 +33,13 @@ def test_clients_see_the_compatible_version_and_the_real_one(cluster):
     with pika.BlockingConnection(pika.URLParameters(amqp(nodes=[1]))) as connection:
         properties = connection._impl.server_properties
     assert properties["version"] == "4.3.0"
-    assert properties["warren_version"] == run(str(WARREN), "--version").stdout.strip()
+    assert properties["warren_version"] == run(BINARY, "--version").stdout.strip()
 
 
 def test_all_faults_are_measured_or_skipped_with_a_reason(cluster, tmp_path):
     prepare = script(tmp_path / "prepare", '[ "$1" != pause ] || { echo "no <b>$1</b> here"; exit 1; }')
     done = run(
-        str(WARREN), "failover", "--amqp", amqp(), "--node", http(), "--leader-command", ROOT / "Cluster/leader",
+        BINARY, "failover", "--amqp", amqp(), "--node", http(), "--leader-command", ROOT / "Cluster/leader",
         "--restart-command", ROOT / "Cluster/node", "--prepare-command", prepare, "--fault", "all",
         "--password", "guest", "--report", tmp_path / "r.html", "--json", tmp_path / "r.json")
     results = json.loads((tmp_path / "r.json").read_text())
@@ -115,6 +107,6 @@ def test_mistakes_are_reported_before_the_first_trial(cluster, arguments, status
     (["--suite", "--only", "open", "--compare", amqp(nodes=[2])], "(compared)"),
 ])
 def test_bench_writes_a_report(cluster, tmp_path, arguments, expected):
-    done = run(str(WARREN), "bench", "--amqp", amqp(), "--seconds", 0.5, *arguments, "--report", tmp_path / "r.html")
+    done = run(BINARY, "bench", "--amqp", amqp(), "--seconds", 0.5, *arguments, "--report", tmp_path / "r.html")
     page = read_page(tmp_path / "r.html", done)
     assert expected in page and "no message was lost" in page and "What happened to every message" in page

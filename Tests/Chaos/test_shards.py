@@ -4,7 +4,7 @@ import pathlib
 
 from cluster_state import connections
 from fault_scripts import KINDS
-from local_cluster import CLUSTER, NODES, ask, run, wait_for
+from local_cluster import CLUSTER, NODES, ask, is_healthy, run, wait_for
 from traffic import Load, drain, fill, judge
 
 QUEUES = [f"sharded-{number}" for number in range(8)]
@@ -14,10 +14,6 @@ def shard_threads(node):
     pid = (CLUSTER / f"node-{node}/pid").read_text().strip()
     names = [path.read_text().strip() for path in pathlib.Path(f"/proc/{pid}/task").glob("*/comm")]
     return sorted(name for name in names if name.startswith("shard "))
-
-
-def is_healthy():
-    return run("Cluster/status", check=False).returncode == 0
 
 
 def under_load(nodes, mark, there, action):

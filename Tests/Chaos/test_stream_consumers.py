@@ -1,16 +1,17 @@
 """Streams over AMQP 0-9-1 when their leader is killed, and during a disk alarm."""
 import threading
 
+from channels import confirming
 from cluster_state import alarmed
 from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
+from traffic import declare
 
 COUNT = 1_500
 
 
-def declare(name, **arguments):
+def declare_stream(name, **arguments):
     """Node 1 leads the stream."""
-    with connect(1) as connection:
-        connection.channel().queue_declare(name, durable=True, arguments={"x-queue-type": "stream", **arguments})
+    declare(1, name, arguments={"x-queue-type": "stream", **arguments})
 
 
 def read(node, name, count):
@@ -27,13 +28,12 @@ def read(node, name, count):
 
 
 def test_a_killed_leader_leaves_no_gap_and_no_duplicate(alone):
-    declare("log")
+    declare_stream("log")
     killed = threading.Event()
 
     def publish():
         with connect(2) as connection:
-            channel = connection.channel()
-            channel.confirm_delivery()
+            channel = confirming(connection)
             for number in range(COUNT):
                 # However fast the publisher is, some messages have to go through the new leader.
                 if number == COUNT - 100:
@@ -57,10 +57,9 @@ def test_a_killed_leader_leaves_no_gap_and_no_duplicate(alone):
 
 
 def test_retention_continues_during_a_disk_alarm(alone):
-    declare("log")
+    declare_stream("log")
     with connect(1) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         for number in range(20):
             channel.basic_publish("", "log", b"%d" % number)
     run("Cluster/node", 2, "stop")

@@ -1,13 +1,10 @@
 """Streams in `warren bench`, `Chaos/failover` and `Chaos/storm`."""
-import os
-
 import pytest
 
 from fault_scripts import measure
 from local_cluster import NODES, OFFSET
-from single import ROOT
+from single import BINARY
 
-WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
 AMQP = ",".join(f"amqp://127.0.0.1:{5671 + node + OFFSET}" for node in NODES)
 STREAM = ",".join(f"127.0.0.1:{5551 + node + OFFSET}" for node in NODES)
 
@@ -17,7 +14,7 @@ STREAM = ",".join(f"127.0.0.1:{5551 + node + OFFSET}" for node in NODES)
     ("amqp091", ["--queue-type", "stream"]), ("stream", ["--stream-protocol", STREAM])], ids=["amqp091", "stream"])
 def test_every_consumer_of_a_benchmark_reads_everything(cluster, tmp_path, protocol, options, load):
     report = measure(
-        tmp_path, WARREN, "bench", "--amqp", AMQP, "--queues", 2, "--consumers", 3, "--size", 100, *options, *load)
+        tmp_path, BINARY, "bench", "--amqp", AMQP, "--queues", 2, "--consumers", 3, "--size", 100, *options, *load)
     assert (report["scenario"]["protocol"], report["scenario"]["queue_type"]) == (protocol, "stream")
     assert report["integrity"]["offsets"]["reads"] == 3 * report["integrity"]["confirmed"] > 0
 

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from local_cluster import CLUSTER, OFFSET, ask, connect, run, wait_for
+from local_cluster import CLUSTER, OFFSET, ask, connect, is_healthy, run, wait_for
 from machine import needs_root
 from single import BINARY
 
@@ -29,7 +29,7 @@ def started(*arguments):
 
 
 def await_health():
-    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
 
 
 @pytest.fixture

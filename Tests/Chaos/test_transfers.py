@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from channels import PERSISTENT
+from channels import PERSISTENT, confirming
 from cluster_state import leader, log_of
 from local_cluster import CLUSTER, connect, run, wait_for
 from machine import needs_root
@@ -39,8 +39,7 @@ def interrupt_first_transfer(disk, bodies):
         run("Chaos/fill-disk", 3, "--for", 1)
     run("Cluster/node", 3, "kill")
     with connect(1) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         channel.queue_declare("q", durable=True)
         # Enough for a snapshot, so that the others' logs do not begin at the beginning.
         for _ in range(24):

@@ -6,7 +6,7 @@ import urllib.parse
 
 import pytest
 
-from local_cluster import ask, connect, exchange, run, wait_for
+from local_cluster import ask, connect, exchange, is_healthy, run, wait_for
 from traffic import Load, drain, fill, judge
 
 OLD = os.environ.get("WARREN_OLD_BINARY")
@@ -32,10 +32,6 @@ def hand_over(queue, leader, node):
 def features(node, state="enabled"):
     """What begins once all nodes know it."""
     return {one["name"] for one in ask("feature-flags", node) if one["state"] == state}
-
-
-def is_healthy():
-    return run("Cluster/status", check=False).returncode == 0
 
 
 def test_nodes_are_upgraded_one_after_another(older):

@@ -1,16 +1,13 @@
-"""Addresses of the cluster under test, and connections that are closed after each test."""
-import base64
+"""Connections to the cluster under test, and further brokers, which are closed after use."""
 import contextlib
 import itertools
-import json
 import time
-import urllib.error
-import urllib.request
 import uuid
 
 import pika
 import pytest
 
+from http_requests import JSON, json_request
 from local_cluster import amqp_port, http_port
 from peers import Proxy, RabbitMQCluster, WarrenCluster
 from single import Node
@@ -46,15 +43,7 @@ class Management:
 
     def ask(self, method, path, body=None):
         """Status and JSON of an answer; None for an empty one."""
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.address + path, data, method=method)
-        request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
-        request.add_header("Content-Type", "application/json")
-        try:
-            with urllib.request.urlopen(request) as answer:
-                return answer.status, json.loads(answer.read() or b"null")
-        except urllib.error.HTTPError as refusal:
-            return refusal.code, json.loads(refusal.read() or b"null")
+        return json_request(method, self.address + path, body, headers=JSON)
 
     def get(self, path):
         status, body = self.ask("GET", path)
@@ -144,3 +133,15 @@ def proxy():
     """Starts proxies: `proxy(target_port)`."""
     with contextlib.ExitStack() as stack:
         yield lambda target, port=None: stack.enter_context(contextlib.closing(Proxy(target, port)))
+
+
+@pytest.fixture
+def api(management):
+    """The management API of the first node."""
+    return management(1)
+
+
+@pytest.fixture(scope="module")
+def warren(tmp_path_factory):
+    with WarrenCluster(tmp_path_factory.mktemp("warren")) as cluster:
+        yield cluster[0]

@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 from authority import Authority
-from selenium import webdriver
+from browsing import chromium
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import WebDriverWait
 from single import Node, free_port
@@ -81,15 +81,7 @@ class Site:
 
 @pytest.fixture
 def browser():
-    options = webdriver.ChromeOptions()
-    for option in (
-            "--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--ignore-certificate-errors",
-            "--host-resolver-rules=MAP *.test 127.0.0.1"):
-        options.add_argument(option)
-    options.binary_location = shutil.which("chromium")
-    driver = webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver")))
-    yield driver
-    driver.quit()
+    yield from chromium("--ignore-certificate-errors", "--host-resolver-rules=MAP *.test 127.0.0.1")
 
 
 @pytest.fixture

@@ -6,13 +6,9 @@ import socket
 
 import pika
 import pytest
+from channels import confirming
 from conftest import Management
 from local_cluster import http_port
-
-
-@pytest.fixture
-def api(management):
-    return management(1)
 
 
 def at_once(count, change):
@@ -88,8 +84,7 @@ def test_a_name_that_is_too_long_is_no_other(api, connect):
 
 
 def test_numbers_keep_their_kind_in_definitions(api, connect, name):
-    channel = connect(1).channel()
-    channel.confirm_delivery()
+    channel = confirming(connect(1))
     channel.queue_declare(name, durable=True)
     channel.queue_bind(name, "amq.headers", arguments={"x-match": "all", "v": 2.5, "w": 3})
     whole = {"arguments": {"x-match": "all", "v": 2.0}}
@@ -108,8 +103,7 @@ def test_every_node_tells_what_a_virtual_host_holds(api, management, connect, na
     api.put(f"vhosts/{name}", {})
     try:
         Management.wait(lambda: management(1).ask("GET", f"permissions/{name}/guest")[0] == 200)
-        channel = connect(1, virtual_host=name).channel()
-        channel.confirm_delivery()
+        channel = confirming(connect(1, virtual_host=name))
         channel.queue_declare("q", durable=True, arguments={"x-quorum-initial-group-size": 1})
         for _ in range(5):
             channel.basic_publish("", "q", b"x", pika.BasicProperties(delivery_mode=2))

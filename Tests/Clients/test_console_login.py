@@ -5,8 +5,8 @@ import subprocess
 import urllib.request
 
 import pytest
+from browsing import chromium
 from oauth_provider import Provider
-from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import WebDriverWait
 from single import BINARY, Node
@@ -40,15 +40,7 @@ def node(tmp_path_factory, provider):
 
 @pytest.fixture(scope="module")
 def browser():
-    options = webdriver.ChromeOptions()
-    for option in (
-            "--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--ignore-certificate-errors",
-            "--host-resolver-rules=MAP *.test 127.0.0.1"):
-        options.add_argument(option)
-    options.binary_location = shutil.which("chromium")
-    driver = webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver")))
-    yield driver
-    driver.quit()
+    yield from chromium("--ignore-certificate-errors", "--host-resolver-rules=MAP *.test 127.0.0.1")
 
 
 class Console:

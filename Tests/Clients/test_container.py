@@ -13,6 +13,7 @@ import pytest
 
 import manual
 from containers import BASE, FILE_LIMIT, PROCESS_LIMIT, Podman, until
+from machine import mounted
 from nameserver import private_network
 from single import ROOT
 
@@ -50,13 +51,10 @@ volumes:
 def engine():
     # Podman limits the length of its directory's path, and cannot keep layers on an overlay file system.
     with private_network(), tempfile.TemporaryDirectory(dir="/tmp") as directory:
-        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", directory], check=True)
-        try:
+        with mounted(pathlib.Path(directory), "-t", "tmpfs", "tmpfs", umount="--lazy", check=True):
             podman = Podman(pathlib.Path(directory))
             podman.build_image()
             yield podman
-        finally:
-            subprocess.run(["umount", "--lazy", directory], check=True)
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import time
 
 import pika
 import pytest
-from channels import PERSISTENT
+from channels import publish_and_close
 from conftest import Management
 from protocols import PROTOCOLS, Ended, is_silent, publish
 from proton import Described, symbol, ulong
@@ -68,11 +68,7 @@ def stalled_readers(server, dial, protocol, count, key):
 
 
 def broadcast(server, key, *bodies):
-    with server.connect() as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for body in bodies:
-            channel.basic_publish("amq.topic", key, body, PERSISTENT)
+    publish_and_close(server.connect(), key, bodies, exchange="amq.topic")
 
 
 @plain_sockets

@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 
+from channels import numbered
 from peers import WarrenCluster
 from waiting import wait_for
 
@@ -97,10 +98,6 @@ class Site:
                 if not missing:
                     break
         return bodies
-
-
-def numbered(start, end):
-    return [b"%d" % number for number in range(start, end)]
 
 
 @pytest.fixture(scope="module")

@@ -1,18 +1,17 @@
 """The LDAP backend against a real slapd."""
-import base64
 import contextlib
 import json
 import select
 import socket
 import socketserver
 import threading
-import urllib.error
-import urllib.request
 
 import pika
 import pytest
 
 from authority import Authority
+from channels import confirming, declares
+from http_requests import http_request
 from slapd import BASE, GROUPS, PEOPLE, SERVICE, Slapd, dn, password
 from waiting import wait_for
 
@@ -63,8 +62,7 @@ def admits(server, user, secret=None, vhost="/"):
 
 def may(server, user, operation):
     with connect(server, user) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         try:
             operation(channel)
             return True
@@ -75,19 +73,9 @@ def may(server, user, operation):
 
 def tags(server, user):
     """Returns None if the user may not use the HTTP API."""
-    login = base64.b64encode(f"{user}:{password(user)}".encode()).decode()
-    request = urllib.request.Request(
-        f"http://127.0.0.1:{server.http}/api/whoami", None, {"Authorization": f"Basic {login}"})
-    try:
-        with urllib.request.urlopen(request) as answer:
-            return sorted(json.load(answer)["tags"])
-    except urllib.error.HTTPError as refusal:
-        assert refusal.code == 401
-        return None
-
-
-def declare(name):
-    return lambda channel: channel.queue_declare(name, durable=True)
+    status, answer = http_request("GET", f"http://127.0.0.1:{server.http}/api/whoami", login=f"{user}:{password(user)}")
+    assert status < 300 or status == 401
+    return None if status == 401 else sorted(json.loads(answer)["tags"])
 
 
 def publish(key):
@@ -100,7 +88,7 @@ def wait_for_log(server, text):
 
 def test_a_simple_bind_allows_everything_but_gives_no_tag(broker):
     server = broker(PATTERN)
-    assert may(server, "alice", declare("q")) and may(server, "alice", publish("key"))
+    assert may(server, "alice", declares("q")) and may(server, "alice", publish("key"))
     assert tags(server, "alice") is None
     assert not admits(server, "alice", password("bob"))
     assert not admits(server, "nobody")
@@ -170,7 +158,7 @@ def test_plain_keys_name_nested_groups(broker):
     assert tags(server, "carol") is None
     assert admits(server, "alice", vhost="private") and not admits(server, "bob", vhost="private")
     assert admits(server, ODD) and not admits(server, "carol")
-    assert may(server, "alice", declare("q")) and not may(server, "bob", declare("other"))
+    assert may(server, "alice", declares("q")) and not may(server, "bob", declares("other"))
     assert may(server, "bob", publish("key"))
     assert not may(server, "alice", lambda channel: channel.basic_get("q"))
 
@@ -187,17 +175,17 @@ def test_queries_decide_tags_virtual_hosts_resources_and_topics(broker):
         'queries.topic_access={match, {string, "${routing_key}"}, {string, "^${username}[.]"}}.')
     assert (tags(server, "alice"), tags(server, "bob")) == (["administrator", "monitoring"], ["management"])
     assert not admits(server, "carol")
-    assert may(server, "bob", declare("bob-q")) and not may(server, "bob", declare("alice-q"))
+    assert may(server, "bob", declares("bob-q")) and not may(server, "bob", declares("alice-q"))
     assert may(server, "bob", publish("bob.key")) and not may(server, "bob", publish("alice.key"))
     assert not may(server, "bob", lambda channel: channel.basic_get("bob-q"))
-    assert may(server, ODD, declare(f"{ODD}-q")) and not may(server, ODD, declare("b,cd-q"))
+    assert may(server, ODD, declares(f"{ODD}-q")) and not may(server, ODD, declares("b,cd-q"))
 
 
 def test_ldap_authenticates_and_stored_permissions_authorize(broker):
     server = broker(PATTERN, chain=["auth_backends.2.authn=ldap", "auth_backends.2.authz=internal"])
     server.put("users/alice", {"password_hash": "", "tags": "monitoring"})
     server.put("permissions/%2F/alice", {"configure": "^mine", "write": "", "read": ""})
-    assert may(server, "alice", declare("mine")) and not may(server, "alice", declare("other"))
+    assert may(server, "alice", declares("mine")) and not may(server, "alice", declares("other"))
     assert tags(server, "alice") == ["monitoring"]
     assert not admits(server, "alice", "wrong") and not admits(server, "bob")
 
@@ -212,10 +200,10 @@ def test_a_stopped_server_denies_until_it_is_back(broker, slapd):
     slapd.close()
     assert not admits(server, "alice")
     with pytest.raises((pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker)):
-        declare("q")(channel)
+        declares("q")(channel)
     wait_for_log(server, "Connection refused")
     slapd.start()
-    assert may(server, "alice", declare("q"))
+    assert may(server, "alice", declares("q"))
 
 
 def test_servers_that_refuse_or_hang_are_skipped(broker, slapd):
@@ -266,7 +254,7 @@ def test_the_queries_of_advanced_config_apply(broker, tmp_path, monkeypatch):
     monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
     server = broker(PATTERN)
     assert not admits(server, "carol")
-    assert may(server, "bob", declare("bob.q")) and not may(server, "bob", declare("bob-q"))
+    assert may(server, "bob", declares("bob.q")) and not may(server, "bob", declares("bob-q"))
     assert may(server, "bob", publish("open")) and not may(server, "bob", publish("other"))
     assert (tags(server, "alice"), tags(server, "bob")) == (["monitoring"], None)
 
@@ -286,8 +274,7 @@ def test_a_changed_password_causes_one_rejected_bind(broker, slapd):
         channel.basic_publish("amq.direct", "key", b"")
     wait_for(lambda: sum("amq.direct" in line for line in server.text().splitlines()) >= 8, 30, describe=server.text)
     with connect(server, "alice", "secret-of-today") as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         publish("key")(channel)
     assert slapd.rejected_binds() == 1
     # A login shows that the password is valid again, as after an account was unlocked.

@@ -5,18 +5,12 @@ import pika
 import pytest
 
 from amqp10 import queue_address
-from peers import RabbitMQCluster, WarrenCluster
+from peers import RabbitMQCluster
 from shovels import Shovel, collect, numbered
 from waiting import wait_for
 
 LONG = pytest.mark.long
 FULL = {"max-length": 1, "overflow": "reject-publish"}
-
-
-@pytest.fixture(scope="module")
-def warren(tmp_path_factory):
-    with WarrenCluster(tmp_path_factory.mktemp("warren")) as cluster:
-        yield cluster[0]
 
 
 @pytest.fixture(scope="module")

@@ -2,18 +2,12 @@
 import pytest
 
 from amqp10 import queue_address
-from peers import WarrenCluster, quote
+from peers import quote
 from shovels import Shovel, bodies, collect, numbered
 from waiting import wait_for
 
 EXPIRY = 2000
 LONG = pytest.mark.long
-
-
-@pytest.fixture(scope="module")
-def warren(tmp_path_factory):
-    with WarrenCluster(tmp_path_factory.mktemp("warren")) as cluster:
-        yield cluster[0]
 
 
 @pytest.fixture(params=["warren", "rabbitmq"])

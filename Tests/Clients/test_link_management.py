@@ -85,11 +85,6 @@ def host(hosts):
 
 
 @pytest.fixture
-def api(management):
-    return management()
-
-
-@pytest.fixture
 def user(api, host):
     """Makes users who have permissions in `host` only."""
     names = []

@@ -1,12 +1,11 @@
 """The links of a node share one memory budget."""
 import os
-import pathlib
-import re
 import time
 
 import pytest
 
 from amqp10 import queue_address
+from machine import peak_memory
 from shovels import LOCAL, Shovel, bodies, numbered
 from waiting import wait_for
 
@@ -17,10 +16,6 @@ CLASSIC = {"x-queue-type": "classic"}
 
 def limited(warren_cluster, limit):
     return warren_cluster(1, f"vm_memory_high_watermark.absolute={limit}MiB", name="limited")[0]
-
-
-def peak_memory(node):
-    return int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
 
 
 def fill(broker, queues, count, size):

@@ -12,11 +12,6 @@ LOOK = {"ackmode": "ack_requeue_true", "count": 10, "encoding": "auto"}
 
 
 @pytest.fixture
-def api(management):
-    return management(1)
-
-
-@pytest.fixture
 def queue(api, name):
     assert api.put(f"queues/%2F/{name}", {"durable": True}) == 201
     yield name

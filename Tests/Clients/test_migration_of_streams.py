@@ -7,12 +7,12 @@ import contextlib
 import hashlib
 import json
 import os
-import pathlib
 import random
-import re
 
 import pytest
 import stream_wire as wire
+from channels import numbered
+from machine import peak_memory
 from migrations import Migration
 from single import free_port
 from stream_clients import query, read, send, store_offset, stream_client, tracking
@@ -51,10 +51,6 @@ def fill(migration, stream, bodies, first=1, batch=10):
 def store(migration, stream, offset):
     with stream_client(migration.source.stream, migration.name) as client:
         store_offset(client, "reader", stream, offset)
-
-
-def numbered(start, end):
-    return [b"%d" % number for number in range(start, end)]
 
 
 def test_consumers_and_publishers_resume_where_they_were(migration, stream_port):
@@ -145,11 +141,6 @@ def test_an_old_offset_is_harmless_in_a_stream_that_is_not_copied(migration, cau
     warren.publish("log", [b"new"], vhost=vhost)
     assert read(warren, "log", 1, old[-1][0] + 1, vhost) == [(RESERVE, b"new")]
     assert warren.get(f"queues/{vhost}/used/copy")["next_offset"] == 1
-
-
-def peak_memory(node):
-    status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
-    return int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) << 10
 
 
 @pytest.mark.parametrize("queues, messages", [

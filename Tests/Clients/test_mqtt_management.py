@@ -1,11 +1,9 @@
 """MQTT in the API, the command line, the metrics, backups and `warren bench`."""
-import base64
 import json
 import subprocess
-import urllib.error
-import urllib.request
 
 import pytest
+from http_requests import http_request
 from mqtt_clients import metric
 from mqtt_wire import PUBACK, Will
 from peers import quote
@@ -33,13 +31,8 @@ def listed(site, *arguments, **options):
 
 
 def status_of(site, method, path, user="guest", body=None):
-    request = urllib.request.Request(f"http://127.0.0.1:{site.cluster[0].http}/api/{path}", body, method=method)
-    request.add_header("Authorization", "Basic " + base64.b64encode(f"{user}:guest".encode()).decode())
-    try:
-        with urllib.request.urlopen(request, timeout=30) as answer:
-            return answer.status
-    except urllib.error.HTTPError as refusal:
-        return refusal.code
+    url = f"http://127.0.0.1:{site.cluster[0].http}/api/{path}"
+    return http_request(method, url, body, f"{user}:guest", timeout=30)[0]
 
 
 def leave_backlog(site, client_id, count):

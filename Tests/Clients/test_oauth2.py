@@ -9,6 +9,7 @@ import time
 import pika
 import pytest
 import stream_wire
+from channels import confirming, declares
 from conftest import Management
 from oauth_provider import Provider, encode, openssl
 from protocols import PROTOCOLS, Ended, publish
@@ -43,18 +44,13 @@ def logs_in(server, token):
 
 def allows(server, token, operation):
     with connect(server, token) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+        channel = confirming(connection)
         try:
             operation(channel)
         except pika.exceptions.ChannelClosedByBroker as refusal:
             assert refusal.reply_code in (403, 406)
             return False
     return True
-
-
-def declares(name):
-    return lambda channel: channel.queue_declare(name, durable=True)
 
 
 def publishes(key, **properties):

@@ -4,17 +4,10 @@ import time
 import pytest
 
 from amqp10 import exchange_address, queue_address
-from peers import WarrenCluster
 from shovels import Shovel, bodies, numbered
 from waiting import wait_for
 
 LOOP = "back to the shovel's source"
-
-
-@pytest.fixture(scope="module")
-def warren(tmp_path_factory):
-    with WarrenCluster(tmp_path_factory.mktemp("warren")) as cluster:
-        yield cluster[0]
 
 
 @pytest.fixture

@@ -2,19 +2,12 @@
 import pika
 import pytest
 
-from peers import WarrenCluster
 from shovels import Shovel, bodies, collect, numbered
 from waiting import wait_for
 
 CLASSIC = {"x-queue-type": "classic"}
 both_directions = pytest.mark.parametrize("origin", ["from-rabbitmq", "from-warren"])
 both_runners = pytest.mark.parametrize("runner", ["run-by-warren", "run-by-rabbitmq"])
-
-
-@pytest.fixture(scope="module")
-def warren(tmp_path_factory):
-    with WarrenCluster(tmp_path_factory.mktemp("warren")) as cluster:
-        yield cluster[0]
 
 
 class Route:

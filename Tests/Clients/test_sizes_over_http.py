@@ -3,11 +3,6 @@
 import pytest
 
 
-@pytest.fixture
-def api(management):
-    return management(1)
-
-
 def test_properties_that_no_client_could_read_are_refused(api, connect, name):
     channel = connect(1).channel()
     channel.queue_declare(name, durable=True)

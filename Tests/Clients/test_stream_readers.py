@@ -10,6 +10,7 @@ import threading
 
 import pytest
 import stream_wire as wire
+from machine import peak_memory
 from single import free_port
 from stream_wire import StreamWire, at, entry, text, texts
 from waiting import wait_for
@@ -41,10 +42,6 @@ def start(warren_cluster):
 
 def figure(node, file, name):
     return int(re.search(rf"{name}:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/{file}").read_text())[1])
-
-
-def peak_memory(node):
-    return figure(node, "status", "VmHWM") << 10
 
 
 def fill(client, stream, count, size, per_chunk=1):

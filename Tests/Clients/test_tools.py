@@ -1,32 +1,21 @@
 """What tools made for RabbitMQ ask of its management API: monitoring, `rabbitmqadmin`, autoscalers."""
-import base64
 import json
 import subprocess
 import time
 import urllib.error
 import urllib.parse
-import urllib.request
 
 import pika
 import pytest
 from conftest import Management
+from http_requests import http_request
 from single import BINARY, free_port
-
-
-@pytest.fixture
-def api(management):
-    return management(1)
 
 
 def ask(api, user, method, path, body=b""):
     """Status and reason of what another user than guest gets."""
-    request = urllib.request.Request(api.address + path, body, method=method)
-    request.add_header("Authorization", "Basic " + base64.b64encode(f"{user}:secret".encode()).decode())
-    try:
-        with urllib.request.urlopen(request) as answer:
-            return answer.status, ""
-    except urllib.error.HTTPError as refusal:
-        return refusal.code, json.loads(refusal.read())["reason"]
+    status, answer = http_request(method, api.address + path, body, f"{user}:secret")
+    return status, "" if status < 300 else json.loads(answer)["reason"]
 
 
 def test_a_plus_is_a_blank(api, name):

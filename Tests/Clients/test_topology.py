@@ -8,12 +8,6 @@ ANY = pika.BasicProperties()
 
 
 @pytest.fixture
-def api(management):
-    """The management API of the first node."""
-    return management(1)
-
-
-@pytest.fixture
 def host(api, management, name):
     """A virtual host of the test's own, which guest, who makes it, may use on all nodes."""
     assert api.put(f"vhosts/{name}", {"description": "a test's"}) == 201

@@ -211,3 +211,9 @@ def web_stomp(request, fresh):
     with contextlib.ExitStack() as opened:
         yield lambda suffix="", **options: opened.enter_context(
             contextlib.closing(Stomp(WebSocketStream(url + suffix, **options))))
+
+
+@pytest.fixture
+def letters(queue):
+    """A queue for dead letters."""
+    return queue()

@@ -3,15 +3,11 @@ import struct
 
 import pytest
 
-from broker import Consumer, bodies, closing, differs, get, is_empty, outcome, refused, take, wait_for, x
+from broker import Consumer, bodies, closing, differs, get, is_empty, numbers, outcome, refused, take, wait_for, x
 from raw import Client
 from wire import long, method, short
 
 pytestmark = pytest.mark.delivery
-
-
-def numbers(count, start=0):
-    return [b"%d" % number for number in range(start, start + count)]
 
 
 def test_the_server_names_a_consumer_without_a_tag(broker, queue):

@@ -5,12 +5,6 @@ from broker import Consumer, bodies, differs, get, is_empty, take, wait_for, x
 
 
 @pytest.fixture
-def letters(queue):
-    """A queue for dead letters."""
-    return queue()
-
-
-@pytest.fixture
 def full(channel, fresh, publish, letters):
     """A queue that has no room, and makes dead letters of what it refuses."""
     name = fresh("queue")

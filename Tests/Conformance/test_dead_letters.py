@@ -30,12 +30,6 @@ def first_and_last(message):
     return {name: value for name, value in message.headers.items() if name.startswith(("x-first-", "x-last-"))}
 
 
-@pytest.fixture
-def letters(queue):
-    """A queue for dead letters."""
-    return queue()
-
-
 def die_rejected(channel, name, publish):
     publish(name, b"x")
     channel.basic_reject(get(channel, name).tag, requeue=False)

@@ -4,13 +4,9 @@ import time
 import pytest
 from pika.exceptions import NackError
 
-from broker import Consumer, bodies, differs, get, is_empty, take, wait_for, x
+from broker import Consumer, bodies, differs, get, is_empty, numbers, take, wait_for, x
 
 pytestmark = pytest.mark.delivery
-
-
-def numbers(count, start=0):
-    return [b"%d" % number for number in range(start, start + count)]
 
 
 def test_messages_expire_after_the_queue_s_time_to_live(queue, publish, broker):

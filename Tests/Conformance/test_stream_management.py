@@ -8,6 +8,7 @@ import urllib.request
 
 import pytest
 from broker import Consumer, bodies, is_empty, path, take, wait_for, x
+from channels import numbered
 from single import BINARY
 
 
@@ -44,10 +45,6 @@ def archived(http, queue):
     wait_for(lambda: "history" in http.get(path("queues", "/", name)), what="a history")
     yield name
     http.request("DELETE", policy)
-
-
-def numbered(first, end):
-    return [b"%d" % number for number in range(first, end)]
 
 
 def log(name, *rest):

@@ -7,6 +7,7 @@ import pika
 import pytest
 
 from broker import Consumer, differs, get, outcome, path, refused, take, wait_for, x
+from channels import numbered
 
 
 @pytest.fixture
@@ -54,10 +55,6 @@ def warren(broker):
 
 def offsets(messages):
     return [message.headers["x-stream-offset"] for message in messages]
-
-
-def numbers(start, end):
-    return [b"%d" % number for number in range(start, end)]
 
 
 # Declaring
@@ -159,10 +156,10 @@ def test_invalid_consumer_arguments_are_refused(stream, read, arguments):
     (datetime.datetime(2001, 1, 1), 0)])
 def test_a_consumer_starts_at_its_offset(stream, publish, read, offset, first):
     name = stream()
-    publish(name, *numbers(0, 3))
+    publish(name, *numbered(0, 3))
     consumer = read(name, offset)
-    publish(name, *numbers(3, 5))
-    assert offsets(consumer.wait(5 - first)) == list(range(first, 5)) and consumer.bodies == numbers(first, 5)
+    publish(name, *numbered(3, 5))
+    assert offsets(consumer.wait(5 - first)) == list(range(first, 5)) and consumer.bodies == numbered(first, 5)
 
 
 def test_a_timestamp_skips_older_messages(stream, publish, read):
@@ -205,7 +202,7 @@ def test_properties_beyond_the_frame_size_come_in_the_body(warren, connect, stre
 
 def test_every_settlement_is_credit_and_nothing_comes_again(stream, publish, read):
     name = stream()
-    publish(name, *numbers(0, 6))
+    publish(name, *numbered(0, 6))
     consumer = read(name, prefetch=2)
     first, second = consumer.wait(2)
     assert len(consumer.rest()) == 2
@@ -217,7 +214,7 @@ def test_every_settlement_is_credit_and_nothing_comes_again(stream, publish, rea
 
 def test_a_cancelled_consumer_gets_nothing_more(stream, publish, read):
     name = stream()
-    publish(name, *numbers(0, 2))
+    publish(name, *numbered(0, 2))
     consumer = read(name, prefetch=1)
     message, = consumer.wait(1)
     consumer.channel.basic_cancel(consumer.tag)
@@ -270,9 +267,9 @@ def test_a_slow_reader_and_a_narrow_filter_miss_nothing(warren, channel, stream,
 
 def test_a_follower_serves_consumers(stream, publish, read):
     name = stream()
-    publish(name, *numbers(0, 2))
+    publish(name, *numbered(0, 2))
     consumer = read(name, node=1)
-    publish(name, *numbers(2, 4))
+    publish(name, *numbered(2, 4))
     assert offsets(consumer.wait(4)) == list(range(4))
 
 
@@ -312,7 +309,7 @@ def test_stomp_declares_and_reads_a_stream(stomp, fresh, headers, wanted):
 
 def test_old_messages_are_removed_within_seconds(warren, broker, stream, publish, read, policy):
     name = stream(max_age="1Y")
-    publish(name, *numbers(0, 3))
+    publish(name, *numbered(0, 3))
     assert broker.count(name) == 3
     policy(name, {"max-age": "1s"}, "streams")
     wait_for(lambda: broker.count(name) == 0)

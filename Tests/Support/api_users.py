@@ -1,22 +1,15 @@
 """Asks the management API as a particular user."""
-import base64
 import json
-import urllib.error
 import urllib.parse
-import urllib.request
 
+from http_requests import http_request, json_request
 from local_cluster import http_port
 
 
 def api(server, method, path, body=None, login="alice:secret"):
-    request = urllib.request.Request(
-        f"http://127.0.0.1:{server.http}/api/{path}", body and json.dumps(body).encode(), method=method,
-        headers={"Authorization": "Basic " + base64.b64encode(login.encode()).decode()})
-    try:
-        with urllib.request.urlopen(request) as answer:
-            return answer.status, json.loads(answer.read() or b"null")
-    except urllib.error.HTTPError as refusal:
-        return refusal.code, None
+    status, answer = http_request(
+        method, f"http://127.0.0.1:{server.http}/api/{path}", body and json.dumps(body).encode(), login)
+    return status, json.loads(answer or b"null") if status < 300 else None
 
 
 class User:
@@ -24,17 +17,11 @@ class User:
 
     def __init__(self, name, password="p"):
         self.name = name
-        self.credentials = base64.b64encode(f"{name}:{password}".encode()).decode()
+        self.login = f"{name}:{password}"
 
     def ask(self, method, path, body=None, headers=None):
-        request = urllib.request.Request(
-            f"http://127.0.0.1:{http_port(1)}/api/{path}", None if body is None else json.dumps(body).encode(),
-            {"Authorization": "Basic " + self.credentials, **(headers or {})}, method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=20) as answer:
-                return answer.status, json.loads(answer.read() or b"null")
-        except urllib.error.HTTPError as refusal:
-            return refusal.code, json.loads(refusal.read() or b"null")
+        url = f"http://127.0.0.1:{http_port(1)}/api/{path}"
+        return json_request(method, url, body, login=self.login, headers=headers, timeout=20)
 
 
 def get(broker, *path):

@@ -239,3 +239,7 @@ def in_background(call, *arguments):
         return result[0]
 
     return join
+
+
+def numbers(count, start=0):
+    return [b"%d" % number for number in range(start, start + count)]

@@ -25,3 +25,20 @@ def bodies(channel, queue):
         if method is None:
             return found
         found.append(body)
+
+
+def publish_and_close(connection, key, bodies, properties=PERSISTENT, exchange=""):
+    """Publishes the bodies, each with a confirm, and closes the connection."""
+    channel = confirming(connection)
+    for body in bodies:
+        channel.basic_publish(exchange, key, body, properties)
+    connection.close()
+
+
+def declares(name):
+    """Returns an operation that declares this queue on a channel."""
+    return lambda channel: channel.queue_declare(name, durable=True)
+
+
+def numbered(start, end):
+    return [b"%d" % number for number in range(start, end)]

@@ -1,17 +1,15 @@
 """The cluster of `Cluster/up`: its addresses, and how to reach it by script, AMQP and HTTP."""
-import base64
 import contextlib
 import http.client
 import json
 import os
 import pathlib
 import subprocess
-import urllib.error
-import urllib.request
 
 import pika
 import pytest
 
+from http_requests import http_request
 from single import BINARY, ROOT
 from waiting import waiter
 
@@ -42,18 +40,12 @@ def run(*command, check=True, env=None, timeout=120):
 def connect(node, **parameters):
     # A blocking connection sends no heartbeats while the test does something else.
     parameters.setdefault("heartbeat", 150)
-    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", 5671 + node + OFFSET, **parameters))
+    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", amqp_port(node), **parameters))
 
 
 def exchange(node, path, body=None, method=None):
     """Asks a node's management API, or tells it something: the status, and what it says."""
-    request = urllib.request.Request(f"http://127.0.0.1:{15671 + node + OFFSET}/api/{path}", body, method=method)
-    request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
-    try:
-        with urllib.request.urlopen(request, timeout=20) as answer:
-            return answer.status, answer.read()
-    except urllib.error.HTTPError as refusal:
-        return refusal.code, refusal.read()
+    return http_request(method, f"http://127.0.0.1:{http_port(node)}/api/{path}", body, timeout=20)
 
 
 def ask(path, node=2, body=None):
@@ -73,5 +65,9 @@ def ensure_up():
 
 
 def warren(*arguments, node=2, timeout=900, check=True):
-    return run(os.path.relpath(BINARY, ROOT), *arguments, "--node", f"http://127.0.0.1:{15671 + node + OFFSET}",
+    return run(os.path.relpath(BINARY, ROOT), *arguments, "--node", f"http://127.0.0.1:{http_port(node)}",
                timeout=timeout, check=check)
+
+
+def is_healthy():
+    return run("Cluster/status", check=False).returncode == 0

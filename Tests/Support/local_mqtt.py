@@ -3,7 +3,7 @@ import contextlib
 
 import pytest
 
-from local_cluster import NODES, OFFSET, ask, ensure_up, run, wait_for
+from local_cluster import NODES, OFFSET, ask, ensure_up, is_healthy, run, wait_for
 from mqtt_clients import accepts_mqtt
 from stomp_wire import local_port
 
@@ -21,7 +21,7 @@ def store_leader(node=2):
 
 
 def await_all_nodes():
-    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+    wait_for(is_healthy, what="a healthy cluster")
     wait_for(lambda: all(accepts_mqtt(port(node)) for node in NODES), what="MQTT on all nodes")
 
 

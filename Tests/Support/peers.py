@@ -1,24 +1,21 @@
 """Other brokers for the tests of shovels, federation and migration, and a proxy that breaks the link to them.
 
-conftest.py provides the fixtures `rabbitmq`, `warren_cluster` and `proxy`. RabbitMQ is the command that
+Tests/Clients has the fixtures `rabbitmq`, `warren_cluster` and `proxy`. RabbitMQ is the command that
 WARREN_RABBITMQ_SERVER names, or else the one from Tests/unpack-rabbitmq, or else an installed one.
 """
-import base64
 import contextlib
-import json
 import os
 import pathlib
 import signal
 import socket
 import subprocess
 import threading
-import urllib.error
 import urllib.parse
-import urllib.request
 
 import pika
 import pytest
 
+from http_requests import JSON, json_request
 from single import BINARY, ROOT, free_port
 from waiting import wait_for
 
@@ -84,15 +81,7 @@ class Broker:
 
     def ask(self, method, path, body=None):
         """Returns the status and the JSON of an answer of the management API."""
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://127.0.0.1:{self.http}/api/{path}", data, method=method)
-        request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
-        request.add_header("Content-Type", "application/json")
-        try:
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return answer.status, json.loads(answer.read() or b"null")
-        except urllib.error.HTTPError as refusal:
-            return refusal.code, json.loads(refusal.read() or b"null")
+        return json_request(method, f"http://127.0.0.1:{self.http}/api/{path}", body, headers=JSON, timeout=60)
 
     def require(self, method, path, body=None):
         """Returns the JSON of a request that must succeed."""

@@ -1,7 +1,5 @@
 """Nodes of their own, with settings that the cluster under test does not have."""
-import base64
 import contextlib
-import json
 import os
 import pathlib
 import random
@@ -9,9 +7,10 @@ import socket
 import subprocess
 import time
 import urllib.error
-import urllib.request
 
 import pika
+
+from http_requests import json_request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
@@ -67,14 +66,7 @@ class Node:
         return self.ask("PUT", path, body)
 
     def ask(self, method, path, body=None):
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://127.0.0.1:{self.http}/api/{path}", data, method=method)
-        request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
-        try:
-            with urllib.request.urlopen(request) as answer:
-                return answer.status, json.loads(answer.read() or b"null")
-        except urllib.error.HTTPError as refusal:
-            return refusal.code, json.load(refusal)
+        return json_request(method, f"http://127.0.0.1:{self.http}/api/{path}", body)
 
     def text(self):
         # Not by `self.log`, whose position is the node's as well.

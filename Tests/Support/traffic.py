@@ -4,7 +4,7 @@ import time
 
 import pika
 
-from channels import PERSISTENT
+from channels import PERSISTENT, confirming, publish_and_close
 from local_cluster import connect, wait_for
 
 
@@ -21,8 +21,7 @@ class Publisher(threading.Thread):
 
     def run(self):
         try:
-            channel = connect(self.node).channel()
-            channel.confirm_delivery()
+            channel = confirming(connect(self.node))
             while not self.stopped.is_set():
                 body = f"{self.mark}-{self.sent}".encode()
                 self.sent += 1
@@ -86,8 +85,7 @@ class Load(threading.Thread):
 
     def run(self):
         try:
-            channel = connect(self.node).channel()
-            channel.confirm_delivery()
+            channel = confirming(connect(self.node))
             number = 0
             while not self.stopped.is_set():
                 queue = self.queues[number % len(self.queues)]
@@ -126,20 +124,16 @@ def fill(queues, messages):
     return bodies
 
 
-def declare(node, queue, vhost="/"):
+def declare(node, queue, vhost="/", arguments=None):
     connection = connect(node, virtual_host=vhost)
-    connection.channel().queue_declare(queue, durable=True)
+    connection.channel().queue_declare(queue, durable=True, arguments=arguments)
     connection.close()
 
 
 def publish(node, queue, count, size=100, vhost="/"):
     """Publishes with confirms, each message with its number in front."""
-    connection = connect(node, virtual_host=vhost)
-    channel = connection.channel()
-    channel.confirm_delivery()
-    for number in range(count):
-        channel.basic_publish("", queue, (b"%08d" % number).ljust(size, b"."), PERSISTENT)
-    connection.close()
+    bodies = ((b"%08d" % number).ljust(size, b".") for number in range(count))
+    publish_and_close(connect(node, virtual_host=vhost), queue, bodies)
 
 
 def count(node, queue, vhost="/"):
