@@ -63,9 +63,9 @@ def test_every_queue_argument_is_listed():
 def test_every_metric_is_listed():
     with urllib.request.urlopen(f"http://127.0.0.1:{http_port(1)}/metrics") as answer:
         served = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", answer.read().decode()))
-    own = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("metrics")))
+    own = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("monitoring")))
     assert own == {name: kind for name, kind in served.items() if name.startswith("warren_")}
-    patterns = re.findall(r"`(rabbitmq_[\w*]+)`", page("metrics"))
+    patterns = re.findall(r"`(rabbitmq_[\w*]+)`", page("monitoring"))
     assert [name for name in served.keys() - own if not any(fnmatch.fnmatch(name, one) for one in patterns)] == []
 
 
@@ -109,5 +109,5 @@ def test_the_log_messages_of_the_troubleshooting_guide_exist():
 
 
 def test_the_readme_lists_every_page():
-    readme = (ROOT / "README.md").read_text()
-    assert [file.name for file in DOCS.glob("*.md") if f"(docs/{file.name})" not in readme] == ["README.md"]
+    names = [str(file.relative_to(DOCS)) for file in DOCS.rglob("*.md")]
+    assert [name for name in names if f"({name})" not in page("README")] == ["README.md"]
