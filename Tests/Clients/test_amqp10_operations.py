@@ -8,7 +8,7 @@ from proton import ConnectionException
 
 from api_users import get
 from conftest import Management
-from manual import blocks, page
+from manual import blocks, sections
 from scraping import scrape_port, total
 from single import BINARY
 
@@ -79,8 +79,8 @@ def test_a_list_of_mechanisms_without_anonymous_refuses_such_clients(node, proto
 
 def test_the_example_of_stream_filters(node):
     broker = node()
-    assert broker.ask("PUT", "queues/%2F/orders", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
-    program, = blocks(page("stream-filters"), "python")
+    assert broker.ask("PUT", "queues/%2F/sales", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
+    program, = blocks(sections("streams")["Filters"], "python")
     # The second condition is true only if the node knows the time.
     program = program.replace("5672", str(broker.amqp)).replace("> 100", "> 100 AND UTC() > 1700000000000")
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)

@@ -1,4 +1,4 @@
-"""Publishes by each protocol and consumes by each other one. The tables of docs/message-conversion.md say what must
+"""Publishes by each protocol and consumes by each other one. The tables of ConversionTables.md say what must
 arrive, and this file has a sample for each of their rows."""
 import contextlib
 import decimal
@@ -31,6 +31,7 @@ from proton import (
 )
 from single import free_port
 
+ARTICLE = "../Sources/Formats/Messages/Messages.docc/ConversionTables"
 AMQP091, AMQP10, STOMP, MQTT, STREAM = "AMQP 0-9-1", "AMQP 1.0", "STOMP", "MQTT", "stream protocol"
 CLIENTS = {
     AMQP091: clients.AMQP091Client, AMQP10: clients.AMQP10Client, STOMP: clients.STOMPClient, MQTT: clients.MQTTClient,
@@ -52,7 +53,7 @@ def column(protocol):
 
 def table(title):
     """Returns the rows of the table in a section of the manual. Cells lose their backticks, and "None" is None."""
-    lines = [line for line in manual.sections("message-conversion")[title].splitlines() if line.startswith("| ")]
+    lines = [line for line in manual.sections(ARTICLE)[title].splitlines() if line.startswith("| ")]
     heads, *rows = [[cell.strip().replace("`", "") for cell in line.split("|")[1:-1]] for line in lines]
     return [{head: None if cell == "None" else cell for head, cell in zip(heads, row, strict=True)} for row in rows]
 

@@ -1,6 +1,6 @@
 """One client for each protocol, which publishes and consumes messages with exact types.
 
-A message is a dictionary. Its keys are the cells of the property table in docs/message-conversion.md without their
+A message is a dictionary. Its keys are the cells of the property table in ConversionTables.md without their
 backticks, such as "priority" or "Header x-a", and "body". An AMQP 0-9-1 header is a pair of a type letter and a value.
 """
 import io
