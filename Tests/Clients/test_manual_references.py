@@ -53,6 +53,12 @@ def test_the_examples_of_the_queue_guide_run():
     assert "warren policy set" in script and (done.returncode, done.stderr) == (0, "")
 
 
+def test_the_command_reference_is_current():
+    done = subprocess.run(
+        [ROOT / "Tests/Tools/command_reference.py", "--check", BINARY], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+
+
 def test_every_queue_argument_is_listed():
     rules = (ROOT / "Sources/Broker/Gateway/Operations/ArgumentRule.swift").read_text()
     known = {*re.findall(r'"(x-[a-z-]+)": \.', rules), "x-dead-letter-exchange"}
