@@ -4,6 +4,7 @@ import re
 import textwrap
 
 DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
+ANSWERS = DOCS.parent / "Sources/Server/Management/Management.docc/RabbitMQAnswers.md"
 FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
 
 
@@ -22,4 +23,4 @@ def blocks(text, language):
 
 
 def is_documented(difference):
-    return f"**{difference}".lower() in page("differences").lower()
+    return f"**{difference}".lower() in (page("differences") + ANSWERS.read_text()).lower()
