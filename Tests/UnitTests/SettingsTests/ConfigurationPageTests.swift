@@ -5,6 +5,10 @@ import Testing
 /// The page *Configuration* and the code know the same keys and defaults.
 @Suite struct ConfigurationPageTests {
     private static let path = "docs/configuration.md"
+    /// The sections that the page abbreviates as `WEB`.
+    private static let webSections = ["web_stomp", "web_mqtt", "web_amqp"]
+    /// The sections that have every key of `ssl_options`, and inherit its values.
+    private static let tlsSections = ["management.ssl", "web_stomp.ssl", "web_mqtt.ssl", "web_amqp.ssl"]
 
     private struct Row {
         var key: String
@@ -12,18 +16,36 @@ import Testing
         var defaultValue: String?
     }
 
-    /// The lines of tables with the columns key, values, default, meaning.
+    /// One row for each key in the tables with the columns key, default and meaning.
     private func rows() throws -> [Row] {
         let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent()
         let page = try String(contentsOf: root.appendingPathComponent(ConfigurationPageTests.path), encoding: .utf8)
-        return page.split(separator: "\n").compactMap { line in
+        for section in Self.webSections + Self.tlsSections where !page.contains("`\(section)`") {
+            Issue.record("\(section) is missing in \(Self.path)")
+        }
+        var found: [Row] = []
+        for line in page.components(separatedBy: "\n") {
             let cells = line.split(separator: "|", omittingEmptySubsequences: false).map {
                 $0.trimmingCharacters(in: .whitespaces)
             }
-            guard cells.count == 6, let key = code(cells[1]) else { return nil }
-            return Row(key: key, defaultValue: code(cells[3]))
+            guard cells.count == 5 else { continue }
+            for key in cells[1].components(separatedBy: ", ").compactMap(code) {
+                found += expanded(Row(key: key, defaultValue: code(cells[2])))
+            }
         }
+        return found
+    }
+
+    /// Repeats a row for each section that it describes.
+    private func expanded(_ row: Row) -> [Row] {
+        let suffix = String(row.key.drop { $0 != "." })
+        if row.key.hasPrefix("WEB.") {
+            return Self.webSections.map { Row(key: $0 + suffix, defaultValue: row.defaultValue) }
+        }
+        guard row.key.hasPrefix("ssl_options.") else { return [row] }
+        let inherited: [Row] = Self.tlsSections.map { Row(key: $0 + suffix, defaultValue: nil) }
+        return [row] + inherited
     }
 
     /// What stands between the backticks of a cell that has nothing else.
