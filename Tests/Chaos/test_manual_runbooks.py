@@ -8,7 +8,9 @@ from manual_site import WORKSTATION, Site, blocks, sections
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
-RUNBOOKS = {int(title.split(".")[0]): blocks(text, "sh") for title, text in sections("recovery").items()}
+RUNBOOKS = {
+    int(title.split(".")[0]): blocks(text, "sh") for title, text in sections("recovery").items()
+    if title not in ("Take a backup", "Restore a backup")}
 CLUSTERING = {title: blocks(text, "sh") for title, text in sections("clustering").items()}
 FIRST, LATER = [b"first %d" % number for number in range(20)], [b"later %d" % number for number in range(20)]
 SAVE = (
@@ -56,7 +58,10 @@ def assert_healthy(site, bodies):
 def test_every_section_has_a_test():
     assert {int(name.split("_")[2]) for name in globals() if name.startswith("test_runbook_")} == set(RUNBOOKS)
     # test_discovery.py and test_pods.py in Tests/Clients cover the sections about discovery, which have no commands.
-    assert len(CLUSTERING.keys() - {"Find the nodes through DNS", "Find the nodes by their pod names"}) == 4
+    without_commands = {
+        "Find the nodes through DNS", "Find the nodes by their pod names", "Upgrades", "Sizing", "Production checklist"}
+    assert not any(CLUSTERING[title] for title in without_commands)
+    assert len(CLUSTERING.keys() - without_commands) == 4
 
 
 def test_nodes_are_restarted_added_and_removed(site):
@@ -127,7 +132,7 @@ def test_runbook_7_restores_a_backup(site):
     # Over the loopback address, a node must not be mistaken for the queue's leader.
     site.shell(1, "warren queue transfer orders warren-3 --vhost shop")
     wait_for(lambda: "warren-3" in site.shell(1, "warren queue show orders --vhost shop --field leader"))
-    [backup] = blocks(sections("backup")["Take a backup"], "sh")
+    [backup] = blocks(sections("recovery")["Take a backup"], "sh")
     site.shell(WORKSTATION, backup)
     site.kill(1, 2, 3)
     site.run(*RUNBOOKS[7])
