@@ -71,7 +71,7 @@ final class TransferOutbox {
             var transfer = Transfer(handle: link.handle)
             (transfer.deliveryID, transfer.tag) = (UInt32(truncatingIfNeeded: tag - 1), tagBytes)
             (transfer.messageFormat, transfer.isSettled) = (0, isSettled)
-            _ = window.take()
+            _ = window.consume()
             return write(transfer, &body, from: 0)
         }
         if offset < message.count {
@@ -101,7 +101,7 @@ final class TransferOutbox {
     /// - Returns: the offset from which the window has no room.
     private func sendFurtherFrames(_ body: inout OutgoingBody, from start: Int, on link: OutgoingLink) -> Int {
         var offset = start
-        while offset < body.bytes.count, window.take() {
+        while offset < body.bytes.count, window.consume() {
             offset = write(Transfer(handle: link.handle), &body, from: offset)
             writer.output.didWrite()
         }

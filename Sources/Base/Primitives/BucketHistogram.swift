@@ -26,9 +26,9 @@ public struct BucketHistogram: Hashable, Sendable {
 
     /// Counts a value.
     public mutating func note(_ value: UInt64) {
-        var place = 0
-        while place < bounds.count && value > bounds[place] { place += 1 }
-        counts[place] &+= 1
+        var index = 0
+        while index < bounds.count && value > bounds[index] { index += 1 }
+        counts[index] &+= 1
         sum &+= value
     }
 
@@ -40,7 +40,7 @@ public struct BucketHistogram: Hashable, Sendable {
         precondition(a.bounds == b.bounds)
         var sum = a
         sum.sum &+= b.sum
-        for place in sum.counts.indices { sum.counts[place] &+= b.counts[place] }
+        for index in sum.counts.indices { sum.counts[index] &+= b.counts[index] }
         return sum
     }
 }

@@ -25,8 +25,8 @@ public enum LZ4Frame {
         var writer = ByteWriter()
         writer.append(maximum: LZ4F_compressFrameBound(bytes.count, &preferences)) { target in
             bytes.withUnsafeBytes { source in
-                let room = LZ4F_compressFrameBound(source.count, &preferences)
-                let written = LZ4F_compressFrame(target, room, source.baseAddress, source.count, &preferences)
+                let capacity = LZ4F_compressFrameBound(source.count, &preferences)
+                let written = LZ4F_compressFrame(target, capacity, source.baseAddress, source.count, &preferences)
                 precondition(LZ4F_isError(written) == 0, "LZ4 had no memory, with all the room it asked for")
                 return written
             }

@@ -95,7 +95,7 @@ extension BrokerLoop {
         handle.withdrawUnawaited()
         let room = node.commandRoom(to: leader)
         let isPatient = !handle.isDeferralOver
-        handle.client.flush(room: room ?? 0, isPatient: isPatient, into: &messages)
+        handle.client.flush(budget: room ?? 0, mayDefer: isPatient, into: &messages)
         handle.isDeferralOver = false
         for (node, message) in messages { self.node.send(message, group: handle.group, to: node) }
         messages.removeAll(keepingCapacity: true)

@@ -31,7 +31,7 @@ extension BrokerLoop {
     private static let outboxLimit = 1 << 20
 
     /// Whether this is the main event loop, which monitors the node's resources.
-    package var isHome: Bool { gateway.shard == 0 }
+    package var isHome: Bool { gateway.loop == 0 }
 
     /// Sends a message by the next flush. The message can be lost if the peer link is reset.
     func post(_ message: GatewayMessage, to gateway: GatewayID) {
@@ -64,7 +64,7 @@ extension BrokerLoop {
                 var reader = ByteReader(buffer)
                 switch GatewayPayload(rawValue: try reader.read()) {
                 case .messages: while !reader.isAtEnd { take(try GatewayMessage(decoding: &reader), from: sender) }
-                case .fromMachine, .bridge: bridge?.take(.gatewayMessage(payload, from: sender, loop: gateway.shard))
+                case .fromMachine, .bridge: bridge?.take(.gatewayMessage(payload, from: sender, loop: gateway.loop))
                 case .toMachine:
                     let group = GroupID(try reader.readVarint())
                     try node.sendToMQTTStore(group, payload[reader.offset..<payload.count], from: sender)

@@ -29,7 +29,7 @@ extension BrokerLoop {
         guard node.topology.isEnabled(.nodeQuestions), node.isUp(other) else { return answer(nil) }
         let number = nextNumber()
         mail.questions[number] = OpenQuestion(node: other, deadline: now + limit, answer: answer)
-        post(.question(.question(number, question)), to: GatewayID(node: other, shard: 0))
+        post(.question(.question(number, question)), to: GatewayID(node: other, loop: 0))
     }
 
     func take(_ question: NodeQuestion, from sender: NodeID) {
@@ -37,7 +37,7 @@ extension BrokerLoop {
         case .question(let number, let text):
             mail.onQuestion?(text) { [weak self] answer in
                 guard let self, answer.count <= NodeQuestion.limit else { return }
-                post(.question(.answer(number, answer)), to: GatewayID(node: sender, shard: 0))
+                post(.question(.answer(number, answer)), to: GatewayID(node: sender, loop: 0))
             }
         case .answer(let number, let answer):
             guard mail.questions[number]?.node == sender else { return }

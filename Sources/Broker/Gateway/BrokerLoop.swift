@@ -75,7 +75,7 @@ package final class BrokerLoop {
         self.node = node
         self.configuration = configuration
         self.logger = logger
-        gateway = GatewayID(node: node.nodeID, shard: shard)
+        gateway = GatewayID(node: node.nodeID, loop: shard)
         alarms = Alarms(
             monitor: ResourceMonitor(configuration.resourceLimits),
             clientBudget: ClientBudget(connectionCount.memory, configuration))
@@ -151,7 +151,7 @@ package final class BrokerLoop {
 
     private func linkReset(_ node: NodeID) {
         for handle in handles {
-            handle.client.linkReset(node)
+            handle.client.peerLinkReset(node)
             askAnother(handle)
             handle.markDirty()
         }
@@ -312,15 +312,15 @@ package final class BrokerLoop {
     /// Redirects the queue client to a reachable member if its leader is unreachable. A node without a replica of the
     /// queue is notified neither of a new leader nor of the old leader's return, so it must ask a member.
     private func askAnother(_ handle: QueueHandle) {
-        guard handle.client.mustAskAnother(isUp: node.isUp) else { return }
+        guard handle.client.needsRedirect(isUp: node.isUp) else { return }
         let (member, _) = node.leader(of: handle.group)
-        if let member, node.isUp(member) { handle.client.turn(to: member) }
+        if let member, node.isUp(member) { handle.client.redirect(to: member) }
     }
 
     /// Redirects the queue client to a member that may know the leader. Used on nodes without a replica of the queue.
     private func turn(_ handle: QueueHandle, to member: NodeID?) {
-        guard let member, handle.client.mustAskAnother(isUp: node.isUp) else { return }
-        handle.client.turn(to: member)
+        guard let member, handle.client.needsRedirect(isUp: node.isUp) else { return }
+        handle.client.redirect(to: member)
     }
 
     func forget(_ handle: QueueHandle) {

@@ -10,9 +10,9 @@ extension GatewayID {
 
     /// The event loop that issued a serial number.
     init(of serial: UInt64, on node: NodeID) {
-        self.init(node: node, shard: UInt16(UInt8(truncatingIfNeeded: serial >> GatewayID.shift)))
+        self.init(node: node, loop: UInt16(UInt8(truncatingIfNeeded: serial >> GatewayID.shift)))
     }
 
     /// Combines this loop's index and a loop-local number into a serial number.
-    func serial(_ number: UInt64) -> UInt64 { UInt64(shard) << GatewayID.shift | number }
+    func serial(_ number: UInt64) -> UInt64 { UInt64(loop) << GatewayID.shift | number }
 }

@@ -75,14 +75,14 @@ final class DeliverySender {
                 awaitEntries(of: cursor, queue, below: min(end, cursor.next + DeliveryQueue.window))
                 break
             }
-            let delivery = StoreDelivery(
+            let delivery = MQTTStoreDelivery(
                 to: cursor.connection, number: cursor.next, item, position: position,
                 isDuplicate: cursor.next <= queue.sentThrough, age: message?.age(at: time) ?? 0)
             attachment.write(.delivery(delivery))
             cursor.noteSent(message, isKept: isKept)
         }
         if hasSkipped { attachment.write(.progress(connection: cursor.connection, number: cursor.next - 1)) }
-        work += StoreWork.delivery * Int(cursor.next - start)
+        work += MQTTStoreWork.delivery * Int(cursor.next - start)
         if queue.hasGaps && isBlocked(cursor, queue) && blocked[cursor.session]?.number != queue.first {
             blocked[cursor.session] = (queue.first, store.service.host.now)
         }

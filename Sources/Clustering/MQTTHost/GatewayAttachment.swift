@@ -11,7 +11,7 @@ final class GatewayAttachment {
     private static let window = 64 << 20
 
     /// Names the gateway and its epoch. The number is that of the last frame received.
-    var header: StoreFrameHeader
+    var header: MQTTStoreFrameHeader
     /// The request to attach, until the leader serves.
     var request: (answeredThrough: UInt64, filterVersion: UInt64)?
     /// The link has lost frames, so nothing more is sent or accepted.
@@ -22,7 +22,7 @@ final class GatewayAttachment {
     /// The size of the deliveries that have been sent and are not complete, without the messages in `kept`.
     var unfinishedBytes = 0
     /// The queries that the state is current enough for.
-    var queries = Ring<(id: UInt64, query: StoreQuery)>()
+    var queries = Ring<(id: UInt64, query: MQTTStoreQuery)>()
     /// A `retained` query that takes several ticks. Later queries wait for it.
     var search: (id: UInt64, search: RetainedSearch)?
     private(set) var kept = KeptMessages()
@@ -36,7 +36,7 @@ final class GatewayAttachment {
     /// The positions of the messages in `frame`, by their IDs.
     private var positions: [UInt64: Int] = [:]
 
-    init(_ header: StoreFrameHeader, of group: GroupID, _ service: MQTTStoreService) {
+    init(_ header: MQTTStoreFrameHeader, of group: GroupID, _ service: MQTTStoreService) {
         (self.header, self.group, self.service) = (header, group, service)
     }
 
@@ -45,7 +45,7 @@ final class GatewayAttachment {
     var isFull: Bool { unfinishedBytes + kept.deliveredBytes >= GatewayAttachment.window }
     var hasWork: Bool { !ready.isEmpty || !queries.isEmpty || search != nil }
 
-    func write(_ event: StoreEvent) {
+    func write(_ event: MQTTStoreEvent) {
         append(event)
         if frame.count >= GatewayAttachment.frameSize { send() }
     }
@@ -57,7 +57,7 @@ final class GatewayAttachment {
     func position(of id: UInt64, isKept: Bool, content: () -> MQTTMessage?) -> Int? {
         guard !isKept || keep(id, content) else { return nil }
         if let known = positions[id] { return known }
-        guard let event = isKept ? StoreEvent.kept(id: id) : content().map({ .message($0) }) else { return nil }
+        guard let event = isKept ? MQTTStoreEvent.kept(id: id) : content().map({ .message($0) }) else { return nil }
         append(event)
         positions[id] = positions.count
         return positions.count - 1
@@ -89,10 +89,11 @@ final class GatewayAttachment {
         return true
     }
 
-    private func append(_ event: StoreEvent) {
+    private func append(_ event: MQTTStoreEvent) {
         if frame.isEmpty {
             sentFrames += 1
-            service.begin(&frame, StoreFrameHeader(header.gateway, epoch: header.epoch, number: sentFrames), of: group)
+            service.begin(
+                &frame, MQTTStoreFrameHeader(header.gateway, epoch: header.epoch, number: sentFrames), of: group)
         }
         event.encode(into: &frame)
     }

@@ -7,10 +7,10 @@ import Replication
 final class HostedStore: HostedMachine {
     let replica: ReplicaHandle
     unowned let service: MQTTStoreService
-    private(set) var machine = StoreMachine()
+    private(set) var machine = MQTTStoreMachine()
     /// Exists while the replica leads.
     private(set) var leader: StoreLeader?
-    private var effects: [StoreEffect] = []
+    private var effects: [MQTTStoreEffect] = []
     private var pause = WorkPause()
 
     init(_ replica: ReplicaHandle, service: MQTTStoreService) {
@@ -43,7 +43,7 @@ final class HostedStore: HostedMachine {
     }
 
     func restore(_ state: any GroupState, at index: LogIndex) {
-        guard let restored = state as? StoreMachine else { preconditionFailure("not the state of an MQTT store") }
+        guard let restored = state as? MQTTStoreMachine else { preconditionFailure("not the state of an MQTT store") }
         machine = restored
     }
 

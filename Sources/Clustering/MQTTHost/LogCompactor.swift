@@ -51,15 +51,15 @@ struct LogCompactor {
     /// Returns the commands that relocate the messages of a read.
     mutating func finish(
         _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ messages: StoredMessages, _ replica: ReplicaHandle
-    ) -> StoreBatch? {
+    ) -> MQTTStoreBatch? {
         guard let ids = reading?.messages, reading?.id == id else { return nil }
         reading = nil
         if case .failure(.damaged(let location)) = result { replica.reportDamage(at: location) }
         let entries = Dictionary(((try? result.get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
-        let commands = ids.compactMap { id -> StoreCommand? in
+        let commands = ids.compactMap { id -> MQTTStoreCommand? in
             guard let message = messages[id], let entry = entries[message.index] else { return nil }
             return message.content(in: entry).map { .relocate(id: id, $0) }
         }
-        return commands.isEmpty ? nil : StoreBatch(commands)
+        return commands.isEmpty ? nil : MQTTStoreBatch(commands)
     }
 }

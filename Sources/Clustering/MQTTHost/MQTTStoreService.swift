@@ -5,13 +5,13 @@ package import Replication
 /// Runs the MQTT stores of a shard: one for each virtual host that has needed one.
 package final class MQTTStoreService: MachineService {
     package static let kind = GroupKind.mqttStore
-    package static var stateType: any GroupState.Type { StoreMachine.self }
+    package static var stateType: any GroupState.Type { MQTTStoreMachine.self }
 
     let host: MachineHost
     var stores: [GroupID: HostedStore] = [:]
     var timers = DeadlineQueue<GroupID>()
     /// The work at which proposals are cut, jobs are interrupted and replicas pause. The simulator lowers it.
-    package var workLimit = StoreWork.limit
+    package var workLimit = MQTTStoreWork.limit
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<MQTTBug>()
 
@@ -24,38 +24,38 @@ package final class MQTTStoreService: MachineService {
     }
 
     /// Returns a copy of the state of this node's replica.
-    package func machine(of group: GroupID) -> StoreMachine? { stores[group]?.machine }
+    package func machine(of group: GroupID) -> MQTTStoreMachine? { stores[group]?.machine }
 
     /// Handles a frame of a gateway.
     package func receive(
         _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
     ) throws(DecodingFailure) {
         try content.decode { reader throws(DecodingFailure) in
-            let header = try StoreFrameHeader(decoding: &reader)
+            let header = try MQTTStoreFrameHeader(decoding: &reader)
             guard header.gateway.gateway.node == node else { throw .invalid("sender of an MQTT store frame") }
             guard let leader = stores[group]?.leader else { return detach(header, from: group) }
-            var requests: [StoreRequest] = []
-            while !reader.isAtEnd { requests.append(try StoreRequest(decoding: &reader, in: content)) }
+            var requests: [MQTTStoreRequest] = []
+            while !reader.isAtEnd { requests.append(try MQTTStoreRequest(decoding: &reader, in: content)) }
             leader.receive(requests, header)
         }
     }
 
     /// Tells a gateway that its epoch has ended, and which node it should try next.
-    func detach(_ header: StoreFrameHeader, from group: GroupID) {
+    func detach(_ header: MQTTStoreFrameHeader, from group: GroupID) {
         var frame = ByteWriter()
-        begin(&frame, StoreFrameHeader(header.gateway, epoch: header.epoch, number: 0), of: group)
-        StoreEvent.detached(leader: host.leaderHint(for: group).node).encode(into: &frame)
+        begin(&frame, MQTTStoreFrameHeader(header.gateway, epoch: header.epoch, number: 0), of: group)
+        MQTTStoreEvent.detached(leader: host.leaderHint(for: group).node).encode(into: &frame)
         send(frame.take(), to: header.gateway)
     }
 
-    func begin(_ frame: inout ByteWriter, _ header: StoreFrameHeader, of group: GroupID) {
+    func begin(_ frame: inout ByteWriter, _ header: MQTTStoreFrameHeader, of group: GroupID) {
         frame.write(GatewayPayload.fromMachine.rawValue)
         frame.writeVarint(group.rawValue)
         header.encode(into: &frame)
     }
 
-    func send(_ frame: Bytes, to receiver: StoreBatch.Sender) {
-        host.sendToGateway(of: receiver.gateway.node, loop: receiver.gateway.shard, frame)
+    func send(_ frame: Bytes, to receiver: MQTTStoreBatch.Sender) {
+        host.sendToGateway(of: receiver.gateway.node, loop: receiver.gateway.loop, frame)
     }
 
     package var nextDeadline: Instant { timers.next }
@@ -65,8 +65,8 @@ package final class MQTTStoreService: MachineService {
     }
 }
 
-extension StoreMachine: GroupState {
-    package static var initial: StoreMachine { StoreMachine() }
+extension MQTTStoreMachine: GroupState {
+    package static var initial: MQTTStoreMachine { MQTTStoreMachine() }
     package var liveIndices: [ClosedRange<LogIndex>] { queues.messages.liveIndices }
 }
 

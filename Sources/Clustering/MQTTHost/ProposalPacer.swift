@@ -5,13 +5,13 @@ import Primitives
 ///
 /// The size of a batch does not bound its work: one small message may go to a hundred thousand sessions.
 struct ProposalPacer {
-    private var waiting = Ring<StoreBatch>()
+    private var waiting = Ring<MQTTStoreBatch>()
     /// The estimated work of what has been proposed and may not have been applied.
     private var unapplied = 0
 
     var isEmpty: Bool { waiting.isEmpty }
 
-    mutating func append(_ batch: StoreBatch) { waiting.append(batch) }
+    mutating func append(_ batch: MQTTStoreBatch) { waiting.append(batch) }
 
     /// The gateway sends its batches again when it attaches.
     mutating func removeBatches(of gateway: GatewayID) {
@@ -24,14 +24,14 @@ struct ProposalPacer {
     mutating func noteApplied(work: Int, isIdle: Bool) { unapplied = isIdle ? 0 : max(0, unapplied - work) }
 
     /// Returns the next commands to propose, or nil until earlier ones have been applied.
-    mutating func next(for machine: borrowing StoreMachine, limit: Int) -> StoreBatch? {
+    mutating func next(for machine: borrowing MQTTStoreMachine, limit: Int) -> MQTTStoreBatch? {
         guard unapplied < limit, var batch = waiting.first, let gateway = batch.sender?.gateway else { return nil }
         let commands = batch.commands
         var (count, end): (UInt64, Int) = (0, 0)
         do throws(DecodingFailure) {
             try commands.decode { reader throws(DecodingFailure) in
                 while !reader.isAtEnd && unapplied < limit {
-                    unapplied += machine.work(of: try StoreCommand(decoding: &reader, in: commands), from: gateway)
+                    unapplied += machine.work(of: try MQTTStoreCommand(decoding: &reader, in: commands), from: gateway)
                     (count, end) = (count + 1, reader.offset)
                 }
             }

@@ -13,7 +13,7 @@ final class StoreLeader {
     /// The steps of one gateway's queries in one tick. A search for retained messages takes at least three.
     private static let queryStepsPerTick = 768
 
-    private typealias Query = (attachment: GatewayAttachment, id: UInt64, query: StoreQuery)
+    private typealias Query = (attachment: GatewayAttachment, id: UInt64, query: MQTTStoreQuery)
 
     private unowned let store: HostedStore
     private let replica: ReplicaHandle
@@ -48,7 +48,7 @@ final class StoreLeader {
 
     // MARK: Attachments
 
-    func receive(_ requests: [StoreRequest], _ header: StoreFrameHeader) {
+    func receive(_ requests: [MQTTStoreRequest], _ header: MQTTStoreFrameHeader) {
         var current = attachment(of: header.gateway.gateway)
         if case .attach(let answeredThrough, let filterVersion)? = requests.first {
             if let current {
@@ -70,7 +70,7 @@ final class StoreLeader {
             case .attach: return detach(current)
             case .commands(let first, let answered, let commands):
                 pacer.append(
-                    StoreBatch(from: header.gateway, firstSequence: first, answeredThrough: answered, commands))
+                    MQTTStoreBatch(from: header.gateway, firstSequence: first, answeredThrough: answered, commands))
             case .query(let id, let query): newQueries.append((current, id, query))
             }
         }
@@ -81,13 +81,13 @@ final class StoreLeader {
     private func proposeWaiting() {
         if isServing && !hasProposedUpgrade && !store.machine.rules.isSecond && host.topology.isEnabled(.mqttStore2) {
             hasProposedUpgrade = true
-            propose(StoreBatch([.upgrade(.second(workPerStep: store.service.workLimit))]))
+            propose(MQTTStoreBatch([.upgrade(.second(workPerStep: store.service.workLimit))]))
         }
         if !replica.hasUnapplied { pacer.noteApplied(work: 0, isIdle: true) }
         while let batch = pacer.next(for: store.machine, limit: store.service.workLimit) { propose(batch) }
     }
 
-    private func propose(_ batch: StoreBatch) {
+    private func propose(_ batch: MQTTStoreBatch) {
         replica.propose(Proposal(headers: batch.header, bodies: batch.commands, commandCount: 1))
     }
 
@@ -114,8 +114,8 @@ final class StoreLeader {
         let connections = record.sessions.sorted { $0.key < $1.key }
         attachment.write(.attached(lastStamp: machine.lastStamp, connections: connections.map(\.key)))
         for (connection, session) in connections { sender.follow(session, connection: connection, attachment) }
-        if attachment.gateway == GatewayID(node: host.node, shard: 0) {
-            sender.follow(StoredSession.wills, connection: StoreCommand.noConnection, attachment)
+        if attachment.gateway == GatewayID(node: host.node, loop: 0) {
+            sender.follow(StoredSession.wills, connection: MQTTStoreCommand.noConnection, attachment)
         }
         replica.setNeedsFlush()
     }
@@ -142,7 +142,7 @@ final class StoreLeader {
 
     // MARK: Effects
 
-    func perform(_ effects: [StoreEffect]) {
+    func perform(_ effects: [MQTTStoreEffect]) {
         pacer.noteApplied(work: store.machine.work, isIdle: !replica.hasUnapplied)
         if !pacer.isEmpty { replica.setNeedsFlush() }
         guard isServing, !effects.isEmpty else { return }
@@ -246,10 +246,10 @@ final class StoreLeader {
 
     /// - Parameter answer: returns nil if entries have to be read first, and is then called again.
     private func respond(
-        to id: UInt64, _ attachment: GatewayAttachment, _ answer: @escaping (inout StoreReader) -> StoreAnswer?
+        to id: UInt64, _ attachment: GatewayAttachment, _ answer: @escaping (inout MQTTStoreReader) -> MQTTStoreAnswer?
     ) {
         guard attachment.isOpen else { return }
-        var reader = StoreReader(store.machine, time: replica.time, content: entries.content) { [self] message in
+        var reader = MQTTStoreReader(store.machine, time: replica.time, content: entries.content) { [self] message in
             sender.isLarge(message) && attachment.keepFetched(message.id) { entries.content(of: message) }
         }
         defer { queryWork += reader.work }
@@ -353,13 +353,13 @@ final class StoreLeader {
                 guard let current = host.incarnation(of: node), current > gateways.incarnations[node] ?? current else {
                     continue
                 }
-                propose(StoreBatch([.nodeRestarted(node, current)]))
+                propose(MQTTStoreBatch([.nodeRestarted(node, current)]))
             } else if !host.hasEnded(node), let since = host.downSince(node),
                 host.now < since + host.configuration.lossDelay
             {
                 setTimer(since + host.configuration.lossDelay)
             } else {
-                propose(StoreBatch([.nodeLost(node)]))
+                propose(MQTTStoreBatch([.nodeLost(node)]))
             }
         }
     }

@@ -39,7 +39,7 @@ extension HostedQueue {
     /// Takes an image. Every message that was confirmed before the request has been applied.
     func takeImage(id: UInt64) {
         dropImage()
-        let stretches = machine.liveStretches
+        let stretches = machine.liveRanges
         image = QueueImage(id: id, stretches: stretches, logSize: replica.logByteCount, lastUse: host.now)
         service.timers.images.insert(replica.group, at: host.now + QueueImage.idleTimeout)
         service.output.images.append((id, .opened(id, messages: stretches.reduce(0) { $0 + Int($1.count) })))

@@ -76,7 +76,7 @@ extension HostedQueue {
 
     /// Whether the deletion has to wait for dead letters in flight. An expired queue waits as long as they need.
     private func awaitsDeadLetters() -> Bool {
-        guard !machine.isSealed, machine.leavingLetters > 0 else { return false }
+        guard !machine.isSealed, machine.unconfirmedLetters > 0 else { return false }
         guard isAbandoned else { return true }
         let since = leadership?.lease?.lettersSince ?? host.now
         leadership?.lease?.lettersSince = since

@@ -11,7 +11,7 @@ import Topology
 extension HostedQueue {
     func peerChanged(_ peer: NodeID, _ change: PeerChange) {
         guard replica.isServing else {
-            if change == .linkLost { leadership?.port.linkReset(peer) }
+            if change == .linkLost { leadership?.port.peerLinkReset(peer) }
             return
         }
         switch change {
@@ -19,10 +19,10 @@ extension HostedQueue {
         case .suspected: suspendSessions(of: peer)
         case .linkLost:
             // The sessions of a suspected node continue for as long as its link delivers commands.
-            if !host.isUp(peer) && leadership?.port.listens(to: peer) ?? false {
+            if !host.isUp(peer) && leadership?.port.isAttached(to: peer) ?? false {
                 suspendSessions(of: peer)
             } else {
-                leadership?.port.linkReset(peer)
+                leadership?.port.peerLinkReset(peer)
             }
         case .ended:
             if mayHaveSession(peer) { service.timers.sessions.insert((replica.group, peer), at: host.now) }
@@ -47,7 +47,7 @@ extension HostedQueue {
     /// sessions.
     private func suspendSessions(of gateway: NodeID) {
         guard let leadership else { return }
-        leadership.port.linkReset(gateway)
+        leadership.port.peerLinkReset(gateway)
         guard mayHaveSession(gateway) else { return }
         let consumers = machine.consumerStatus.filter { $0.id.session.gateway.node == gateway }
         // An earlier leader may have waited already.
@@ -84,8 +84,8 @@ extension HostedQueue {
         let isExpired = since.map { host.now - $0 >= disconnectedTimeout(of: gateway) } ?? false
         if let time = leadership.takeovers[gateway], time <= host.now || isExpired {
             leadership.takeovers[gateway] = nil
-            if !leadership.port.listens(to: gateway) {
-                leadership.port.linkReset(gateway)
+            if !leadership.port.isAttached(to: gateway) {
+                leadership.port.peerLinkReset(gateway)
                 proposeSuspension(of: gateway)
             }
         }
@@ -105,7 +105,7 @@ extension HostedQueue {
 
     /// Whether unapplied commands of a node may open or resume sessions.
     private func mayBeOpening(_ gateway: NodeID) -> Bool {
-        replica.hasUnapplied && leadership?.port.hasHeard(gateway) ?? false
+        replica.hasUnapplied && leadership?.port.hasResumed(gateway) ?? false
     }
 
     private func mayHaveSession(_ gateway: NodeID) -> Bool {

@@ -52,7 +52,7 @@ final class HostedQueue: HostedMachine {
     enum Read {
         case counts(GatewayID, requestID: UInt64)
         case image
-        case stream(StreamQuestion)
+        case stream(StreamReplicaRequest)
     }
 
     init(_ replica: ReplicaHandle, service: QueueService) {
@@ -140,7 +140,7 @@ final class HostedQueue: HostedMachine {
     private func countDepartures(_ leadership: QueueLeadership) {
         let traffic = machine.traffic
         if replica.isServing {
-            service.countDepartures(of: replica) { $0.add(traffic.endings, since: leadership.counted.endings) }
+            service.countDepartures(of: replica) { $0.add(traffic.removals, since: leadership.counted.removals) }
         } else if !replica.isReplaying {
             return
         }
@@ -272,7 +272,7 @@ final class HostedQueue: HostedMachine {
         leadership.proposedStreamRole = wanted
         let command: StreamCommand =
             wanted == .stream ? .create(initialOffset: record.initialOffset) : .keepHistory(wanted == .history)
-        propose { $0.stream(command, isLeaders: true) }
+        propose { $0.stream(command, isLeaderOnly: true) }
     }
 
     // MARK: Timer

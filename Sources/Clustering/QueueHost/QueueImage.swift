@@ -18,7 +18,7 @@ package struct QueueImagePart: Sendable {
     package struct Message: Sendable {
         /// Its body.
         package let body: Bytes
-        /// See `LiveStretch.due`.
+        /// See `LiveRange.due`.
         package let due: WallTime
     }
 
@@ -33,7 +33,7 @@ package struct QueueImagePart: Sendable {
 struct QueueImage {
     /// The number of the question that it answers.
     let id: UInt64
-    let stretches: [LiveStretch]
+    let stretches: [LiveRange]
     /// Bytes of the replica's log when it was taken.
     let logSize: Int
     var lastUse: Instant

@@ -22,7 +22,7 @@ package final class QueueService: MachineService {
     private var rules = RulePass()
     package private(set) lazy var streams = StreamService(self)
     /// Messages that left the queues led by this node other than by an acknowledgement.
-    package private(set) var departures = (quorum: QueueEndings(), classic: QueueEndings())
+    package private(set) var departures = (quorum: RemovalCounts(), classic: RemovalCounts())
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     var planted = BugSwitch<QueueHostBug>()
 
@@ -115,7 +115,7 @@ package final class QueueService: MachineService {
         } else {
             host.expediteElection(of: group)
             let leader = host.leaderHint(for: group)
-            LeaderPort.disown(message, term: leader.term, hint: leader.node, into: &answers)
+            LeaderPort.replyNotLeader(message, term: leader.term, hint: leader.node, into: &answers)
         }
         deliver(answers, group: group)
     }
@@ -124,13 +124,13 @@ package final class QueueService: MachineService {
     func deliver(_ messages: [(GatewayID, LeaderMessage)], group: GroupID) {
         for (gateway, message) in messages {
             if gateway.node == host.node {
-                output.leaderMessages.append((group, gateway.node, gateway.shard, message))
+                output.leaderMessages.append((group, gateway.node, gateway.loop, message))
             } else {
-                let isFirst = gateway.shard == 0
+                let isFirst = gateway.loop == 0
                 host.send(
                     isFirst ? .leader : .leaderToLoop, group: group, to: gateway.node, sizeHint: message.sizeHint
                 ) {
-                    if !isFirst { $0.write(gateway.shard) }
+                    if !isFirst { $0.write(gateway.loop) }
                     message.encode(into: &$0)
                 }
             }
@@ -138,7 +138,7 @@ package final class QueueService: MachineService {
     }
 
     /// Updates the departure counters of a queue's type.
-    func countDepartures(of replica: ReplicaHandle, _ change: (inout QueueEndings) -> Void) {
+    func countDepartures(of replica: ReplicaHandle, _ change: (inout RemovalCounts) -> Void) {
         // The history of an exchange holds only copies of messages that its queues received.
         if host.topology.queue(group: replica.group)?.isHistory ?? false { return }
         if replica.isVolatile { change(&departures.classic) } else { change(&departures.quorum) }

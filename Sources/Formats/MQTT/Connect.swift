@@ -72,7 +72,7 @@ package struct Connect: Hashable, Sendable {
         else { throw .malformed("the CONNECT packet has the invalid flags \(flags)") }
         cleanStart = flags & 0x02 != 0
         keepAlive = try reader.uint16()
-        try take(try reader.properties(version, allowing: .connect))
+        try apply(try reader.properties(version, allowing: .connect))
         let id = try reader.binary()
         guard MQTTText.isValid(id, isName: true) else {
             throw MQTTError(
@@ -94,7 +94,7 @@ package struct Connect: Hashable, Sendable {
         try reader.expectEnd()
     }
 
-    private mutating func take(_ properties: Properties) throws(MQTTError) {
+    private mutating func apply(_ properties: Properties) throws(MQTTError) {
         guard properties.contains(.authenticationMethod) || !properties.contains(.authenticationData) else {
             throw .violation("the CONNECT packet has authentication data without an authentication method")
         }

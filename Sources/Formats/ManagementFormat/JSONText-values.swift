@@ -16,9 +16,9 @@ extension JSONText {
     private mutating func readWord() throws(JSONProblem) -> JSON {
         if skip("true") { return .bool(true) }
         if skip("false") { return .bool(false) }
-        let start = place
-        while let byte = next, byte.isLetter { place += 1 }
-        let word = String(decoding: bytes[start..<place], as: UTF8.self)
+        let start = position
+        while let byte = next, byte.isLetter { position += 1 }
+        let word = String(decoding: bytes[start..<position], as: UTF8.self)
         switch isStrict ? word : word.lowercased() {
         case "true": return .bool(true)
         case "false": return .bool(false)
@@ -28,9 +28,9 @@ extension JSONText {
     }
 
     private mutating func readNumber() throws(JSONProblem) -> JSON {
-        let start = place
-        while let byte = next, byte.isInNumber { place += 1 }
-        let text = String(decoding: bytes[start..<place], as: UTF8.self)
+        let start = position
+        while let byte = next, byte.isInNumber { position += 1 }
+        let text = String(decoding: bytes[start..<position], as: UTF8.self)
         let digits = text.drop { $0 == "-" }
         var isPlain = !digits.hasPrefix("0") || digits.dropFirst().first.map { ".eE".contains($0) } ?? true
         if isStrict && isPlain {
@@ -57,7 +57,7 @@ extension JSONText {
     private mutating func readObject(depth: Int) throws(JSONProblem) -> JSON {
         var members: [String: JSON] = [:]
         try readElements(until: UInt8(ascii: "}"), depth: depth) { (text) throws(JSONProblem) in
-            let start = text.place
+            let start = text.position
             guard text.next == UInt8(ascii: "\"") else {
                 throw text.unexpected("expected a field name in double quotes")
             }
@@ -82,7 +82,7 @@ extension JSONText {
         guard depth <= JSONText.depthLimit else {
             throw problem("objects and lists are nested more than \(JSONText.depthLimit) levels deep")
         }
-        place += 1
+        position += 1
         try skipSpace()
         while !skip(end) {
             try read(&self)
@@ -99,33 +99,33 @@ extension JSONText {
     // MARK: Strings
 
     private mutating func readString() throws(JSONProblem) -> String {
-        let start = place
-        place += 1
+        let start = position
+        position += 1
         var text = ""
-        var part = place
+        var part = position
         while let byte = next {
             switch byte {
             case UInt8(ascii: "\""), UInt8(ascii: "\\"):
-                guard isValid || String(validating: bytes[part..<place], as: UTF8.self) != nil else {
+                guard isValid || String(validating: bytes[part..<position], as: UTF8.self) != nil else {
                     throw problem("this string is not valid UTF-8; save the document as UTF-8", at: start)
                 }
-                let plain = String(decoding: bytes[part..<place], as: UTF8.self)
-                place += 1
+                let plain = String(decoding: bytes[part..<position], as: UTF8.self)
+                position += 1
                 if byte == UInt8(ascii: "\"") { return text.isEmpty ? plain : text + plain }
                 text += plain
                 text.unicodeScalars.append(try readEscape())
-                part = place
+                part = position
             case 0..<0x20: throw problem("a line break or control character in a string must be escaped")
-            default: place += 1
+            default: position += 1
             }
         }
         throw problem("unterminated string", at: start)
     }
 
     private mutating func readEscape() throws(JSONProblem) -> Unicode.Scalar {
-        let start = place - 1
+        let start = position - 1
         let sign = next
-        place += 1
+        position += 1
         switch sign {
         case UInt8(ascii: "\""): return "\""
         case UInt8(ascii: "\\"): return "\\"
@@ -149,9 +149,9 @@ extension JSONText {
 
     /// Four hexadecimal digits.
     private mutating func readUnit() -> UInt16? {
-        let digits = bytes[place...].prefix(4)
+        let digits = bytes[position...].prefix(4)
         guard digits.count == 4, digits.allSatisfy({ Character(Unicode.Scalar($0)).isHexDigit }) else { return nil }
-        place += 4
+        position += 4
         return UInt16(String(decoding: digits, as: UTF8.self), radix: 16)
     }
 }

@@ -25,7 +25,7 @@ package struct JSONText {
     let isValid: Bool
     /// Whether only the grammar of RFC 8259 is accepted.
     private(set) var isStrict = false
-    var place = 0
+    var position = 0
 
     /// Reads the value that a document holds.
     ///
@@ -79,19 +79,19 @@ package struct JSONText {
     }
 
     /// The byte that is read next; nil at the end.
-    var next: UInt8? { place < bytes.count ? bytes[place] : nil }
+    var next: UInt8? { position < bytes.count ? bytes[position] : nil }
 
     /// Whether this sign comes next; it is behind us then.
     mutating func skip(_ sign: UInt8) -> Bool {
         guard next == sign else { return false }
-        place += 1
+        position += 1
         return true
     }
 
     /// Whether this text comes next; it is behind us then.
     mutating func skip(_ text: String) -> Bool {
-        guard bytes[place...].starts(with: text.utf8) else { return false }
-        place += text.utf8.count
+        guard bytes[position...].starts(with: text.utf8) else { return false }
+        position += text.utf8.count
         return true
     }
 
@@ -101,17 +101,17 @@ package struct JSONText {
     mutating func skipSpace() throws(JSONProblem) {
         while let byte = next {
             switch byte {
-            case UInt8(ascii: " "), UInt8(ascii: "\t"), UInt8(ascii: "\n"), UInt8(ascii: "\r"): place += 1
+            case UInt8(ascii: " "), UInt8(ascii: "\t"), UInt8(ascii: "\n"), UInt8(ascii: "\r"): position += 1
             case _ where isStrict: return
             case UInt8(ascii: "#"): skipLine()
             case UInt8(ascii: "/"):
-                let start = place
+                let start = position
                 if skip("//") {
                     skipLine()
                 } else if skip("/*") {
                     while !skip("*/") {
                         guard next != nil else { throw problem("unterminated comment", at: start) }
-                        place += 1
+                        position += 1
                     }
                 } else {
                     return
@@ -123,7 +123,7 @@ package struct JSONText {
     }
 
     private mutating func skipLine() {
-        while let byte = next, byte != UInt8(ascii: "\n"), byte != UInt8(ascii: "\r") { place += 1 }
+        while let byte = next, byte != UInt8(ascii: "\n"), byte != UInt8(ascii: "\r") { position += 1 }
     }
 
     /// What a chat or wiki has before preformatted text.
@@ -131,13 +131,13 @@ package struct JSONText {
     /// - Returns: what it has behind it; nil when there is none.
     private mutating func skipOpeningFence() -> String? {
         for fence in ["```", "~~~"] where skip(fence) {
-            while let byte = next, byte.isLetter { place += 1 }
+            while let byte = next, byte.isLetter { position += 1 }
             return fence
         }
         if skip("{{{") { return "}}}" }
-        for name in ["code", "noformat"] where bytes[place...].starts(with: "{\(name)".utf8) {
-            while let byte = next, byte != UInt8(ascii: "}") { place += 1 }
-            place = min(place + 1, bytes.count)
+        for name in ["code", "noformat"] where bytes[position...].starts(with: "{\(name)".utf8) {
+            while let byte = next, byte != UInt8(ascii: "}") { position += 1 }
+            position = min(position + 1, bytes.count)
             return "{\(name)}"
         }
         return nil
@@ -146,11 +146,11 @@ package struct JSONText {
     // MARK: Refusals
 
     /// What is wrong at a place, where nothing else is said the one that is read next.
-    func problem(_ reason: String, at place: Int? = nil) -> JSONProblem {
+    func problem(_ reason: String, at position: Int? = nil) -> JSONProblem {
         var line = 1
         var column = 1
         var isBehindReturn = false
-        for byte in bytes[..<(place ?? self.place)] {
+        for byte in bytes[..<(position ?? self.position)] {
             if byte == UInt8(ascii: "\n") || byte == UInt8(ascii: "\r") {
                 if !(isBehindReturn && byte == UInt8(ascii: "\n")) { line += 1 }
                 column = 1
@@ -167,7 +167,7 @@ package struct JSONText {
     /// Something else should be here.
     func unexpected(_ reason: String) -> JSONProblem {
         guard next != nil else { return problem("unexpected end of the document: \(reason)") }
-        let character = String(decoding: bytes[place..<min(place + 4, bytes.count)], as: UTF8.self).first ?? " "
+        let character = String(decoding: bytes[position..<min(position + 4, bytes.count)], as: UTF8.self).first ?? " "
         return problem("unexpected '\(character)': \(reason)")
     }
 }

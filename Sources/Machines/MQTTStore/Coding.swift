@@ -13,7 +13,7 @@ extension ByteWriter {
 
     package mutating func put(_ gateway: GatewayID) {
         put(gateway.node.rawValue)
-        put(gateway.shard)
+        put(gateway.loop)
     }
 
     mutating func put(_ subscription: MQTTSubscription) {
@@ -54,7 +54,7 @@ extension ByteReader {
     mutating func time() throws(DecodingFailure) -> WallTime { WallTime(milliseconds: try number()) }
 
     package mutating func gateway() throws(DecodingFailure) -> GatewayID {
-        GatewayID(node: NodeID(try number()), shard: try number())
+        GatewayID(node: NodeID(try number()), loop: try number())
     }
 
     /// A copy of a client identifier, a user name or a topic.

@@ -1,7 +1,7 @@
 import Primitives
 
 /// The limits of one virtual host's MQTT store. They are part of its state, so that all replicas apply the same ones.
-package struct StoreLimits: Hashable, Sendable {
+package struct MQTTStoreLimits: Hashable, Sendable {
     /// The messages that may wait for one session or one shared subscription.
     package var queuedMessages = 1_000_000
     /// The messages that may wait for all sessions and shared subscriptions together.

@@ -2,12 +2,12 @@ import Primitives
 
 /// Selects the behaviour of a store's state machine. It is part of the state, and changes only by a log entry, so that
 /// a replay treats every entry as it was treated at first.
-package struct StoreRules: Hashable, Sendable {
+package struct MQTTStoreRules: Hashable, Sendable {
     /// The highest capacity. With the reserves, it stays below the 256 MiB that a snapshot may have.
     package static let maxCapacity = 192 << 20
 
     /// The rules of a new store.
-    static let first = StoreRules(version: 1, workPerStep: .max, capacity: maxCapacity)
+    static let first = MQTTStoreRules(version: 1, workPerStep: .max, capacity: maxCapacity)
 
     package let version: UInt8
     /// The work that one entry spends on jobs that take several entries. Version 1 finishes every job at once.
@@ -16,8 +16,8 @@ package struct StoreRules: Hashable, Sendable {
     let capacity: Int
 
     /// The newest rules, which need the feature `mqttStore2`.
-    package static func second(workPerStep: Int = StoreWork.limit, capacity: Int = maxCapacity) -> StoreRules {
-        StoreRules(version: 2, workPerStep: workPerStep, capacity: capacity)
+    package static func second(workPerStep: Int = MQTTStoreWork.limit, capacity: Int = maxCapacity) -> MQTTStoreRules {
+        MQTTStoreRules(version: 2, workPerStep: workPerStep, capacity: capacity)
     }
 
     /// Whether version 2 applies, which also means that all nodes understand its frames.
@@ -40,13 +40,13 @@ package struct StoreRules: Hashable, Sendable {
     }
 }
 
-extension StoreRules {
+extension MQTTStoreRules {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         switch try reader.read(UInt8.self) {
         case 1: self = .first
         case 2:
             self = .second(workPerStep: try reader.number(), capacity: try reader.number())
-            guard workPerStep > 0, capacity <= StoreRules.maxCapacity else { throw .invalid("MQTT store rules") }
+            guard workPerStep > 0, capacity <= MQTTStoreRules.maxCapacity else { throw .invalid("MQTT store rules") }
         default: throw .invalid("MQTT store version")
         }
     }

@@ -54,7 +54,7 @@ struct Attachment: Sendable {
         sessions = request.sessions
     }
 
-    var hasNews: Bool {
+    var hasOutput: Bool {
         reply != nil || !events.isEmpty || !deliveries.isEmpty || !applied.isEmpty || !replaced.isEmpty
             || !waiting.isEmpty
     }
@@ -145,10 +145,10 @@ struct Attachment: Sendable {
 
     private func unlisted(_ machine: borrowing QueueMachine) -> [SessionProgress] {
         var unlisted: [SessionProgress] = []
-        var place = 0
+        var index = 0
         for id in machine.sessions(of: id.node) where id.gateway == self.id && id.incarnation == incarnation {
-            while place < sessions.count && sessions[place].number < id.number { place += 1 }
-            if place < sessions.count && sessions[place].number == id.number { continue }
+            while index < sessions.count && sessions[index].number < id.number { index += 1 }
+            if index < sessions.count && sessions[index].number == id.number { continue }
             unlisted.append(SessionProgress(number: id.number, lastApplied: machine.lastApplied(id)))
         }
         return unlisted

@@ -39,16 +39,16 @@ extension ClientMessage {
         case .flow(let message):
             begin(.flow, into: &writer)
             message.encode(into: &writer)
-        case .stream(let question):
+        case .stream(let request):
             begin(.stream, into: &writer)
-            question.encode(into: &writer)
+            request.encode(into: &writer)
         }
     }
 
     private func begin(_ tag: Tag, into writer: inout ByteWriter) {
         writer.write(tag.rawValue)
         writer.write(gateway.node.rawValue)
-        writer.write(gateway.shard)
+        writer.write(gateway.loop)
     }
 
     /// Reads a message that fills `bytes`, and shares its memory with the batch.
@@ -59,7 +59,7 @@ extension ClientMessage {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             guard let tag = Tag(rawValue: try reader.read()) else { throw .invalid("client message") }
-            let gateway = GatewayID(node: NodeID(try reader.read()), shard: try reader.read())
+            let gateway = GatewayID(node: NodeID(try reader.read()), loop: try reader.read())
             guard gateway.node == node else { throw .invalid("gateway's node") }
             let message: ClientMessage
             switch tag {
@@ -74,7 +74,7 @@ extension ClientMessage {
             case .flow:
                 message = .flow(try FlowMessage(gateway, decoding: &reader))
             case .stream:
-                message = .stream(try StreamQuestion(gateway, decoding: &reader))
+                message = .stream(try StreamReplicaRequest(gateway, decoding: &reader))
             }
             guard reader.isAtEnd else { throw .invalid("client message length") }
             return message

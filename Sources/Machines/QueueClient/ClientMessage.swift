@@ -15,7 +15,7 @@ public enum ClientMessage: Sendable {
     /// Pauses or continues deliveries. It is sent only when all nodes know the feature `pausedDeliveries`.
     case flow(FlowMessage)
     /// Reads a stream, at its leader or another replica. It is sent only when all nodes know the feature `streams`.
-    case stream(StreamQuestion)
+    case stream(StreamReplicaRequest)
 
     /// The sender, which receives the answer. Decoding checks that it belongs to the peer link's node.
     public var gateway: GatewayID {
@@ -24,7 +24,7 @@ public enum ClientMessage: Sendable {
         case .resume(let request): request.gateway
         case .status(let gateway, _), .demand(let gateway, _): gateway
         case .flow(let message): message.gateway
-        case .stream(let question): question.gateway
+        case .stream(let request): request.gateway
         }
     }
 }

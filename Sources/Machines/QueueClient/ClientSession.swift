@@ -16,7 +16,7 @@ struct ClientSession: Sendable {
     /// The sequence number of the newest publish; 0 without any.
     var lastPublish: UInt64 = 0
     /// The recent peak of unanswered commands at a publish. Below it, the publisher is expected to keep publishing.
-    var reach: UInt64 = 0
+    var peakUnanswered: UInt64 = 0
     /// The sequence number of the close; 0 while open.
     var closeSequence: UInt64 = 0
     /// By ascending number; the first is number 0, which stands for `basic.get`.
@@ -42,9 +42,9 @@ struct ClientSession: Sendable {
 
     /// Adds a consumer, keeping the order.
     mutating func insert(_ consumer: ClientConsumer) {
-        var place = consumers.count
-        while place > 0 && consumers[place - 1].number > consumer.number { place -= 1 }
-        consumers.insert(consumer, at: place)
+        var index = consumers.count
+        while index > 0 && consumers[index - 1].number > consumer.number { index -= 1 }
+        consumers.insert(consumer, at: index)
     }
 
     /// Removes and returns the consumers whose detach was answered. No delivery to them follows the answer.
@@ -85,7 +85,7 @@ struct ClientConsumer: Sendable {
     var heldThrough: UInt64 = 0
 
     /// The number of pending settlements that ends deferral, so that the consumer does not exhaust its prefetch.
-    var settlementShare: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }
+    var settlementThreshold: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }
 }
 
 /// A range of a consumer's settled delivery numbers that is not yet encoded as a command.
@@ -110,8 +110,8 @@ extension [SettlementRange] {
         guard count > 1 else { return }
         sort { ($0.consumer, $0.lower) < ($1.consumer, $1.lower) }
         var kept = 0
-        for place in 1..<count {
-            let next = self[place]
+        for index in 1..<count {
+            let next = self[index]
             if next.consumer == self[kept].consumer && next.lower <= self[kept].upper + 1 {
                 self[kept].upper = Swift.max(self[kept].upper, next.upper)
             } else {

@@ -39,7 +39,7 @@ extension LeaderEvent {
             writer.writeVarint(firstNumber)
             history.encode(into: &writer)
             writer.writeVarint(UInt64(bodies.count))
-            for place in bodies.indices { writer.writeVarint(UInt64(bodies.length(of: place))) }
+            for index in bodies.indices { writer.writeVarint(UInt64(bodies.length(of: index))) }
             writer.write(bodies.bytes)
         case .consumerGone(let session, let consumer):
             LeaderEvent.begin(.consumerGone, session, into: &writer)

@@ -26,9 +26,9 @@ extension LeaderMessage {
         case .resumed(let reply):
             writer.write(Tag.resumed.rawValue)
             reply.encode(into: &writer)
-        case .events(let stretch):
+        case .events(let batch):
             writer.write(Tag.events.rawValue)
-            stretch.encode(into: &writer)
+            batch.encode(into: &writer)
         case .status(let requestID, let ready, let unacknowledged, let consumers):
             writer.write(Tag.status.rawValue)
             writer.writeVarint(requestID)
@@ -125,7 +125,7 @@ extension LeaderEvents {
         writer.writeVarint(epoch)
         writer.writeVarint(number)
         writer.write(gateway.node.rawValue)
-        writer.write(gateway.shard)
+        writer.write(gateway.loop)
         writer.write(incarnation.rawValue)
         writer.writeVarint(UInt64(events.count))
         for event in events { event.encode(into: &writer) }
@@ -134,7 +134,7 @@ extension LeaderEvents {
     fileprivate init(decoding reader: inout ByteReader, of bytes: Bytes) throws(DecodingFailure) {
         epoch = try reader.readVarint()
         number = try reader.readVarint()
-        gateway = GatewayID(node: NodeID(try reader.read()), shard: try reader.read())
+        gateway = GatewayID(node: NodeID(try reader.read()), loop: try reader.read())
         incarnation = Incarnation(try reader.read())
         let count = try reader.readVarint()
         guard count <= UInt64(LeaderEvents.limit), count <= UInt64(reader.remaining) else {

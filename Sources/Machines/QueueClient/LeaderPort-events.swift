@@ -14,31 +14,31 @@ extension LeaderPort {
         for effect in effects {
             switch effect {
             case .applied(let id, let through):
-                guard let place = streaming(id) else { continue }
-                gateways[place].applied.append((id.number, through))
+                guard let index = streaming(id) else { continue }
+                gateways[index].applied.append((id.number, through))
             case .outcome(let id, let sequence, let outcome):
-                guard let place = streaming(id) else { continue }
-                gateways[place].events.append(.outcome(session: id.number, sequence: sequence, outcome))
+                guard let index = streaming(id) else { continue }
+                gateways[index].events.append(.outcome(session: id.number, sequence: sequence, outcome))
             case .refused(let id, let reason):
-                guard let place = streaming(id) else { continue }
-                gateways[place].events.append(.refused(session: id.number, reason))
+                guard let index = streaming(id) else { continue }
+                gateways[index].events.append(.refused(session: id.number, reason))
             case .outOfSequence(let id, let expected):
-                guard let place = streaming(id) else { continue }
-                gateways[place].events.append(.outOfSequence(session: id.number, expected: expected))
+                guard let index = streaming(id) else { continue }
+                gateways[index].events.append(.outOfSequence(session: id.number, expected: expected))
             case .sessionClosed(let id):
-                guard let place = streaming(id) else { continue }
-                gateways[place].events.append(.sessionClosed(session: id.number))
+                guard let index = streaming(id) else { continue }
+                gateways[index].events.append(.sessionClosed(session: id.number))
             case .consumerGone(let id):
-                guard let place = streaming(id.session) else { continue }
+                guard let index = streaming(id.session) else { continue }
                 // The gateway must learn that the messages were requeued before it treats a transaction as committed.
-                gateways[place].events.append(.consumerGone(session: id.session.number, consumer: id.number))
-                gateways[place].replaced.append((id.session.number, id.number))
+                gateways[index].events.append(.consumerGone(session: id.session.number, consumer: id.number))
+                gateways[index].replaced.append((id.session.number, id.number))
             case .deliver(let delivery):
-                guard let place = streaming(delivery.consumer.session) else { continue }
-                gateways[place].deliveries.append(delivery)
+                guard let index = streaming(delivery.consumer.session) else { continue }
+                gateways[index].deliveries.append(delivery)
             case .activity(let id, let isActive):
-                guard let place = streaming(id.session) else { continue }
-                gateways[place].events.append(
+                guard let index = streaming(id.session) else { continue }
+                gateways[index].events.append(
                     .creditStatus(
                         session: id.session.number, consumer: id.number, skippedThrough: 0, isActive: isActive))
             case .stays: break
@@ -47,11 +47,11 @@ extension LeaderPort {
     }
 
     private func streaming(_ session: SessionID) -> Int? {
-        let place = place(of: session.gateway)
-        guard place < gateways.count, gateways[place].id == session.gateway, gateways[place].phase == .streaming,
-            gateways[place].incarnation == session.incarnation
+        let index = gatewayIndex(of: session.gateway)
+        guard index < gateways.count, gateways[index].id == session.gateway, gateways[index].phase == .streaming,
+            gateways[index].incarnation == session.incarnation
         else { return nil }
-        return place
+        return index
     }
 
     /// Appends the messages that can be sent now. Call it at the end of a loop tick and when bodies have been read.
@@ -62,9 +62,9 @@ extension LeaderPort {
         from source: inout some MessageBodySource, isBackedUp: (NodeID) -> Bool, byteLimit: Int = .max,
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
-        for place in gateways.indices where gateways[place].hasNews {
-            let isFull = gateways[place].hasDeliveries && isBackedUp(gateways[place].id.node)
-            gateways[place].flush(from: &source, isBackedUp: isFull, byteLimit: byteLimit, into: &out)
+        for index in gateways.indices where gateways[index].hasOutput {
+            let isFull = gateways[index].hasDeliveries && isBackedUp(gateways[index].id.node)
+            gateways[index].flush(from: &source, isBackedUp: isFull, byteLimit: byteLimit, into: &out)
         }
     }
 }
@@ -82,19 +82,20 @@ extension Attachment {
             out.append((id, .resumed(reply)))
             self.reply = nil
         }
-        var room = ByteRoom(limit: byteLimit)
-        if !isBackedUp { deliverWaiting(from: &source, &room, into: &out) }
-        deliverFresh(from: &source, isBackedUp: isBackedUp, &room, into: &out)
-        isPostponed = room.isFull && !waiting.isEmpty
+        var budget = ByteBudget(limit: byteLimit)
+        if !isBackedUp { deliverWaiting(from: &source, &budget, into: &out) }
+        deliverFresh(from: &source, isBackedUp: isBackedUp, &budget, into: &out)
+        isPostponed = budget.isFull && !waiting.isEmpty
         report()
         reportReplaced()
         send(into: &out)
     }
 
     private mutating func deliverWaiting(
-        from source: inout some MessageBodySource, _ room: inout ByteRoom, into out: inout [(GatewayID, LeaderMessage)]
+        from source: inout some MessageBodySource, _ budget: inout ByteBudget,
+        into out: inout [(GatewayID, LeaderMessage)]
     ) {
-        while !room.isFull, let next = waiting.first {
+        while !budget.isFull, let next = waiting.first {
             var bodies: MessageBodies?
             if !holdIfPaused(next) {
                 bodies = source.bodies(of: next)
@@ -104,18 +105,18 @@ extension Attachment {
             let session = next.consumer.session.number
             let left = (waitingSessions[session] ?? 1) - 1
             waitingSessions[session] = left == 0 ? nil : left
-            if let bodies { deliver(next, bodies, &room, into: &out) }
+            if let bodies { deliver(next, bodies, &budget, into: &out) }
         }
     }
 
     private mutating func deliverFresh(
-        from source: inout some MessageBodySource, isBackedUp: Bool, _ room: inout ByteRoom,
+        from source: inout some MessageBodySource, isBackedUp: Bool, _ budget: inout ByteBudget,
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
         for delivery in deliveries {
             if waiting.isEmpty && holdIfPaused(delivery) { continue }
-            if waiting.isEmpty, !isBackedUp, !room.isFull, let bodies = source.bodies(of: delivery) {
-                deliver(delivery, bodies, &room, into: &out)
+            if waiting.isEmpty, !isBackedUp, !budget.isFull, let bodies = source.bodies(of: delivery) {
+                deliver(delivery, bodies, &budget, into: &out)
             } else {
                 waiting.append(delivery)
                 waitingSessions[delivery.consumer.session.number, default: 0] += 1
@@ -125,12 +126,12 @@ extension Attachment {
     }
 
     private mutating func deliver(
-        _ delivery: Delivery, _ bodies: MessageBodies, _ room: inout ByteRoom,
+        _ delivery: Delivery, _ bodies: MessageBodies, _ budget: inout ByteBudget,
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
         precondition(bodies.count == Int(delivery.count))
-        room.total += bodies.bytes.count
-        room.message += bodies.bytes.count
+        budget.total += bodies.bytes.count
+        budget.message += bodies.bytes.count
         if delivery.isForLink {
             let first = Position(index: delivery.index, ordinal: Int(delivery.firstOrdinal)).rawValue
             events.append(
@@ -142,9 +143,9 @@ extension Attachment {
             .deliver(
                 session: delivery.consumer.session.number, consumer: delivery.consumer.number,
                 firstNumber: delivery.firstNumber, delivery.history, bodies: bodies))
-        if room.message >= LeaderPort.messageSize {
+        if budget.message >= LeaderPort.messageSize {
             send(into: &out)
-            room.message = 0
+            budget.message = 0
         }
     }
 
@@ -156,8 +157,8 @@ extension Attachment {
             return
         }
         var kept = 0
-        for place in applied.indices {
-            let next = applied[place]
+        for index in applied.indices {
+            let next = applied[index]
             if waitingSessions[next.session] == nil {
                 events.append(.applied(session: next.session, through: next.through))
             } else {
@@ -183,9 +184,9 @@ extension Attachment {
     private mutating func coalesceApplied() {
         applied.sort { ($0.session, $0.through) < ($1.session, $1.through) }
         var kept = 0
-        for place in 1..<applied.count {
-            if applied[place].session != applied[kept].session { kept += 1 }
-            applied[kept] = applied[place]
+        for index in 1..<applied.count {
+            if applied[index].session != applied[kept].session { kept += 1 }
+            applied[kept] = applied[index]
         }
         applied.removeLast(applied.count - kept - 1)
     }
@@ -210,7 +211,7 @@ extension Attachment {
 }
 
 /// The bytes of bodies that one flush sends to one gateway.
-private struct ByteRoom {
+private struct ByteBudget {
     let limit: Int
     var total = 0
     /// The part of `total` that is in the message under construction.

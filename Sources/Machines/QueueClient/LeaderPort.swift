@@ -14,9 +14,9 @@ public struct LeaderPort: Sendable {
     /// The gateways that resumed in this term, by ascending id.
     var gateways: [Attachment] = []
     /// Nodes whose link was reset in this term: the log may hold a `gatewayDown` for them that is not applied yet.
-    var doubted: [NodeID] = []
+    var resetNodes: [NodeID] = []
     /// The nodes that need a `gatewayUp` command because one of their gateways has resumed.
-    var raises: [(node: NodeID, incarnation: Incarnation)] = []
+    var pendingUps: [(node: NodeID, incarnation: Incarnation)] = []
 
     /// Creates a port that is not leading.
     public init() {}
@@ -28,7 +28,7 @@ public struct LeaderPort: Sendable {
     }
 
     /// Whether any gateway has pending output.
-    public var needsFlush: Bool { gateways.contains { $0.hasNews } }
+    public var needsFlush: Bool { gateways.contains { $0.hasOutput } }
 
     /// Whether the last flush reached its byte limit with deliveries left. The host should flush again soon.
     public var isPostponed: Bool { gateways.contains { $0.isPostponed } }
@@ -48,15 +48,15 @@ public struct LeaderPort: Sendable {
         _ message: ClientMessage, machine: borrowing QueueMachine, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Action {
         guard let term else {
-            LeaderPort.disown(message, term: .zero, hint: nil, into: &out)
+            LeaderPort.replyNotLeader(message, term: .zero, hint: nil, into: &out)
             return .none
         }
         switch message {
         case .commands(let commands):
-            return take(commands, into: &out)
+            return handle(commands, into: &out)
         case .flow(let flow):
-            guard let place = admit(flow.gateway, epoch: flow.epoch, number: flow.number, into: &out) else { break }
-            for change in flow.changes { gateways[place].apply(change) }
+            guard let index = admit(flow.gateway, epoch: flow.epoch, number: flow.number, into: &out) else { break }
+            for change in flow.changes { gateways[index].apply(change) }
         case .resume(let request):
             attach(request)
             if isCaughtUp { answerResumes(term, machine) }
@@ -67,7 +67,7 @@ public struct LeaderPort: Sendable {
     }
 
     /// Answers with `notLeader`. Used by followers and by nodes that have no replica of the queue.
-    public static func disown(
+    public static func replyNotLeader(
         _ message: ClientMessage, term: Term, hint: NodeID?, into out: inout [(GatewayID, LeaderMessage)]
     ) {
         let epoch: UInt64
@@ -100,22 +100,22 @@ public struct LeaderPort: Sendable {
 
     /// Detaches the gateways of a node that is unreachable or whose peer link was lost, until they resume. The port
     /// remembers which of their batches it accepted. Call it before proposing `gatewayDown`.
-    public mutating func linkReset(_ node: NodeID) {
+    public mutating func peerLinkReset(_ node: NodeID) {
         guard term != nil else { return }
-        raises.removeAll { $0.node == node }
-        if !doubted.contains(node) { doubted.append(node) }
-        for place in gateways.indices where gateways[place].id.node == node { gateways[place].leave() }
+        pendingUps.removeAll { $0.node == node }
+        if !resetNodes.contains(node) { resetNodes.append(node) }
+        for index in gateways.indices where gateways[index].id.node == node { gateways[index].leave() }
     }
 
     /// Whether a gateway of the node has resumed in this term, and may therefore have commands that are not applied.
-    public func hasHeard(_ node: NodeID) -> Bool { gateways.contains { $0.id.node == node } }
+    public func hasResumed(_ node: NodeID) -> Bool { gateways.contains { $0.id.node == node } }
 
     /// Whether a gateway of the node is currently attached.
-    public func listens(to node: NodeID) -> Bool {
+    public func isAttached(to node: NodeID) -> Bool {
         gateways.contains { $0.id.node == node && $0.phase != .gone }
     }
 
-    private func hasTaken(from node: NodeID) -> Bool {
+    private func hasAccepted(from node: NodeID) -> Bool {
         gateways.contains { $0.id.node == node && $0.acceptedThrough > 0 }
     }
 
@@ -129,20 +129,20 @@ public struct LeaderPort: Sendable {
     /// Encodes `gatewayUp` for each node that has resumed and whose sessions are, or may be about to be, suspended.
     /// Call it after `receive` and `caughtUp`, and propose the result like any batch. It is cheap when there is none.
     public mutating func ownCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
-        guard !raises.isEmpty else { return }
-        for (node, incarnation) in raises where !machine.sessions(of: node).isEmpty || hasTaken(from: node) {
+        guard !pendingUps.isEmpty else { return }
+        for (node, incarnation) in pendingUps where !machine.sessions(of: node).isEmpty || hasAccepted(from: node) {
             encoder.gatewayUp(node, incarnation)
         }
-        raises.removeAll()
+        pendingUps.removeAll()
     }
 }
 
 extension LeaderPort {
     /// The gateway's index in `gateways`, or its insertion point.
-    func place(of id: GatewayID) -> Int {
-        var place = 0
-        while place < gateways.count && gateways[place].id < id { place += 1 }
-        return place
+    func gatewayIndex(of id: GatewayID) -> Int {
+        var index = 0
+        while index < gateways.count && gateways[index].id < id { index += 1 }
+        return index
     }
 
     /// Checks that a message is the next of its gateway's stream, and counts it.
@@ -151,59 +151,59 @@ extension LeaderPort {
     private mutating func admit(
         _ gateway: GatewayID, epoch: UInt64, number: UInt64, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Int? {
-        let place = place(of: gateway)
-        guard place < gateways.count, gateways[place].id == gateway else {
+        let index = gatewayIndex(of: gateway)
+        guard index < gateways.count, gateways[index].id == gateway else {
             out.append((gateway, .resumeNeeded(epoch: epoch)))
             return nil
         }
         // The gateway has already given up an older epoch, and needs no answer.
-        guard epoch >= gateways[place].epoch else { return nil }
-        guard gateways[place].phase != .gone, epoch == gateways[place].epoch, number <= gateways[place].expectedNumber
+        guard epoch >= gateways[index].epoch else { return nil }
+        guard gateways[index].phase != .gone, epoch == gateways[index].epoch, number <= gateways[index].expectedNumber
         else {
             // An earlier message was lost, so nothing is accepted until the gateway resumes.
-            gateways[place].leave()
+            gateways[index].leave()
             out.append((gateway, .resumeNeeded(epoch: epoch)))
             return nil
         }
-        guard number == gateways[place].expectedNumber else { return nil }
-        gateways[place].expectedNumber += 1
-        return place
+        guard number == gateways[index].expectedNumber else { return nil }
+        gateways[index].expectedNumber += 1
+        return index
     }
 
-    private mutating func take(
+    private mutating func handle(
         _ commands: CommandMessage, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Action {
-        guard let place = admit(commands.gateway, epoch: commands.epoch, number: commands.number, into: &out) else {
+        guard let index = admit(commands.gateway, epoch: commands.epoch, number: commands.number, into: &out) else {
             return .none
         }
         if commands.batchID == 0 { return .propose(commands.batch) }
-        guard commands.batchID > gateways[place].acceptedThrough else { return .none }
-        gateways[place].acceptedThrough = commands.batchID
+        guard commands.batchID > gateways[index].acceptedThrough else { return .none }
+        gateways[index].acceptedThrough = commands.batchID
         return .propose(commands.batch)
     }
 
     private mutating func attach(_ request: ResumeRequest) {
-        let place = place(of: request.gateway)
-        if place == gateways.count || gateways[place].id != request.gateway {
-            gateways.insert(Attachment(request), at: place)
+        let index = gatewayIndex(of: request.gateway)
+        if index == gateways.count || gateways[index].id != request.gateway {
+            gateways.insert(Attachment(request), at: index)
             return
         }
-        let known = gateways[place]
+        let known = gateways[index]
         guard
             (request.incarnation.rawValue, request.epoch) > (known.incarnation.rawValue, known.epoch)
         else { return }
-        gateways[place] = Attachment(request)
-        if known.incarnation == request.incarnation { gateways[place].acceptedThrough = known.acceptedThrough }
+        gateways[index] = Attachment(request)
+        if known.incarnation == request.incarnation { gateways[index].acceptedThrough = known.acceptedThrough }
     }
 
     private mutating func answerResumes(_ term: Term, _ machine: borrowing QueueMachine) {
-        for place in gateways.indices where gateways[place].phase == .waiting {
-            gateways[place].answer(term, machine)
-            let node = gateways[place].id.node
-            // The state machine has caught up, so it shows earlier terms' suspensions. `doubted` covers this term's.
-            guard doubted.contains(node) || machine.suspendedNodes.contains(node) else { continue }
-            doubted.removeAll { $0 == node }
-            raises.append((node, gateways[place].incarnation))
+        for index in gateways.indices where gateways[index].phase == .waiting {
+            gateways[index].answer(term, machine)
+            let node = gateways[index].id.node
+            // The state machine has caught up, so it shows earlier terms' suspensions. `resetNodes` covers this term's.
+            guard resetNodes.contains(node) || machine.suspendedNodes.contains(node) else { continue }
+            resetNodes.removeAll { $0 == node }
+            pendingUps.append((node, gateways[index].incarnation))
         }
     }
 }

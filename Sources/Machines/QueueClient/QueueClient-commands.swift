@@ -19,20 +19,20 @@ extension QueueClient {
     /// are ignored. Only `applied` events report its remaining commands, and the last one covers the close.
     @discardableResult
     public mutating func closeSession(_ session: SessionID) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
-        sessions[place].closeSequence = sequence
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
+        sessions[index].closeSequence = sequence
         encoder.close()
         return sequence
     }
 
     /// Closes a session whose application has gone. Its consumers' messages are requeued without counting as failures.
     public mutating func leaveSession(_ session: SessionID) {
-        guard let place = open(session) else { return }
+        guard let index = open(session) else { return }
         // Use one batch, so that the next consumer is not served between a detach and the requeue of its messages.
-        beginGroup(session, commands: 2 * sessions[place].consumers.count + 1, bytes: 0)
-        for consumer in sessions[place].consumers where consumer.number != 0 {
+        beginGroup(session, commands: 2 * sessions[index].consumers.count + 1, bytes: 0)
+        for consumer in sessions[index].consumers where consumer.number != 0 {
             if consumer.detachSequence == 0 { _ = detach(session, consumer: consumer.number) }
             `return`(session, consumer: consumer.number, 1...CommandLimits.number, .unused)
         }
@@ -46,11 +46,11 @@ extension QueueClient {
         _ session: SessionID, _ options: PublishOptions = PublishOptions(), length: Int,
         fill: (UnsafeMutableRawBufferPointer) -> Void
     ) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        let sequence = begin(place, size: length)
+        guard let index = open(session) else { return 0 }
+        let sequence = begin(index, size: length)
         encodedPublishes += 1
-        sessions[place].lastPublish = sequence
-        sessions[place].reach = max(sessions[place].reach, sessions[place].unanswered)
+        sessions[index].lastPublish = sequence
+        sessions[index].peakUnanswered = max(sessions[index].peakUnanswered, sessions[index].unanswered)
         encoder.enqueue(options, length: length, fill: fill)
         return sequence
     }
@@ -60,11 +60,11 @@ extension QueueClient {
     /// - Returns: the sequence number; 0 when the session is gone. A refusal is an outcome.
     @discardableResult
     public mutating func attach(_ session: SessionID, consumer: UInt32, options: ConsumerOptions) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        precondition(consumer != 0 && sessions[place].consumer(consumer) == nil)
-        settleNow(place)
-        let sequence = begin(place, size: options.tag.utf8.count)
-        sessions[place].insert(ClientConsumer(number: consumer, attachSequence: sequence, prefetch: options.prefetch))
+        guard let index = open(session) else { return 0 }
+        precondition(consumer != 0 && sessions[index].consumer(consumer) == nil)
+        settleNow(index)
+        let sequence = begin(index, size: options.tag.utf8.count)
+        sessions[index].insert(ClientConsumer(number: consumer, attachSequence: sequence, prefetch: options.prefetch))
         encoder.attach(consumer: consumer, options: options)
         return sequence
     }
@@ -75,17 +75,17 @@ extension QueueClient {
     ///   the feature `orderedQueueCommands`.
     @discardableResult
     public mutating func detach(_ session: SessionID, consumer: UInt32, isInTurn: Bool = false) -> UInt64 {
-        guard let place = open(session), let slot = sessions[place].consumer(consumer), consumer != 0,
-            sessions[place].consumers[slot].detachSequence == 0
+        guard let index = open(session), let slot = sessions[index].consumer(consumer), consumer != 0,
+            sessions[index].consumers[slot].detachSequence == 0
         else { return 0 }
-        settleNow(place)
-        if isInTurn && sessions[place].lastPublish > sessions[place].answered {
-            _ = begin(place, size: 0)
+        settleNow(index)
+        if isInTurn && sessions[index].lastPublish > sessions[index].answered {
+            _ = begin(index, size: 0)
             encoder.serve()
         }
-        let sequence = begin(place, size: 0)
-        sessions[place].consumers[slot].detachSequence = sequence
-        sessions[place].hasDetaching = true
+        let sequence = begin(index, size: 0)
+        sessions[index].consumers[slot].detachSequence = sequence
+        sessions[index].hasDetaching = true
         encoder.detach(consumer: consumer)
         return sequence
     }
@@ -93,10 +93,10 @@ extension QueueClient {
     /// Sets a consumer's maximum number of unsettled messages; 0 selects the queue's default.
     @discardableResult
     public mutating func setPrefetch(_ session: SessionID, consumer: UInt32, _ prefetch: UInt32) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
-        if let slot = sessions[place].consumer(consumer) { sessions[place].consumers[slot].prefetch = prefetch }
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
+        if let slot = sessions[index].consumer(consumer) { sessions[index].consumers[slot].prefetch = prefetch }
         encoder.setPrefetch(consumer: consumer, prefetch)
         return sequence
     }
@@ -105,16 +105,17 @@ extension QueueClient {
     /// not defer them (`Deferral`), or before the session's next command. Publishes, `annotate`, `reread` and stream
     /// commands may overtake them.
     public mutating func settle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
-        guard let place = open(session) else { return }
+        guard let index = open(session) else { return }
         if settlingSessions.isEmpty { areSettlementsDue = false }
-        if sessions[place].settling.isEmpty { settlingSessions.append(session.number) }
-        sessions[place].settling.add(consumer, numbers)
+        if sessions[index].settling.isEmpty { settlingSessions.append(session.number) }
+        sessions[index].settling.add(consumer, numbers)
         if !areSettlementsDue {
-            sessions[place].settlingCount += numbers.upperBound - numbers.lowerBound + 1
-            let share = sessions[place].consumer(consumer).map { sessions[place].consumers[$0].settlementShare } ?? 0
-            areSettlementsDue = sessions[place].settlingCount >= share
+            sessions[index].settlingCount += numbers.upperBound - numbers.lowerBound + 1
+            let share =
+                sessions[index].consumer(consumer).map { sessions[index].consumers[$0].settlementThreshold } ?? 0
+            areSettlementsDue = sessions[index].settlingCount >= share
         }
-        if sessions[place].settling.count >= QueueClient.settlementLimit { settleNow(place) }
+        if sessions[index].settling.count >= QueueClient.settlementLimit { settleNow(index) }
     }
 
     /// Requeues the messages with these delivery numbers.
@@ -122,9 +123,9 @@ extension QueueClient {
     public mutating func `return`(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason
     ) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
         encoder.return(consumer: consumer, numbers, reason)
         return sequence
     }
@@ -134,9 +135,9 @@ extension QueueClient {
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason,
         until time: WallTime
     ) {
-        guard let place = open(session) else { return }
-        settleNow(place)
-        _ = begin(place, size: 0)
+        guard let index = open(session) else { return }
+        settleNow(index)
+        _ = begin(index, size: 0)
         encoder.postpone(consumer: consumer, numbers, reason, until: time)
     }
 
@@ -144,17 +145,17 @@ extension QueueClient {
     public mutating func annotate(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ annotations: [Annotation]
     ) {
-        guard let place = open(session) else { return }
-        _ = begin(place, size: annotations.size)
+        guard let index = open(session) else { return }
+        _ = begin(index, size: annotations.size)
         encoder.annotate(consumer: consumer, numbers, annotations)
     }
 
     /// Sets the highest delivery number of a consumer with credit. If it `drains`, the outcome is `drained`.
     @discardableResult
     public mutating func setCredit(_ session: SessionID, consumer: UInt32, limit: UInt64, drains: Bool) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
         encoder.credit(consumer: consumer, limit: limit, drains: drains)
         return sequence
     }
@@ -164,18 +165,18 @@ extension QueueClient {
     public mutating func discard(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>
     ) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
         encoder.discard(consumer: consumer, numbers)
         return sequence
     }
 
     /// Reports the dead letters that the dead-letter consumer cannot publish at present.
     public mutating func report(_ letters: BlockedLetters, of session: SessionID, consumer: UInt32) {
-        guard let place = open(session) else { return }
-        settleNow(place)
-        _ = begin(place, size: 2 * CommandLimits.tag)
+        guard let index = open(session) else { return }
+        settleNow(index)
+        _ = begin(index, size: 2 * CommandLimits.tag)
         encoder.blocked(consumer: consumer, letters)
     }
 
@@ -186,8 +187,8 @@ extension QueueClient {
     public mutating func reread(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, numberedFrom first: UInt64
     ) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        let sequence = begin(place, size: 0)
+        guard let index = open(session) else { return 0 }
+        let sequence = begin(index, size: 0)
         encoder.reread(consumer: consumer, numbers, numberedFrom: first)
         return sequence
     }
@@ -196,9 +197,9 @@ extension QueueClient {
     /// caller settles it, at once when `autoAck`.
     @discardableResult
     public mutating func get(_ session: SessionID, autoAck: Bool) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
         encoder.get(autoAck: autoAck)
         return sequence
     }
@@ -206,38 +207,38 @@ extension QueueClient {
     /// Performs a bulk action. The outcome reports the number of messages affected.
     @discardableResult
     public mutating func perform(_ session: SessionID, _ action: BulkAction) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
         encoder.perform(action)
         return sequence
     }
 
     /// Begins a round of a link that publishes through the session.
     public mutating func begin(_ round: LinkRound, in session: SessionID) {
-        guard let place = open(session) else { return }
-        settleNow(place)
-        _ = begin(place, size: 0)
+        guard let index = open(session) else { return }
+        settleNow(index)
+        _ = begin(index, size: 0)
         encoder.link(round)
     }
 
     /// Peeks at ready messages without removing them. The outcome reports their number. They arrive as deliveries of
     /// consumer 0 that need no settlement and are not retransmitted after a leader change.
     @discardableResult
-    public mutating func look(_ session: SessionID, skipped: UInt32, count: UInt32) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
-        encoder.look(skipped: skipped, count: count)
+    public mutating func peek(_ session: SessionID, skipped: UInt32, count: UInt32) -> UInt64 {
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
+        encoder.peek(skipped: skipped, count: count)
         return sequence
     }
 
     /// Seals the queue for deletion if the conditions hold. The outcome is `sealed` or `inUse`.
     @discardableResult
     public mutating func seal(_ session: SessionID, _ conditions: SealConditions) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        settleNow(place)
-        let sequence = begin(place, size: 0)
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
         encoder.seal(conditions)
         return sequence
     }
@@ -246,8 +247,8 @@ extension QueueClient {
     public mutating func withdraw(_ sequence: UInt64, of session: SessionID) {
         seal()
         guard let first = retained.first?.id else { return }
-        for place in 0..<retained.count {
-            let batch = retained[place]
+        for index in 0..<retained.count {
+            let batch = retained[index]
             guard batch.spans.contains(where: { $0.session == session.number && $0.lastSequence >= sequence }) else {
                 continue
             }
@@ -275,23 +276,23 @@ extension QueueClient {
     /// The session's index in `sessions`; nil if it is unknown or closing.
     @inline(__always)
     mutating func open(_ id: SessionID) -> Int? {
-        guard id.gateway == gateway && id.incarnation == incarnation, let place = find(id.number),
-            !sessions[place].isClosing
+        guard id.gateway == gateway && id.incarnation == incarnation, let index = find(id.number),
+            !sessions[index].isClosing
         else { return nil }
-        return place
+        return index
     }
 
     /// Numbers the next command of a session and makes the encoder ready for it.
     /// - Parameter size: the size of the command's payload in bytes, excluding its small fixed header.
-    mutating func begin(_ place: Int, size: Int) -> UInt64 {
+    mutating func begin(_ index: Int, size: Int) -> UInt64 {
         if encoder.isFull || (encoder.commandCount > 0 && encoder.byteCount + size > EntryHeader.sizeLimit) { seal() }
-        let number = sessions[place].number
-        let sequence = sessions[place].lastSequence + 1
-        sessions[place].lastSequence = sequence
+        let number = sessions[index].number
+        let sequence = sessions[index].lastSequence + 1
+        sessions[index].lastSequence = sequence
         if encodingSession == number {
             encodingSpans[encodingSpans.count - 1].lastSequence = sequence
         } else {
-            encoder.session(id(number), firstSequence: sequence, lowWater: sessions[place].answered)
+            encoder.session(id(number), firstSequence: sequence, lowWater: sessions[index].answered)
             encodingSession = number
             encodingSpans.append(BatchSpan(session: number, lastSequence: sequence))
         }
@@ -299,22 +300,22 @@ extension QueueClient {
     }
 
     /// Encodes a session's pending settlements as commands.
-    mutating func settleNow(_ place: Int) {
-        guard !sessions[place].settling.isEmpty else { return }
+    mutating func settleNow(_ index: Int) {
+        guard !sessions[index].settling.isEmpty else { return }
         var settling: [SettlementRange] = []
-        swap(&settling, &sessions[place].settling)
+        swap(&settling, &sessions[index].settling)
         settling.coalesce()
         for settlement in settling {
-            _ = begin(place, size: 0)
+            _ = begin(index, size: 0)
             encoder.settle(consumer: settlement.consumer, settlement.lower...settlement.upper)
         }
         settling.removeAll(keepingCapacity: true)
-        swap(&settling, &sessions[place].settling)
-        sessions[place].settlingCount = 0
-        if settlingSessions.last == sessions[place].number {
+        swap(&settling, &sessions[index].settling)
+        sessions[index].settlingCount = 0
+        if settlingSessions.last == sessions[index].number {
             settlingSessions.removeLast()
         } else {
-            let number = sessions[place].number
+            let number = sessions[index].number
             settlingSessions.removeAll { $0 == number }
         }
     }

@@ -37,15 +37,15 @@ extension QueueClient {
         else { return nil }
         if encoder.isEmpty { return settlingSessions.isEmpty ? nil : .settlements }
         let isFew = encodedPublishes < QueueClient.enoughPublishes && encodedPublishes == encoder.commandCount
-        guard isFew, encodingSpans.allSatisfy({ isWithinReach($0.session) }) else { return nil }
+        guard isFew, encodingSpans.allSatisfy({ isBelowPeak($0.session) }) else { return nil }
         return publishWait.isSteady && publishWait.isAdaptive ? .steadyPublishes : .publishes
     }
 
     /// Whether the session recently published with more unanswered commands than it has now. This is false for a
     /// publisher that waits for each confirm, or whose confirm window is full.
-    private func isWithinReach(_ number: UInt64) -> Bool {
-        guard let place = place(of: number) else { return false }
-        return sessions[place].unanswered < sessions[place].reach
+    private func isBelowPeak(_ number: UInt64) -> Bool {
+        guard let index = sessionIndex(of: number) else { return false }
+        return sessions[index].unanswered < sessions[index].peakUnanswered
     }
 
     /// Called when a batch is closed. If no publish came while it waited, its publishers are waiting for the confirms.
@@ -58,8 +58,8 @@ extension QueueClient {
         guard publishWait.count > 0 else { return }
         if publishWait.count == encodedPublishes {
             for span in encodingSpans {
-                guard let place = find(span.session) else { continue }
-                sessions[place].reach = sessions[place].unanswered
+                guard let index = find(span.session) else { continue }
+                sessions[index].peakUnanswered = sessions[index].unanswered
             }
         }
         publishWait.count = 0

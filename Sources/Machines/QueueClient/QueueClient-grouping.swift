@@ -6,9 +6,9 @@ extension QueueClient {
     /// Starts a new batch unless the group fits into the current one. A group larger than a batch is still split.
     /// - Parameter bytes: the total size of the group's messages.
     public mutating func beginGroup(_ session: SessionID, commands: Int, bytes: Int) {
-        guard let place = open(session) else { return }
+        guard let index = open(session) else { return }
         // Earlier settlements do not belong to the group.
-        settleNow(place)
+        settleNow(index)
         let size = bytes + commands * QueueClient.headerAllowance
         let fits =
             encoder.commandCount + commands <= EntryHeader.commandLimit
@@ -18,16 +18,16 @@ extension QueueClient {
 
     /// Encodes the group's pending settlements, so that they join its batch.
     public mutating func endGroup(_ session: SessionID) {
-        guard let place = open(session) else { return }
-        settleNow(place)
+        guard let index = open(session) else { return }
+        settleNow(index)
     }
 
     /// Turns the session's pending settlements into commands.
     /// - Returns: the sequence number of its last command; nil when every command is answered or the session is gone.
     public mutating func lastUnanswered(_ session: SessionID) -> UInt64? {
-        guard let place = open(session) else { return nil }
-        settleNow(place)
-        return sessions[place].unanswered > 0 ? sessions[place].lastSequence : nil
+        guard let index = open(session) else { return nil }
+        settleNow(index)
+        return sessions[index].unanswered > 0 ? sessions[index].lastSequence : nil
     }
 
     /// An upper bound on the header size of a command in a group, in bytes.

@@ -19,12 +19,12 @@ extension QueueClient {
     /// queue.
     public mutating func setPaused(_ session: SessionID, consumer: UInt32, _ isPaused: Bool) {
         precondition(consumer != 0, "the answers to basic.get cannot be paused")
-        guard let place = open(session), let slot = sessions[place].consumer(consumer),
-            sessions[place].consumers[slot].isPaused != isPaused
+        guard let index = open(session), let slot = sessions[index].consumer(consumer),
+            sessions[index].consumers[slot].isPaused != isPaused
         else { return }
-        sessions[place].consumers[slot].isPaused = isPaused
-        sessions[place].consumers[slot].wasPaused = true
-        let received = sessions[place].consumers[slot].received
+        sessions[index].consumers[slot].isPaused = isPaused
+        sessions[index].consumers[slot].wasPaused = true
+        let received = sessions[index].consumers[slot].received
         notices.flows.append(
             FlowChange(session: session.number, consumer: consumer, isPaused ? .paused : .flowing, received: received))
     }
@@ -35,17 +35,17 @@ extension QueueClient {
     /// - Returns: the last of their delivery numbers; nil if none is held back.
     @discardableResult
     public mutating func returnHeld(_ session: SessionID, consumer: UInt32) -> UInt64? {
-        guard let place = open(session), let slot = sessions[place].consumer(consumer) else { return nil }
-        let state = sessions[place].consumers[slot]
+        guard let index = open(session), let slot = sessions[index].consumer(consumer) else { return nil }
+        let state = sessions[index].consumers[slot]
         guard state.isPaused, state.heldThrough > state.received else { return nil }
-        sessions[place].consumers[slot].received = state.heldThrough
+        sessions[index].consumers[slot].received = state.heldThrough
         `return`(session, consumer: consumer, state.received + 1...state.heldThrough, .unused)
         return state.heldThrough
     }
 
-    mutating func noteHeld(_ consumer: UInt32, of session: UInt64, through: UInt64) {
-        guard let place = find(session), let slot = sessions[place].consumer(consumer) else { return }
-        sessions[place].consumers[slot].heldThrough = max(sessions[place].consumers[slot].heldThrough, through)
+    mutating func recordHeld(_ consumer: UInt32, of session: UInt64, through: UInt64) {
+        guard let index = find(session), let slot = sessions[index].consumer(consumer) else { return }
+        sessions[index].consumers[slot].heldThrough = max(sessions[index].consumers[slot].heldThrough, through)
     }
 
     /// Sends the current pauses again after a resume, because a pause lasts for only one epoch.

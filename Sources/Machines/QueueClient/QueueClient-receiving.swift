@@ -12,37 +12,37 @@ extension QueueClient {
             guard node == leader, epoch == self.epoch || (epoch == 0 && phase != .attached && term >= self.term) else {
                 return
             }
-            disowned(by: node, term: term, hint: hint)
+            handleNotLeader(by: node, term: term, hint: hint)
         case .resumeNeeded(let epoch):
             guard node == leader, epoch == self.epoch, phase != .detached else { return }
-            startOver()
+            startNewEpoch()
         case .resumed(let reply):
             guard node == leader, reply.epoch == epoch, phase == .resuming else { return }
             resumed(reply)
-        case .events(let stretch):
-            guard node == leader, stretch.epoch == epoch, phase == .attached, stretch.number >= expectedNumber,
-                stretch.gateway == gateway, stretch.incarnation == incarnation
+        case .events(let batch):
+            guard node == leader, batch.epoch == epoch, phase == .attached, batch.number >= expectedNumber,
+                batch.gateway == gateway, batch.incarnation == incarnation
             else { return }
-            guard stretch.number == expectedNumber else { return startOver() }
+            guard batch.number == expectedNumber else { return startNewEpoch() }
             expectedNumber += 1
             progress &+= 1
-            for event in stretch.events where phase == .attached { handle(event, into: &events) }
+            for event in batch.events where phase == .attached { handle(event, into: &events) }
             release()
         case .status(let requestID, let ready, let unacknowledged, let consumers):
-            guard node == leader, let place = statuses.firstIndex(where: { $0.requestID == requestID }) else { return }
-            statuses.remove(at: place)
+            guard node == leader, let index = statuses.firstIndex(where: { $0.requestID == requestID }) else { return }
+            statuses.remove(at: index)
             progress &+= 1
             events.append(
                 .status(requestID: requestID, ready: ready, unacknowledged: unacknowledged, consumers: consumers))
         case .groupGone:
-            vanish()
+            handleQueueGone()
             events.append(.queueGone)
-        // The sender of the `StreamQuestion` handles the answer.
+        // The sender of the `StreamReplicaRequest` handles the answer.
         case .stream: break
         }
     }
 
-    private mutating func disowned(by node: NodeID, term: Term, hint: NodeID?) {
+    private mutating func handleNotLeader(by node: NodeID, term: Term, hint: NodeID?) {
         if term > self.term { hintFollowed = false }
         if let hint, hint != node, term >= self.term, !hintFollowed {
             hintFollowed = true
@@ -51,7 +51,7 @@ extension QueueClient {
         } else {
             self.term = max(self.term, term)
             follow(nil)
-            disowner = node
+            refusingNode = node
         }
     }
 
@@ -63,33 +63,33 @@ extension QueueClient {
             hintFollowed = false
         }
         acceptedThrough = reply.acceptedThrough
-        let taken = reply.sessions.contains { $0.lastApplied == nil } ? takenSessions : []
+        let taken = reply.sessions.contains { $0.lastApplied == nil } ? acceptedSessions : []
         for session in reply.sessions {
-            guard let place = find(session.number) else { continue }
+            guard let index = find(session.number) else { continue }
             if let applied = session.lastApplied {
-                sessions[place].knownApplied = min(
-                    max(sessions[place].knownApplied, applied), sessions[place].lastSequence)
-            } else if sessions[place].knownApplied >= 1 || taken.contains(session.number) {
-                reopen(place)
+                sessions[index].knownApplied = min(
+                    max(sessions[index].knownApplied, applied), sessions[index].lastSequence)
+            } else if sessions[index].knownApplied >= 1 || taken.contains(session.number) {
+                reopen(index)
             }
         }
         for session in reply.unlisted { forget(session) }
     }
 
     /// The sessions with commands in retained batches that the leader has appended, which are not retransmitted.
-    private var takenSessions: Set<UInt64> {
+    private var acceptedSessions: Set<UInt64> {
         var taken: Set<UInt64> = []
-        for place in 0..<retained.count where retained[place].id <= acceptedThrough {
-            for span in retained[place].spans { taken.insert(span.session) }
+        for index in 0..<retained.count where retained[index].id <= acceptedThrough {
+            for span in retained[index].spans { taken.insert(span.session) }
         }
         return taken
     }
 
     /// Repeats the `open` of a session that the leader does not know, although it was appended or applied. The state
     /// machine refuses the command if the session is closed, and ignores it if the leader was only lagging.
-    private mutating func reopen(_ place: Int) {
+    private mutating func reopen(_ index: Int) {
         var encoder = CommandEncoder()
-        encoder.session(id(sessions[place].number), firstSequence: 1, lowWater: sessions[place].answered)
+        encoder.session(id(sessions[index].number), firstSequence: 1, lowWater: sessions[index].answered)
         encoder.open()
         notices.repairs.append(encoder.take())
     }
@@ -97,7 +97,7 @@ extension QueueClient {
     /// Closes a session that the state machine has but this client does not know, using its next sequence number.
     private mutating func forget(_ session: SessionProgress) {
         guard let applied = session.lastApplied, applied >= 1, applied < CommandLimits.number,
-            place(of: session.number) == nil
+            sessionIndex(of: session.number) == nil
         else { return }
         var encoder = CommandEncoder()
         encoder.session(id(session.number), firstSequence: applied + 1, lowWater: applied)
@@ -105,7 +105,7 @@ extension QueueClient {
         notices.repairs.append(encoder.take())
     }
 
-    private mutating func vanish() {
+    private mutating func handleQueueGone() {
         isGone = true
         sessions.removeAll()
         retained.removeAll()
@@ -138,8 +138,8 @@ extension QueueClient {
             lost(number, .expired, into: &events)
         case .outOfSequence(let number, let expected):
             // An earlier command was lost. The event is ignored if the expected command is already answered.
-            guard let place = find(number), expected > sessions[place].answered else { return }
-            startOver()
+            guard let index = find(number), expected > sessions[index].answered else { return }
+            startNewEpoch()
         case .deliver(let number, let consumer, let first, let history, let bodies):
             deliver(number, consumer, first, history, bodies, into: &events)
         case .consumerGone(let number, let consumer): gone(consumer, of: number, into: &events)
@@ -147,79 +147,79 @@ extension QueueClient {
             events.append(.positions(id(number), consumer: consumer, offset: offset))
         case .creditStatus(let number, let consumer, let through, let isActive):
             events.append(.creditStatus(id(number), consumer: consumer, skippedThrough: through, isActive: isActive))
-        case .held(let number, let consumer, let through): noteHeld(consumer, of: number, through: through)
+        case .held(let number, let consumer, let through): recordHeld(consumer, of: number, through: through)
         }
     }
 
     private mutating func gone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
-        guard let place = find(number), let slot = sessions[place].consumer(consumer) else { return }
+        guard let index = find(number), let slot = sessions[index].consumer(consumer) else { return }
         // The leader also reports consumers that are not attached yet or already detached. Ignore those.
-        let (known, applied) = (sessions[place].consumers[slot], sessions[place].knownApplied)
+        let (known, applied) = (sessions[index].consumers[slot], sessions[index].knownApplied)
         guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
             return
         }
-        endFlow(of: sessions[place].consumers.remove(at: slot), in: number)
-        guard !sessions[place].isClosing else { return }
+        endFlow(of: sessions[index].consumers.remove(at: slot), in: number)
+        guard !sessions[index].isClosing else { return }
         events.append(.consumerGone(id(number), consumer: consumer))
     }
 
     private mutating func applied(_ number: UInt64, _ through: UInt64, into events: inout [QueueClientEvent]) {
-        guard let place = find(number), through > sessions[place].answered, through <= sessions[place].lastSequence
+        guard let index = find(number), through > sessions[index].answered, through <= sessions[index].lastSequence
         else { return }
-        sessions[place].answered = through
-        sessions[place].knownApplied = max(sessions[place].knownApplied, through)
-        if sessions[place].hasDetaching {
-            for consumer in sessions[place].takeDetached() { returnUnsent(of: consumer, in: number) }
+        sessions[index].answered = through
+        sessions[index].knownApplied = max(sessions[index].knownApplied, through)
+        if sessions[index].hasDetaching {
+            for consumer in sessions[index].takeDetached() { returnUnsent(of: consumer, in: number) }
         }
         events.append(.applied(id(number), through: through))
-        if sessions[place].isClosing && through >= sessions[place].closeSequence { remove(place) }
+        if sessions[index].isClosing && through >= sessions[index].closeSequence { remove(index) }
     }
 
     private mutating func outcome(
         _ number: UInt64, _ sequence: UInt64, _ outcome: Outcome, into events: inout [QueueClientEvent]
     ) {
-        guard let place = find(number), sequence <= sessions[place].lastSequence,
-            sequence > max(sessions[place].answered, sessions[place].lastOutcome)
+        guard let index = find(number), sequence <= sessions[index].lastSequence,
+            sequence > max(sessions[index].answered, sessions[index].lastOutcome)
         else { return }
-        sessions[place].lastOutcome = sequence
+        sessions[index].lastOutcome = sequence
         if case .consumerRefused = outcome {
-            sessions[place].consumers.removeAll { $0.number != 0 && $0.attachSequence == sequence }
+            sessions[index].consumers.removeAll { $0.number != 0 && $0.attachSequence == sequence }
         }
-        guard !sessions[place].isClosing else { return }
+        guard !sessions[index].isClosing else { return }
         events.append(.outcome(id(number), sequence: sequence, outcome))
     }
 
     private mutating func lost(_ number: UInt64, _ reason: SessionLoss, into events: inout [QueueClientEvent]) {
-        guard let place = find(number) else { return }
-        let isClosing = sessions[place].isClosing
-        remove(place)
+        guard let index = find(number) else { return }
+        let isClosing = sessions[index].isClosing
+        remove(index)
         // A retransmitted close is refused if the first one was applied. The session is gone, so that is a success.
         guard isClosing else { return events.append(.sessionLost(id(number), reason)) }
     }
 
-    private mutating func remove(_ place: Int) {
-        let number = sessions[place].number
-        if !sessions[place].settling.isEmpty { settlingSessions.removeAll { $0 == number } }
-        for consumer in sessions.remove(at: place).consumers { endFlow(of: consumer, in: number) }
+    private mutating func remove(_ index: Int) {
+        let number = sessions[index].number
+        if !sessions[index].settling.isEmpty { settlingSessions.removeAll { $0 == number } }
+        for consumer in sessions.remove(at: index).consumers { endFlow(of: consumer, in: number) }
     }
 
     private mutating func deliver(
         _ number: UInt64, _ consumer: UInt32, _ first: UInt64, _ history: MessageHistory,
         _ bodies: MessageBodies, into events: inout [QueueClientEvent]
     ) {
-        guard let place = find(number), let slot = sessions[place].consumer(consumer),
+        guard let index = find(number), let slot = sessions[index].consumer(consumer),
             first <= CommandLimits.number
         else { return }
-        let received = sessions[place].consumers[slot].received
+        let received = sessions[index].consumers[slot].received
         let last = first + UInt64(bodies.count) - 1
         guard last > received else { return }
         // An attachment loses no deliveries. A gap covers messages that were requeued while this node was unreachable.
         let next = max(first, received + 1)
         // A delivery proves that the attach was applied. Outcomes precede deliveries, so no earlier one is missing.
-        applied(number, sessions[place].consumers[slot].attachSequence, into: &events)
-        guard let slot = sessions[place].consumer(consumer) else { return }
-        sessions[place].consumers[slot].received = last
-        guard !sessions[place].isClosing else { return }
+        applied(number, sessions[index].consumers[slot].attachSequence, into: &events)
+        guard let slot = sessions[index].consumer(consumer) else { return }
+        sessions[index].consumers[slot].received = last
+        guard !sessions[index].isClosing else { return }
         let fresh = bodies.removingFirst(Int(next - first))
         events.append(
             .delivered(

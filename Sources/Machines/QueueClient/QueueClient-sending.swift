@@ -14,13 +14,13 @@ extension QueueClient {
     }
 
     /// Handles the loss of a peer link and its in-flight messages. Call it before any message of the next link.
-    public mutating func linkReset(_ node: NodeID) {
-        if node == leader { startOver() }
+    public mutating func peerLinkReset(_ node: NodeID) {
+        if node == leader { startNewEpoch() }
     }
 
     /// Tries another member, which either is the leader or answers `notLeader`. Used when the leader is unreachable and
     /// this node has no replica that would learn of its successor.
-    public mutating func turn(to member: NodeID) {
+    public mutating func redirect(to member: NodeID) {
         guard member != leader, !isGone else { return }
         hintFollowed = false
         follow(member)
@@ -28,36 +28,36 @@ extension QueueClient {
 
     /// Whether the client must try another member: the known leader is unreachable, or requests are outstanding and
     /// there is neither a known leader nor a node to retry.
-    public func mustAskAnother(isUp: (NodeID) -> Bool) -> Bool {
-        guard let leader else { return disowner == nil && needsTick }
+    public func needsRedirect(isUp: (NodeID) -> Bool) -> Bool {
+        guard let leader else { return refusingNode == nil && needsTick }
         return !isUp(leader)
     }
 
     /// Handles a node becoming reachable again. If it is the leader, the client resumes.
     public mutating func nodeUp(_ node: NodeID) {
-        if node == leader { startOver() }
+        if node == leader { startNewEpoch() }
     }
 
     /// Appends the messages that can be sent now. Call it at the end of a loop tick. Unsent commands keep accumulating.
     /// - Parameters:
-    ///   - room: the byte budget for batches, which the last batch may exceed. Resumes and status requests are always
+    ///   - budget: the byte budget for batches, which the last batch may exceed. Resumes and status requests are always
     ///     sent. `needsFlush` reports whether anything remains.
-    ///   - isPatient: whether to honour `deferral`. After the delay, the caller must flush again with `false`.
+    ///   - mayDefer: whether to honour `deferral`. After the delay, the caller must flush again with `false`.
     public mutating func flush(
-        room: Int = .max, isPatient: Bool = false, into out: inout [(NodeID, ClientMessage)]
+        budget: Int = .max, mayDefer: Bool = false, into out: inout [(NodeID, ClientMessage)]
     ) {
         guard let leader, !isGone else { return }
-        if isPatient && deferral != nil {
+        if mayDefer && deferral != nil {
             if publishWait.count == 0 { publishWait.count = encodedPublishes }
             return
         }
         // Status requests follow the commands, so that the counts include the commands' effects.
         defer {
-            for place in statuses.indices where !statuses[place].isSent {
-                statuses[place].isSent = true
-                let id = statuses[place].requestID
+            for index in statuses.indices where !statuses[index].isSent {
+                statuses[index].isSent = true
+                let id = statuses[index].requestID
                 let request: ClientMessage =
-                    statuses[place].isDemand
+                    statuses[index].isDemand
                     ? .demand(gateway: gateway, requestID: id) : .status(gateway: gateway, requestID: id)
                 out.append((leader, request))
             }
@@ -67,17 +67,17 @@ extension QueueClient {
             guard hasReasonToResume else { return }
             resume(leader, into: &out)
             sendFlows(to: leader, into: &out)
-            send(to: leader, room: min(room, QueueClient.eagerLimit), into: &out)
+            send(to: leader, budget: min(budget, QueueClient.eagerLimit), into: &out)
         case .resuming:
             sendFlows(to: leader, into: &out)
-            send(to: leader, room: min(room, QueueClient.eagerLimit - eagerBytes), into: &out)
+            send(to: leader, budget: min(budget, QueueClient.eagerLimit - eagerBytes), into: &out)
         case .attached:
             if !notices.isEmpty {
                 sendFlows(to: leader, into: &out)
                 for batch in notices.repairs { send(batch, id: 0, to: leader, into: &out) }
                 notices.repairs.removeAll()
             }
-            send(to: leader, room: room, into: &out)
+            send(to: leader, budget: budget, into: &out)
         }
     }
 
@@ -92,27 +92,27 @@ extension QueueClient {
             self.watch = Watch(since: now, progress: progress)
             return
         }
-        guard now - watch.since >= patience else { return }
+        guard now - watch.since >= stallTimeout else { return }
         self.watch = Watch(since: now, progress: progress)
         if leader != nil {
-            for place in statuses.indices { statuses[place].isSent = false }
-            startOver()
-        } else if let disowner {
+            for index in statuses.indices { statuses[index].isSent = false }
+            startNewEpoch()
+        } else if let refusingNode {
             hintFollowed = false
-            follow(disowner)
+            follow(refusingNode)
         }
     }
 
     /// How long to wait for progress.
-    private var patience: Interval {
-        leader == nil && disowner != nil ? QueueClient.leaderRetry : QueueClient.answerTimeout
+    private var stallTimeout: Interval {
+        leader == nil && refusingNode != nil ? QueueClient.leaderRetry : QueueClient.answerTimeout
     }
 
     /// Whether a request or a retry is outstanding, so that `tick` must be called.
     public var needsTick: Bool {
         !isGone
             && (!retained.isEmpty || !encoder.isEmpty || !statuses.isEmpty || phase == .resuming
-                || (leader == nil && disowner != nil && !sessions.isEmpty))
+                || (leader == nil && refusingNode != nil && !sessions.isEmpty))
     }
 }
 
@@ -120,13 +120,13 @@ extension QueueClient {
     /// Switches to the given leader, or to none, and starts a new epoch.
     mutating func follow(_ node: NodeID?) {
         leader = node
-        disowner = nil
-        for place in statuses.indices { statuses[place].isSent = false }
-        startOver()
+        refusingNode = nil
+        for index in statuses.indices { statuses[index].isSent = false }
+        startNewEpoch()
     }
 
     /// Starts a new epoch, so that the next flush resumes. Messages of the old epoch are dropped from now on.
-    mutating func startOver() {
+    mutating func startNewEpoch() {
         phase = .detached
         epoch += 1
         notices = EpochNotices()
@@ -145,31 +145,31 @@ extension QueueClient {
         repeatPauses()
     }
 
-    /// Sends batches in order until they have taken `room` bytes.
-    private mutating func send(to leader: NodeID, room: Int, into out: inout [(NodeID, ClientMessage)]) {
-        var room = room
-        sendRetained(to: leader, room: &room, into: &out)
-        guard room > 0, nextToSend == nextBatchID, hasPending else { return }
+    /// Sends batches in order until they have taken `budget` bytes.
+    private mutating func send(to leader: NodeID, budget: Int, into out: inout [(NodeID, ClientMessage)]) {
+        var budget = budget
+        sendRetained(to: leader, budget: &budget, into: &out)
+        guard budget > 0, nextToSend == nextBatchID, hasPending else { return }
         // The list is emptied first, so that `settleNow` need not search it for each session.
         var pending: [UInt64] = []
         swap(&pending, &settlingSessions)
-        for number in pending { if let place = find(number) { settleNow(place) } }
+        for number in pending { if let index = find(number) { settleNow(index) } }
         pending.removeAll(keepingCapacity: true)
         swap(&pending, &settlingSessions)
         seal()
-        sendRetained(to: leader, room: &room, into: &out)
+        sendRetained(to: leader, budget: &budget, into: &out)
     }
 
     private mutating func sendRetained(
-        to leader: NodeID, room: inout Int, into out: inout [(NodeID, ClientMessage)]
+        to leader: NodeID, budget: inout Int, into out: inout [(NodeID, ClientMessage)]
     ) {
-        while room > 0, let first = retained.first, nextToSend < nextBatchID {
+        while budget > 0, let first = retained.first, nextToSend < nextBatchID {
             if holdsLargeBatch || isWindowFull { break }
             let next = retained[Int(nextToSend - first.id)]
             nextToSend += 1
             if next.id <= acceptedThrough || next.spans.allSatisfy({ isKnownApplied($0) }) { continue }
             precondition(next.spans.allSatisfy { isWithinWindow($0) }, "the queue may forget an unanswered outcome")
-            room -= next.batch.byteCount
+            budget -= next.batch.byteCount
             if phase == .resuming { eagerBytes += next.batch.byteCount }
             send(next.batch, id: next.id, to: leader, into: &out)
         }
@@ -187,8 +187,8 @@ extension QueueClient {
 
     /// Whether the span's session has no more than a window of unanswered commands up to the span's end.
     private func isWithinWindow(_ span: BatchSpan) -> Bool {
-        guard let place = place(of: span.session) else { return true }
-        return span.lastSequence <= sessions[place].answered + UInt64(QueueClient.sendWindow)
+        guard let index = sessionIndex(of: span.session) else { return true }
+        return span.lastSequence <= sessions[index].answered + UInt64(QueueClient.sendWindow)
     }
 
     /// Whether the next batch is large and must wait for the resume's answer, as the leader may already have it.
@@ -208,8 +208,8 @@ extension QueueClient {
 
     /// Whether the span needs no retransmission, because it was applied or its session is gone.
     private func isKnownApplied(_ span: BatchSpan) -> Bool {
-        guard let place = place(of: span.session) else { return true }
-        return sessions[place].knownApplied >= span.lastSequence
+        guard let index = sessionIndex(of: span.session) else { return true }
+        return sessions[index].knownApplied >= span.lastSequence
     }
 
     /// Drops batches that are answered, from the front.
@@ -217,7 +217,7 @@ extension QueueClient {
         while var first = retained.first, first.id < nextToSend {
             while first.answeredSpans < first.spans.count {
                 let span = first.spans[first.answeredSpans]
-                if let place = place(of: span.session), sessions[place].answered < span.lastSequence { break }
+                if let index = sessionIndex(of: span.session), sessions[index].answered < span.lastSequence { break }
                 first.answeredSpans += 1
             }
             guard first.answeredSpans == first.spans.count else {

@@ -85,7 +85,7 @@ public struct QueueClient: ~Copyable, Sendable {
 
     var statuses: [PendingStatus] = []
     /// The node that answered `notLeader` without a usable hint. It is retried after `leaderRetry`.
-    var disowner: NodeID?
+    var refusingNode: NodeID?
     /// Whether a leader hint was followed in this term. Prevents a redirect loop between two nodes.
     var hintFollowed = false
     /// Whether the queue was deleted.
@@ -146,28 +146,28 @@ extension QueueClient {
     }
 
     /// Whether publishers can be unblocked: unanswered commands and bytes are at most half of their limits.
-    public var isRelieved: Bool {
+    public var canUnblock: Bool {
         unansweredCommands <= QueueClient.commandLimit / 2 && unansweredBytes <= QueueClient.byteLimit / 2
     }
 
     /// Commands of a session without an answer; 0 for a session that is gone.
     public func unanswered(_ session: SessionID) -> UInt64 {
-        guard let place = place(of: session) else { return 0 }
-        return sessions[place].unanswered
+        guard let index = sessionIndex(of: session) else { return 0 }
+        return sessions[index].unanswered
     }
 
     /// Whether the command was answered; true for a session that is gone.
     public func isAnswered(_ sequence: UInt64, of session: SessionID) -> Bool {
-        place(of: session).map { sessions[$0].answered >= sequence } ?? true
+        sessionIndex(of: session).map { sessions[$0].answered >= sequence } ?? true
     }
 
     /// Whether a publish of the session is unanswered; false for a session that is gone.
     public func hasUnansweredPublishes(_ session: SessionID) -> Bool {
-        place(of: session).map { sessions[$0].lastPublish > sessions[$0].answered } ?? false
+        sessionIndex(of: session).map { sessions[$0].lastPublish > sessions[$0].answered } ?? false
     }
 
     /// Whether the session is open or closing.
-    public func isKnown(_ session: SessionID) -> Bool { place(of: session) != nil }
+    public func isKnown(_ session: SessionID) -> Bool { sessionIndex(of: session) != nil }
 
     /// Whether nothing is open or unanswered. Only such a client may be dropped (or one whose queue is gone).
     public var isIdle: Bool { sessions.isEmpty && retained.isEmpty && encoder.isEmpty && statuses.isEmpty }
@@ -203,12 +203,12 @@ extension QueueClient {
     var hasPending: Bool { !encoder.isEmpty || !settlingSessions.isEmpty }
 
     /// The session's index in `sessions`. Does not use `lastFound`.
-    func place(of id: SessionID) -> Int? {
+    func sessionIndex(of id: SessionID) -> Int? {
         guard id.gateway == gateway && id.incarnation == incarnation else { return nil }
-        return place(of: id.number)
+        return sessionIndex(of: id.number)
     }
 
-    func place(of number: UInt64) -> Int? {
+    func sessionIndex(of number: UInt64) -> Int? {
         let found = sessions.indices.partitioningIndex { sessions[$0].number >= number }
         return found < sessions.count && sessions[found].number == number ? found : nil
     }
@@ -216,9 +216,9 @@ extension QueueClient {
     /// The session's index in `sessions`. Repeated lookups of one session take constant time.
     mutating func find(_ number: UInt64) -> Int? {
         if lastFound < sessions.count && sessions[lastFound].number == number { return lastFound }
-        guard let place = place(of: number) else { return nil }
-        lastFound = place
-        return place
+        guard let index = sessionIndex(of: number) else { return nil }
+        lastFound = index
+        return index
     }
 
     func id(_ number: UInt64) -> SessionID { SessionID(gateway: gateway, incarnation: incarnation, number: number) }

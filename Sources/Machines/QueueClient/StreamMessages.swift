@@ -3,7 +3,7 @@ package import QuorumQueue
 package import StreamLog
 
 /// A request to a replica of a stream. It needs no attachment, and its sender repeats it until it is answered.
-public struct StreamQuestion: Sendable {
+public struct StreamReplicaRequest: Sendable {
     package let gateway: GatewayID
     /// Comes back with the answer.
     package let id: UInt64
@@ -26,12 +26,12 @@ public struct StreamQuestion: Sendable {
     }
 }
 
-/// The answer to a `StreamQuestion`.
+/// The answer to a `StreamReplicaRequest`.
 public struct StreamAnswer: Sendable {
     package let id: UInt64
     package let reply: StreamReply
 
-    package init(_ reply: StreamReply, to question: StreamQuestion) { (id, self.reply) = (question.id, reply) }
+    package init(_ reply: StreamReply, to request: StreamReplicaRequest) { (id, self.reply) = (request.id, reply) }
 
     func encode(into writer: inout ByteWriter) {
         writer.write(id)
@@ -47,9 +47,9 @@ extension QueueClient {
     /// Sends a command to the stream, and returns its sequence number; 0 if the session is gone.
     @discardableResult
     package mutating func perform(_ session: SessionID, _ command: StreamCommand) -> UInt64 {
-        guard let place = open(session) else { return 0 }
-        let sequence = begin(place, size: StreamCommand.nameLimit)
-        encoder.stream(command, isLeaders: false)
+        guard let index = open(session) else { return 0 }
+        let sequence = begin(index, size: StreamCommand.nameLimit)
+        encoder.stream(command, isLeaderOnly: false)
         return sequence
     }
 }

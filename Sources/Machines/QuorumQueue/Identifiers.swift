@@ -48,7 +48,7 @@ extension SessionID {
     /// Writes node (u16), shard (u16), incarnation (u32) and number (varint).
     public func encode(into writer: inout ByteWriter) {
         writer.write(gateway.node.rawValue)
-        writer.write(gateway.shard)
+        writer.write(gateway.loop)
         writer.write(incarnation.rawValue)
         writer.writeVarint(number)
     }
@@ -60,7 +60,7 @@ extension SessionID {
         let incarnation = Incarnation(try reader.read())
         let number = try reader.readVarint()
         guard number <= CommandLimits.number else { throw .invalid("session number") }
-        self.init(gateway: GatewayID(node: node, shard: shard), incarnation: incarnation, number: number)
+        self.init(gateway: GatewayID(node: node, loop: shard), incarnation: incarnation, number: number)
     }
 }
 

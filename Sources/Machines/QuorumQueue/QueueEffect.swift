@@ -13,7 +13,7 @@ public enum QueueEffect: Hashable, Sendable {
     /// A command skipped the sequence number `expected`. It was ignored, as were the commands after it.
     case outOfSequence(SessionID, expected: UInt64)
     /// Messages are delivered to a consumer. This happens at the end of an entry, directly after the outcome of a `get`
-    /// or `look`, for a `reread`, or before the outcome of a command that depends on earlier deliveries.
+    /// or `peek`, for a `reread`, or before the outcome of a command that depends on earlier deliveries.
     case deliver(Delivery)
     /// The queue closed the session because its node expired or restarted.
     case sessionClosed(SessionID)

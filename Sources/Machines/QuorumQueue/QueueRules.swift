@@ -20,17 +20,17 @@ public enum DelayedRetryRule: UInt8, Hashable, Sendable {
     case failed = 2
     /// Messages that were returned without a failure are delayed.
     case returned = 3
-    /// Refused messages back off after `patience` failures, starting at one second and doubling up to 512 seconds. An
+    /// Refused messages back off after `immediateRetries` failures, starting at one second and doubling up to 512 seconds. An
     /// outage of a consumer's dependency thus neither causes a busy loop nor quickly exhausts the delivery limit.
     case refused = 4
 
     /// The number of failures that `refused` retries without a delay.
-    static let patience: UInt32 = 10
+    static let immediateRetries: UInt32 = 10
     private static let longestDoubling: UInt32 = 9
 
     /// Returns the back-off in milliseconds after this many failures, or nil for immediate redelivery.
     public static func delay(afterRefusals failures: UInt32) -> UInt64? {
-        failures > patience ? 1_000 << UInt64(min(failures - patience - 1, longestDoubling)) : nil
+        failures > immediateRetries ? 1_000 << UInt64(min(failures - immediateRetries - 1, longestDoubling)) : nil
     }
 }
 
@@ -72,11 +72,11 @@ public struct QueueRules: Hashable, Sendable {
     /// Returns the effective priority in this queue of a message that was published with `priority`.
     func rank(of priority: UInt8?) -> UInt8 {
         guard isClassic else {
-            let usual = maxPriority == nil ? ReadySet.usualPriority : 0
+            let usual = maxPriority == nil ? ReadySet.defaultPriority : 0
             return min(priority ?? usual, maxPriority ?? .max, ReadySet.highestPriority)
         }
         // Without priorities, all messages get the default priority, which is the cheapest to store.
-        return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.usualPriority
+        return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.defaultPriority
     }
 
     /// A message is a *suspect* once this many consumers were lost while they held it; nil without a delivery limit.

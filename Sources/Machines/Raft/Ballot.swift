@@ -16,7 +16,7 @@ struct Ballot: Sendable {
     func hasAnswer(of position: Int) -> Bool { (granted | refused) & (1 << UInt8(position)) != 0 }
 
     /// Records a reply. A grant overrides an earlier refusal and is never withdrawn.
-    mutating func note(_ position: Int, isGranted: Bool) {
+    mutating func record(_ position: Int, isGranted: Bool) {
         let bit: UInt8 = 1 << UInt8(position)
         if isGranted {
             granted |= bit

@@ -3,25 +3,25 @@ import Primitives
 /// The configurations in a group's log. The newest applies, committed or not. Truncating it restores the previous one.
 struct ConfigurationLog: Sendable {
     /// Ascending by index; the first is in force at the log's base. Never empty.
-    private(set) var all: [PlacedConfiguration]
+    private(set) var all: [IndexedConfiguration]
 
     init(_ configuration: RaftConfiguration) {
-        all = [PlacedConfiguration(index: .zero, configuration: configuration)]
+        all = [IndexedConfiguration(index: .zero, configuration: configuration)]
     }
 
-    var newest: PlacedConfiguration { all[all.count - 1] }
-    var previous: PlacedConfiguration? { all.count > 1 ? all[all.count - 2] : nil }
+    var newest: IndexedConfiguration { all[all.count - 1] }
+    var previous: IndexedConfiguration? { all.count > 1 ? all[all.count - 2] : nil }
 
     /// The configuration in force at `index`; the oldest known one if `index` is below the base.
-    func configuration(at index: LogIndex) -> PlacedConfiguration { all.last { $0.index <= index } ?? all[0] }
+    func configuration(at index: LogIndex) -> IndexedConfiguration { all.last { $0.index <= index } ?? all[0] }
 
     /// The configuration in force at `index`, and all later ones.
-    func inForce(from index: LogIndex) -> ArraySlice<PlacedConfiguration> {
+    func inForce(from index: LogIndex) -> ArraySlice<IndexedConfiguration> {
         all[(all.lastIndex { $0.index <= index } ?? 0)...]
     }
 
     /// - Precondition: the index is above those of the others.
-    mutating func append(_ placed: PlacedConfiguration) {
+    mutating func append(_ placed: IndexedConfiguration) {
         precondition(placed.index > newest.index, "configurations out of order")
         all.append(placed)
     }
@@ -38,7 +38,7 @@ struct ConfigurationLog: Sendable {
     }
 
     /// Replaces the configurations up to `index` with a snapshot's, `placed`. Later ones remain only if `keepsSuffix`.
-    mutating func restart(after index: LogIndex, with placed: PlacedConfiguration, keepsSuffix: Bool) {
+    mutating func restart(after index: LogIndex, with placed: IndexedConfiguration, keepsSuffix: Bool) {
         all = [placed] + (keepsSuffix ? all.filter { $0.index > index } : [])
     }
 }

@@ -6,8 +6,8 @@ package struct LeaderEligibility: Sendable {
     /// its leader not to hand the leadership over.
     package var isReplaying = false
     /// The replica may be elected despite damaged entries, in order to replicate its log and hand the leadership over.
-    package var isCaretaker = false
+    package var mayLeadDamaged = false
 
-    var mayCampaign: Bool { isLogIntact || isCaretaker }
+    var mayCampaign: Bool { isLogIntact || mayLeadDamaged }
     var canServeAtOnce: Bool { isLogIntact && !isReplaying }
 }

@@ -48,7 +48,7 @@ struct Progress: Sendable {
     var next: LogIndex
     var state = ProgressState.probe
     /// Whether a probe is unanswered.
-    var probeIsOut = false
+    var isProbeInFlight = false
     /// The log was compacted past the follower's position. It will probably reject the probe at the base and need a
     /// snapshot, so entries in that probe would be sent twice.
     var isBehindBase = false
@@ -56,12 +56,12 @@ struct Progress: Sendable {
     var inflight = Ring<LogIndex>()
     /// The commit index last sent while pipelining. Later appends repeat it, so the follower learns it as it catches
     /// up.
-    var toldCommit = LogIndex.zero
+    var sentCommit = LogIndex.zero
     /// The highest read round that the follower has echoed.
     var echoed: UInt64 = 0
     var isPaused = false
-    /// The first entry that is deferred until `replicateToSpares`; nil if none is.
-    var spareFrom: LogIndex?
+    /// The first entry that is deferred until `sendDeferredAppends`; nil if none is.
+    var deferredFrom: LogIndex?
     /// Whether the follower's last acknowledgement reported that it could lead.
     var mayLead = false
 
@@ -74,7 +74,7 @@ struct Progress: Sendable {
     var isProbing: Bool { state == .probe }
 
     /// Whether the next entry may be sent now, rather than being deferred.
-    var isNextDue: Bool { spareFrom.map { next < $0 } ?? true }
+    var isNextDue: Bool { deferredFrom.map { next < $0 } ?? true }
 
     /// The minimum index of the snapshot that the follower is waiting for, if any.
     var pendingSnapshot: LogIndex? {
@@ -87,19 +87,19 @@ struct Progress: Sendable {
     /// almost the whole log. If it has less, its rejection says where to continue.
     mutating func probe(base: LogIndex) {
         state = .probe
-        probeIsOut = false
+        isProbeInFlight = false
         let acknowledged = max(match, promised ?? .zero)
         let position = acknowledged > .zero ? acknowledged.next : next
         if position <= base { isBehindBase = true }
         next = max(position, base.next)
         inflight.removeAll()
-        toldCommit = .zero
+        sentCommit = .zero
     }
 
     /// The follower has accepted an append at or above the base, so entries are pipelined again.
     mutating func startPipelining() {
         state = .replicate
-        probeIsOut = false
+        isProbeInFlight = false
         isBehindBase = false
     }
 

@@ -43,7 +43,7 @@ public struct RaftConfiguration: Hashable, Sendable {
 }
 
 /// A configuration and its position in the log.
-public struct PlacedConfiguration: Hashable, Sendable {
+public struct IndexedConfiguration: Hashable, Sendable {
     /// The index of the configuration entry; 0 for the group's initial configuration.
     public var index: LogIndex
     /// The configuration, which takes effect as soon as a replica appends the entry.

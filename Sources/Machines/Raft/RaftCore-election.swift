@@ -24,7 +24,7 @@ extension RaftCore {
         for node in configuration.voters where node != id {
             send(preVoteRequest, to: node, into: &ready)
         }
-        if let ownPosition { notePreVote(at: ownPosition, isGranted: true, into: &ready) }
+        if let ownPosition { recordPreVote(at: ownPosition, isGranted: true, into: &ready) }
     }
 
     /// Starts the first election of a new group on its intended leader. In term zero there is no leader to disrupt, so
@@ -60,7 +60,7 @@ extension RaftCore {
     mutating func onPreVote(_ message: PreVote, from node: NodeID, into ready: inout RaftReady) {
         forgetLeaderThatCampaigns(node, term: message.term, into: &ready)
         let isEligible =
-            mayVote && isNamed && message.term > term
+            mayVote && isInConfiguration && message.term > term
             && isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
             && !isPreferred(to: message, from: node)
         let isGranted = isEligible && (leader == nil || planted(.ignoresLeader))
@@ -72,7 +72,7 @@ extension RaftCore {
         }
         let reply = VoteReply(term: isGranted ? message.term : term, isGranted: isGranted)
         send(.preVoteReply(reply), to: node, into: &ready)
-        if !isGranted { makeKnown(to: node, into: &ready) }
+        if !isGranted { announceLeader(to: node, into: &ready) }
     }
 
     /// Whether this replica is a pre-candidate for the same term, with an equal log and an earlier rank.
@@ -89,7 +89,7 @@ extension RaftCore {
             return
         }
         guard countsPreVote(message), let position = configuration.position(of: node) else { return }
-        notePreVote(at: position, isGranted: message.isGranted, into: &ready)
+        recordPreVote(at: position, isGranted: message.isGranted, into: &ready)
     }
 
     /// Whether a reply counts. A voter that refused because of stickiness may still grant after the round seemed lost.
@@ -99,8 +99,8 @@ extension RaftCore {
         return message.term == preVotes.term && canCampaign && (role == .preCandidate || role == .follower)
     }
 
-    private mutating func notePreVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
-        preVotes.note(position, isGranted: isGranted)
+    private mutating func recordPreVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
+        preVotes.record(position, isGranted: isGranted)
         if preVotes.grantedCount >= configuration.quorum {
             becomeCandidate(isTransfer: false, into: &ready)
         } else if isLost(preVotes) && !isCandidacyOpen {
@@ -119,7 +119,7 @@ extension RaftCore {
     }
 
     /// Announces this leader to a campaigning voter, which missed the election. An idle group sends no heartbeats.
-    private mutating func makeKnown(to node: NodeID, into ready: inout RaftReady) {
+    private mutating func announceLeader(to node: NodeID, into ready: inout RaftReady) {
         guard role == .leader, let peer = peerPosition(node) else { return }
         replicate(to: peer, atLeastOne: true, into: &ready)
     }
@@ -151,7 +151,7 @@ extension RaftCore {
     /// Any other replica is new, or was removed and may have forgotten a vote along with its log. A new member receives
     /// the entry that adds it before it counts. An uncommitted removal can still be truncated, but after a committed
     /// one this replica's replies must not count for its replacement.
-    var isNamed: Bool {
+    var isInConfiguration: Bool {
         if ownPosition != nil { return true }
         let named = planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
         return named.contains { $0.configuration.voters.contains(id) || $0.configuration.learners.contains(id) }
@@ -160,7 +160,7 @@ extension RaftCore {
     /// Whether the leader may count this replica's acknowledgements, which requires membership in the newest
     /// configuration. After a removal, the leader's configuration may refer to a replacement on the same node.
     var isCounted: Bool {
-        guard !planted(.countsDismissed) else { return isNamed }
+        guard !planted(.countsDismissed) else { return isInConfiguration }
         return ownPosition != nil || configuration.learners.contains(id)
     }
 
@@ -170,13 +170,13 @@ extension RaftCore {
             if leader != nil && !message.isTransfer && !planted(.ignoresLeader) {
                 // Leader stickiness: while a leader is known, do not even raise the term (thesis, section 4.2.3).
                 send(.voteReply(VoteReply(term: term, isGranted: false)), to: node, into: &ready)
-                makeKnown(to: node, into: &ready)
+                announceLeader(to: node, into: &ready)
                 return
             }
             becomeFollower(message.term, leader: nil, into: &ready)
         }
         let isGranted =
-            mayVote && isNamed && message.term == term && (vote == node || (vote == nil && leader == nil))
+            mayVote && isInConfiguration && message.term == term && (vote == node || (vote == nil && leader == nil))
             && (isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
                 || (message.isTransfer && planted(.transfersBlindly)))
         if isGranted && vote == nil {
@@ -193,17 +193,17 @@ extension RaftCore {
             return
         }
         guard isCandidacyOpen, message.term == term, let position = configuration.position(of: node) else { return }
-        noteVote(at: position, isGranted: message.isGranted, into: &ready)
+        recordVote(at: position, isGranted: message.isGranted, into: &ready)
     }
 
     /// Counts this node's vote for itself once that vote is durable.
     mutating func countOwnVote(into ready: inout RaftReady) {
         guard isCandidacyOpen, durableHardState == hardState, let ownPosition else { return }
-        noteVote(at: ownPosition, isGranted: true, into: &ready)
+        recordVote(at: ownPosition, isGranted: true, into: &ready)
     }
 
-    private mutating func noteVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
-        votes.note(position, isGranted: isGranted)
+    private mutating func recordVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
+        votes.record(position, isGranted: isGranted)
         if votes.grantedCount >= configuration.quorum {
             if durableHardState == hardState { becomeLeader(into: &ready) }
         } else if isLost(votes) {

@@ -2,7 +2,7 @@ import Primitives
 
 extension RaftCore {
     mutating func onAppend(
-        _ message: Append, from node: NodeID, _ configurations: [PlacedConfiguration], into ready: inout RaftReady
+        _ message: Append, from node: NodeID, _ configurations: [IndexedConfiguration], into ready: inout RaftReady
     ) {
         guard message.term >= term else {
             // The answer's higher term makes the old leader step down.
@@ -30,10 +30,10 @@ extension RaftCore {
 
     /// Appends the current leader's entries if the logs match at `prevIndex`.
     private mutating func accept(
-        _ message: Append, from node: NodeID, _ configurations: [PlacedConfiguration], into ready: inout RaftReady
+        _ message: Append, from node: NodeID, _ configurations: [IndexedConfiguration], into ready: inout RaftReady
     ) {
         let last = message.lastIndex
-        if let limit = doubtfulAfter, message.prevIndex > limit {
+        if let limit = unverifiedAfter, message.prevIndex > limit {
             reject(message, to: node, into: &ready)
             return
         }
@@ -61,8 +61,8 @@ extension RaftCore {
             index = min(log.endOfTerm(at: index), last).next
         }
         if planted(.truncatesMatching) { index = min(index, max(message.prevIndex, commit, log.baseIndex).next) }
-        let hasNews = index <= last
-        if hasNews {
+        let hasNewEntries = index <= last
+        if hasNewEntries {
             guard message.entriesTerm >= (log.term(at: index - 1) ?? .zero) else {
                 ready.violations.append(.conflictBelowCommit(node: node, index: index))
                 return
@@ -82,7 +82,7 @@ extension RaftCore {
             adoptConfiguration(into: &ready)
         }
         verified = max(verified, last)
-        if let limit = doubtfulAfter { setDoubt(after: max(limit, last)) }
+        if let limit = unverifiedAfter { markUnverified(after: max(limit, last)) }
         leaderCommit = message.commit
         let newCommit = min(message.commit, planted(.commitsUnverified) ? log.lastIndex : verified)
         if newCommit > commit {
@@ -91,7 +91,7 @@ extension RaftCore {
         }
         // New entries are acknowledged once durable. Two replies do not wait for that: the first in a term, which lets
         // the leader start pipelining, and the echo of a read round.
-        if !hasNews || message.readContext != 0 || acknowledged == nil {
+        if !hasNewEntries || message.readContext != 0 || acknowledged == nil {
             sendAccepted(message.readContext, into: &ready)
         }
     }
@@ -109,13 +109,13 @@ extension RaftCore {
     }
 
     private mutating func reject(_ message: Append, to node: NodeID, into ready: inout RaftReady) {
-        let limit = min(message.prevIndex, doubtfulAfter ?? message.prevIndex)
+        let limit = min(message.prevIndex, unverifiedAfter ?? message.prevIndex)
         let hint = log.lastIndex(atMost: limit, termAtMost: message.prevTerm) ?? log.baseIndex
         let reply = AppendReply(
             term: term, isAccepted: false, index: message.prevIndex, hintIndex: hint,
             hintTerm: log.term(at: hint) ?? .zero, readContext: message.term == term ? message.readContext : 0,
             // False makes the leader stop counting entries that are now unverified, and resume below them.
-            mayVote: mayVote && isCounted && doubtfulAfter == nil)
+            mayVote: mayVote && isCounted && unverifiedAfter == nil)
         send(.appendReply(reply), to: node, into: &ready)
     }
 

@@ -12,8 +12,8 @@ extension RaftCore {
         guard role == .leader, transferTarget == nil else { return nil }
         let first = appendOwn(count: count, into: &ready)
         for peer in peers.indices {
-            if isSpare(peer) {
-                peers[peer].spareFrom = peers[peer].spareFrom ?? first
+            if canDefer(peer) {
+                peers[peer].deferredFrom = peers[peer].deferredFrom ?? first
             } else {
                 replicate(to: peer, atLeastOne: false, into: &ready)
             }
@@ -37,13 +37,13 @@ extension RaftCore {
             throw .notCaughtUp
         }
         let index = appendOwn(count: 1, into: &ready)
-        configurationLog.append(PlacedConfiguration(index: index, configuration: next))
+        configurationLog.append(IndexedConfiguration(index: index, configuration: next))
         adoptConfiguration(into: &ready)
         for peer in peers.indices { replicate(to: peer, atLeastOne: peers[peer].match == .zero, into: &ready) }
         return index
     }
 
-    /// Whether a learner has acknowledged the active configuration. Until then it might refuse to vote (`isNamed`).
+    /// Whether a learner has acknowledged the active configuration. Until then it might refuse to vote (`isInConfiguration`).
     private func isCounted(_ learner: NodeID) -> Bool {
         planted(.promotesAtOnce) || progress(of: learner).map { $0.counted >= configurationIndex } ?? false
     }
@@ -91,9 +91,9 @@ extension RaftCore {
     }
 
     /// Sends the entries that thrifty replication has deferred.
-    public mutating func replicateToSpares(into ready: inout RaftReady) {
+    public mutating func sendDeferredAppends(into ready: inout RaftReady) {
         guard role == .leader else { return }
-        for peer in peers.indices where peers[peer].spareFrom != nil {
+        for peer in peers.indices where peers[peer].deferredFrom != nil {
             replicate(to: peer, atLeastOne: false, into: &ready)
         }
     }
@@ -139,7 +139,7 @@ extension RaftCore {
         precondition(durableHardState == hardState && vote == id, "a leader without a durable vote for itself")
         isCandidacyOpen = false
         peers = []
-        renewPeers()
+        rebuildPeers()
         transferTarget = nil
         confirmedRound = readRound
         setRole(.leader, into: &ready)
@@ -163,12 +163,12 @@ extension RaftCore {
     /// Sends as many entries as the in-flight window allows. With `atLeastOne`, always sends an append, possibly empty,
     /// or reports that the follower needs a snapshot.
     mutating func replicate(to peer: Int, atLeastOne: Bool, into ready: inout RaftReady) {
-        peers[peer].spareFrom = nil
+        peers[peer].deferredFrom = nil
         if peers[peer].pendingSnapshot != nil {
             if atLeastOne { needSnapshot(peer, into: &ready) }
             return
         }
-        if peers[peer].isPaused || (peers[peer].isProbing && peers[peer].probeIsOut) {
+        if peers[peer].isPaused || (peers[peer].isProbing && peers[peer].isProbeInFlight) {
             if atLeastOne { sendEmpty(to: peer, into: &ready) }
             return
         }
@@ -177,8 +177,8 @@ extension RaftCore {
             let missing = log.lastIndex.next - peers[peer].next
             let withEntries = missing <= RaftLimits.entriesPerProbe && !peers[peer].isBehindBase
             let append = makeAppend(for: peer, withEntries: withEntries)
-            peers[peer].probeIsOut = true
-            ready.appends.append(AppendOrder(to: peers[peer].node, append: append))
+            peers[peer].isProbeInFlight = true
+            ready.appends.append(OutgoingAppend(to: peers[peer].node, append: append))
             return
         }
         var hasSent = false
@@ -186,8 +186,8 @@ extension RaftCore {
             let append = makeAppend(for: peer, withEntries: true)
             peers[peer].inflight.append(append.lastIndex)
             peers[peer].next = append.lastIndex.next
-            peers[peer].toldCommit = commit
-            ready.appends.append(AppendOrder(to: peers[peer].node, append: append))
+            peers[peer].sentCommit = commit
+            ready.appends.append(OutgoingAppend(to: peers[peer].node, append: append))
             hasSent = true
         }
         if atLeastOne && !hasSent { sendEmpty(to: peer, into: &ready) }
@@ -198,11 +198,11 @@ extension RaftCore {
         guard peers[peer].pendingSnapshot == nil else { return }
         let append = makeAppend(for: peer, withEntries: false)
         if peers[peer].isProbing {
-            peers[peer].probeIsOut = true
+            peers[peer].isProbeInFlight = true
         } else {
-            peers[peer].toldCommit = commit
+            peers[peer].sentCommit = commit
         }
-        ready.appends.append(AppendOrder(to: peers[peer].node, append: append))
+        ready.appends.append(OutgoingAppend(to: peers[peer].node, append: append))
     }
 
     /// The append that continues at the peer's next index.
@@ -223,14 +223,15 @@ extension RaftCore {
     /// Whether an empty append would tell the peer a newer commit index, now or after its answer to a probe.
     func needsCommit(_ peer: Int) -> Bool {
         let progress = peers[peer]
-        return progress.toldCommit < commit && !progress.isPaused && !(progress.isProbing && progress.probeIsOut)
+        return progress.sentCommit < commit && !progress.isPaused && !(progress.isProbing && progress.isProbeInFlight)
             && progress.pendingSnapshot == nil
     }
 
     func awaitsReply(_ peer: Int) -> Bool {
         let progress = peers[peer]
         let hasUnreadRound = progress.isVoter && readRound > confirmedRound && progress.echoed < readRound
-        return progress.probeIsOut || !progress.inflight.isEmpty || hasUnreadRound || progress.pendingSnapshot != nil
+        return progress.isProbeInFlight || !progress.inflight.isEmpty || hasUnreadRound
+            || progress.pendingSnapshot != nil
     }
 
     /// A follower's rank in the campaign order. The follower with the longest durable log is first.
@@ -249,11 +250,11 @@ extension RaftCore {
 
     /// Whether a follower's entries can be deferred, because enough followers earlier in the rotation are keeping up.
     /// Followers that cannot lead are not counted: they could end up as the only ones with the last committed entries.
-    func isSpare(_ peer: Int) -> Bool {
+    func canDefer(_ peer: Int) -> Bool {
         guard case .quorum(let turn) = recipients, transferTarget == nil, peers[peer].isVoter, ownPosition != nil
         else { return false }
-        let place = keepsUp(peer) ? self.place(of: peer, turn) : .max
-        let others = peers.indices.count { $0 != peer && keepsUp($0) && self.place(of: $0, turn) < place }
+        let order = keepsUp(peer) ? self.sendOrder(of: peer, turn) : .max
+        let others = peers.indices.count { $0 != peer && keepsUp($0) && self.sendOrder(of: $0, turn) < order }
         return others >= configuration.quorum - 1
     }
 
@@ -262,7 +263,7 @@ extension RaftCore {
         return progress.isVoter && progress.state == .replicate && !progress.isPaused && progress.mayLead
     }
 
-    private func place(of peer: Int, _ turn: UInt64) -> UInt64 {
+    private func sendOrder(of peer: Int, _ turn: UInt64) -> UInt64 {
         (rotation(of: peers[peer].node) + turn) % UInt64(configuration.voters.count)
     }
 
@@ -304,7 +305,7 @@ extension RaftCore {
         let known = min(max(reply.hintIndex, reply.index), log.lastIndex)
         switch peers[peer].state {
         case .snapshot(let pending):
-            acceptedWaiting(reply, known: known, pending: pending, from: peer, into: &ready)
+            onAckAwaitingSnapshot(reply, known: known, pending: pending, from: peer, into: &ready)
         case .probe where known < log.baseIndex:
             // The reply predates the compaction, so wait for the reply to the probe at the base.
             break
@@ -340,7 +341,7 @@ extension RaftCore {
                 return
             }
             peers[peer].next = max(candidate ?? progress.match, progress.match).next
-            peers[peer].probeIsOut = false
+            peers[peer].isProbeInFlight = false
         } else {
             // A rejection of an acknowledged index is stale.
             guard reply.index > progress.match, reply.index < progress.next else { return }

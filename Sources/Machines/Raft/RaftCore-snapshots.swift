@@ -16,7 +16,7 @@ extension RaftCore {
         precondition(index > log.baseIndex && index <= commit, "a snapshot of what is not committed, or an old one")
         log.compact(through: index)
         configurationLog.compact(through: index)
-        if let limit = doubtfulAfter { setDoubt(after: max(limit, index)) }
+        if let limit = unverifiedAfter { markUnverified(after: max(limit, index)) }
         for peer in peers.indices where peers[peer].next <= index {
             if peers[peer].pendingSnapshot == nil {
                 peers[peer].probe(base: index)
@@ -38,7 +38,7 @@ extension RaftCore {
 
     /// Handles an acknowledgement from a follower that is waiting for a snapshot.
     /// - Parameter known: the last index known to match on the follower, `>= reply.index`.
-    mutating func acceptedWaiting(
+    mutating func onAckAwaitingSnapshot(
         _ reply: AppendReply, known: LogIndex, pending: LogIndex, from peer: Int, into ready: inout RaftReady
     ) {
         if reply.index >= log.baseIndex {
@@ -96,7 +96,7 @@ extension RaftCore {
     /// - A snapshot with an invalid index or term, or from a second leader of the same term, is ignored.
     /// - Precondition: `ready` holds no entries to persist. Process earlier inputs first.
     public mutating func installSnapshot(
-        index: LogIndex, term snapshotTerm: Term, configuration placed: PlacedConfiguration? = nil, leaderTerm: Term,
+        index: LogIndex, term snapshotTerm: Term, configuration placed: IndexedConfiguration? = nil, leaderTerm: Term,
         from node: NodeID, into ready: inout RaftReady
     ) {
         precondition(ready.persist == nil && ready.truncateFrom == nil, "entries of an earlier input wait")
@@ -105,13 +105,13 @@ extension RaftCore {
         else { return }
         let isFollowed = receiveSnapshotOffer(term: leaderTerm, from: node, into: &ready)
         guard role != .leader, isFollowed || leaderTerm < term else { return }
-        if index > commit { startOver(after: index, term: snapshotTerm, placed, into: &ready) }
+        if index > commit { resetLog(after: index, term: snapshotTerm, placed, into: &ready) }
         if isFollowed { sendAccepted(0, into: &ready) }
     }
 
     /// - Precondition: `index` is above the commit index, hence above the base.
-    private mutating func startOver(
-        after index: LogIndex, term snapshotTerm: Term, _ placed: PlacedConfiguration?, into ready: inout RaftReady
+    private mutating func resetLog(
+        after index: LogIndex, term snapshotTerm: Term, _ placed: IndexedConfiguration?, into ready: inout RaftReady
     ) {
         guard snapshotTerm >= log.baseTerm else { return }
         let keepsSuffix = keepsSuffix(afterSnapshotAt: index, term: snapshotTerm)
@@ -121,13 +121,13 @@ extension RaftCore {
             log.compact(through: index)
             durableIndex = max(durableIndex, index)
             enteredIndex = max(enteredIndex, index)
-            if let limit = doubtfulAfter { setDoubt(after: max(limit, index)) }
+            if let limit = unverifiedAfter { markUnverified(after: max(limit, index)) }
         } else {
             if log.lastIndex > index { ready.snapshotDroppedFrom = index.next }
             log.restart(after: index, term: snapshotTerm)
             durableIndex = index
             enteredIndex = index
-            doubtfulAfter = nil
+            unverifiedAfter = nil
         }
         adoptConfiguration(into: &ready)
         // The snapshot is committed, so it matches the log of the current term's leader.
@@ -139,7 +139,7 @@ extension RaftCore {
     }
 
     /// Records that the log matches a leader's log up to `index`, and that any later entries are unverified.
-    mutating func setDoubt(after index: LogIndex) {
-        doubtfulAfter = index < log.lastIndex ? index : nil
+    mutating func markUnverified(after index: LogIndex) {
+        unverifiedAfter = index < log.lastIndex ? index : nil
     }
 }

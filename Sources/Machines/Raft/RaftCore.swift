@@ -26,7 +26,7 @@ public struct RaftCore: Sendable {
         /// Every follower.
         case all
         /// Only as many followers as the quorum needs (thrifty replication), selected by `turn`. The caller must call
-        /// `replicateToSpares` for the others, and must do so promptly if the quorum is slow.
+        /// `sendDeferredAppends` for the others, and must do so promptly if the quorum is slow.
         case quorum(turn: UInt64)
     }
 
@@ -64,7 +64,7 @@ public struct RaftCore: Sendable {
     package var eligibility: LeaderEligibility
     /// If set, the restored log is untrusted after this index, because appends since the restart have verified it only
     /// this far. At least the base, and below `lastIndex`.
-    var doubtfulAfter: LogIndex?
+    var unverifiedAfter: LogIndex?
 
     /// Follower: the last index known to match the log of the leader of this term.
     var verified: LogIndex
@@ -121,7 +121,7 @@ public struct RaftCore: Sendable {
         verified = restored.snapshotIndex
         mayVote = restored.mayVote
         eligibility = LeaderEligibility(isLogIntact: restored.mayLead && restored.isJoined)
-        if !restored.mayVote || !restored.isJoined { setDoubt(after: restored.snapshotIndex) }
+        if !restored.mayVote || !restored.isJoined { markUnverified(after: restored.snapshotIndex) }
     }
 
     /// The newest term seen.
@@ -156,13 +156,13 @@ public struct RaftCore: Sendable {
     }
 
     /// Whether this follower's verified log trails the leader's last known commit index by at most 64 entries.
-    package var hasMostCommitted: Bool {
+    package var isNearlyCaughtUp: Bool {
         role == .follower && acknowledged != nil && verified.rawValue + 64 >= leaderCommit.rawValue
     }
 
     /// Follower: the leader's last known commit index. Nil until this replica has acknowledged an append and committed
     /// an entry of the current term, which implies that it has all committed entries of earlier terms.
-    package var heardCommit: LogIndex? {
+    package var knownLeaderCommit: LogIndex? {
         role == .follower && acknowledged != nil && term(at: commit) == term ? leaderCommit : nil
     }
 
@@ -176,8 +176,8 @@ public struct RaftCore: Sendable {
     public var hasUncommitted: Bool { role == .leader && commit < log.lastIndex }
 
     /// Whether this leader has deferred entries for followers that the quorum does not need.
-    public var hasSpareBacklog: Bool {
-        role == .leader && peers.contains { $0.spareFrom != nil }
+    public var hasDeferredAppends: Bool {
+        role == .leader && peers.contains { $0.deferredFrom != nil }
     }
 
     /// Whether reads wait for a quorum.
@@ -205,7 +205,7 @@ public struct RaftCore: Sendable {
         return false
     }
 
-    /// Reports damaged entries. Until `permit` is called, this replica campaigns only if `isCaretaker` is set. A leader
+    /// Reports damaged entries. Until `permit` is called, this replica campaigns only if `mayLeadDamaged` is set. A leader
     /// keeps leading until `quorumLost` is called or another leader replaces it.
     public mutating func forbidLeading() { eligibility.isLogIntact = false }
 
@@ -217,7 +217,7 @@ public struct RaftCore: Sendable {
     /// Lifts a restriction of `RestoredLog` after damaged entries, or their indices and terms, have been repaired.
     /// `voting` asserts that the replica's hard state can be trusted again and that its log is complete.
     public mutating func permit(voting: Bool, leading: Bool) {
-        if voting { doubtfulAfter = nil }
+        if voting { unverifiedAfter = nil }
         mayVote = mayVote || voting
         if leading { eligibility.isLogIntact = true }
     }
@@ -227,7 +227,7 @@ public struct RaftCore: Sendable {
     /// For an append, `ready.persist` says which of the attached entries are new and must be written.
     /// - Parameter configurations: the configurations among the attached entries, in index order.
     public mutating func receive(
-        _ message: RaftMessage, from node: NodeID, configurations: [PlacedConfiguration] = [],
+        _ message: RaftMessage, from node: NodeID, configurations: [IndexedConfiguration] = [],
         into ready: inout RaftReady
     ) {
         guard node != id else { return }
@@ -280,13 +280,13 @@ public struct RaftCore: Sendable {
 
 extension RaftCore {
     /// The configurations of the log, ascending; the first is in force at the base, the last now.
-    public var configurations: [PlacedConfiguration] { configurationLog.all }
+    public var configurations: [IndexedConfiguration] { configurationLog.all }
 
     /// The index of the entry that contains the active configuration.
     public var configurationIndex: LogIndex { configurationLog.newest.index }
 
     /// The configuration that is in force once the log is applied up to `index`, which is not below the base.
-    public func configuration(at index: LogIndex) -> PlacedConfiguration { configurationLog.configuration(at: index) }
+    public func configuration(at index: LogIndex) -> IndexedConfiguration { configurationLog.configuration(at: index) }
 
     /// Activates the newest configuration in the log.
     mutating func adoptConfiguration(into ready: inout RaftReady) {
@@ -295,7 +295,7 @@ extension RaftCore {
         configuration = newest
         ownPosition = newest.position(of: id)
         guard role != .leader else {
-            renewPeers()
+            rebuildPeers()
             // No further reply may arrive to confirm pending reads. This is safe because old and new quorums overlap.
             return confirmReads(into: &ready)
         }
@@ -307,7 +307,7 @@ extension RaftCore {
     }
 
     /// Leader: rebuilds `peers` from the configuration. An added member starts from zero, even if it was one before.
-    mutating func renewPeers() {
+    mutating func rebuildPeers() {
         let next = log.lastIndex.next
         peers = configuration.members.filter { $0 != id }.map { node in
             let isVoter = configuration.position(of: node) != nil

@@ -1,7 +1,7 @@
 public import Primitives
 
 /// An append to send. The caller attaches the data of `append.entries`, and need not wait for its own disk.
-public struct AppendOrder: Hashable, Sendable {
+public struct OutgoingAppend: Hashable, Sendable {
     /// The receiver.
     public var to: NodeID
     /// The message header, which identifies the entries.
@@ -93,7 +93,7 @@ public struct RaftReady: Sendable {
     /// Messages to send only after all writes of this ready are durable.
     public var sendAfterDurable: [RaftOutgoing] = []
     /// Appends to send, including empty ones. The caller attaches the entry data.
-    public var appends: [AppendOrder] = []
+    public var appends: [OutgoingAppend] = []
     /// The new commit index; it may be ahead of what is durable here.
     public var commit: LogIndex?
     /// The new role.

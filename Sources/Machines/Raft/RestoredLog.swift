@@ -27,7 +27,7 @@ public struct RestoredLog: Sendable {
     /// The term of the entry at `snapshotIndex`; zero without a snapshot.
     public var snapshotTerm: Term
     /// The configuration entries in index order: at least the last one that the snapshot covers, and all later ones.
-    public var configurations: [PlacedConfiguration]
+    public var configurations: [IndexedConfiguration]
     /// False if durable records may have been lost, so that the hard state or the log's indices and terms are
     /// untrusted. The replica follows, but neither votes nor campaigns, and **no quorum counts its replies**.
     ///
@@ -54,7 +54,7 @@ public struct RestoredLog: Sendable {
     public init(
         hardState: HardState = HardState(), termRuns: [TermRun] = [], lastIndex: LogIndex = .zero,
         snapshotIndex: LogIndex = .zero, snapshotTerm: Term = .zero,
-        configurations: [PlacedConfiguration] = [], mayVote: Bool = true, isJoined: Bool = true,
+        configurations: [IndexedConfiguration] = [], mayVote: Bool = true, isJoined: Bool = true,
         mayLead: Bool = true
     ) {
         self.hardState = hardState

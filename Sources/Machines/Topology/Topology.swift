@@ -39,9 +39,9 @@ package struct Topology: Sendable {
 
 extension Topology {
     /// Dry run: the outcomes that the commands would have if applied in order to the current state.
-    package func rehearse(_ commands: [TopologyCommand]) -> [TopologyOutcome] {
+    package func dryRun(_ commands: [TopologyCommand]) -> [TopologyOutcome] {
         var copy = box.state
-        return commands.map { copy.rehearse($0) }
+        return commands.map { copy.dryRun($0) }
     }
 }
 
@@ -144,7 +144,7 @@ extension Topology {
     package func exchangeCount(vhost: String) -> Int { box.state.hosts[Bytes(vhost)]?.exchanges.count ?? 0 }
 
     /// The number of records in `groups`.
-    package var groupCount: Int { box.state.places.count }
+    package var groupCount: Int { box.state.queueKeys.count }
 
     /// The records of all groups, including MQTT stores, sorted by id.
     package var groups: [QueueRecord] { box.state.queueIDs.compactMap { box.state.queue(id: $0) } }
@@ -162,7 +162,7 @@ extension Topology {
     }
 
     /// Whether an exchange has any outgoing binding or an alternate exchange.
-    package func leadsAnywhere(exchange: String, vhost: String) -> Bool {
+    package func hasRoutes(exchange: String, vhost: String) -> Bool {
         guard let host = box.state.hosts[Bytes(vhost)], let exchange = host.exchanges[Bytes(exchange)] else {
             return false
         }
@@ -233,5 +233,5 @@ extension Topology {
 
     /// Whether this state is recent enough to include the queue, membership change or data directory with this number,
     /// if there ever was one. Such a number is never lower than the index of the entry that assigned it.
-    package func hasGivenOut(_ number: UInt64) -> Bool { number <= max(box.state.lastID, lastApplied.rawValue) }
+    package func hasAssigned(_ number: UInt64) -> Bool { number <= max(box.state.lastID, lastApplied.rawValue) }
 }

@@ -206,7 +206,7 @@ extension CostNode: BrokerNode {
     }
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
+        shard.sendToGateway(of: gateway.node, loop: gateway.loop, payload)
         needsFlush = true
     }
 

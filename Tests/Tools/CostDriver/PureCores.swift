@@ -76,7 +76,7 @@ enum PureCore: String {
             machine.apply(entry, into: &effects)
         }
         let session = SessionID(
-            gateway: GatewayID(node: NodeID(1), shard: 0), incarnation: Incarnation(1), number: 1)
+            gateway: GatewayID(node: NodeID(1), loop: 0), incarnation: Incarnation(1), number: 1)
         apply { encoder in
             encoder.session(session, firstSequence: 1, lowWater: 0)
             encoder.open()

@@ -13,9 +13,10 @@ extension FuzzTarget {
         switch reader.byte() & 3 {
         case 0: store.applyEntries(&reader)
         case 1:
-            guard let machine = try? StoreMachine(snapshot: reader.bytes(reader.word())) else { return }
+            guard let machine = try? MQTTStoreMachine(snapshot: reader.bytes(reader.word())) else { return }
             promiseRoundTrip(
-                machine, "an MQTT snapshot", encode: StoreInput.snapshot, decode: { try StoreMachine(snapshot: $0) })
+                machine, "an MQTT snapshot", encode: StoreInput.snapshot, decode: { try MQTTStoreMachine(snapshot: $0) }
+            )
             // The counters of a made-up snapshot may be at their bounds, so this only has to survive.
             guard machine.appliedIndex.rawValue < 1 << 60 else { return }
             store.machine = machine
@@ -24,7 +25,7 @@ extension FuzzTarget {
             return
         case 2:
             guard let records = try? RestoreCommand.all(in: reader.rest()) else { return }
-            store.apply(StoreBatch(records.map { .restore($0) }).commands, from: 1)
+            store.apply(MQTTStoreBatch(records.map { .restore($0) }).commands, from: 1)
             promise(store.machine.faults == 0, "the store cannot decode an accepted backup")
         default: store.apply(headers: reader.bytes(Int(reader.byte())), bodies: reader.rest())
         }
@@ -47,12 +48,12 @@ private func rewrittenFrame(_ bytes: Bytes, kind: UInt8) throws -> Bytes {
         if kind == 2 {
             try MeshHeader(decoding: &reader).encode(into: &writer)
         } else {
-            try StoreFrameHeader(decoding: &reader).encode(into: &writer)
+            try MQTTStoreFrameHeader(decoding: &reader).encode(into: &writer)
         }
         while !reader.isAtEnd {
             switch kind {
-            case 0: try StoreRequest(decoding: &reader, in: bytes).encode(into: &writer)
-            case 1: try StoreEvent(decoding: &reader, in: bytes).encode(into: &writer)
+            case 0: try MQTTStoreRequest(decoding: &reader, in: bytes).encode(into: &writer)
+            case 1: try MQTTStoreEvent(decoding: &reader, in: bytes).encode(into: &writer)
             default: try MeshRecord(decoding: &reader, in: bytes).encode(into: &writer)
             }
         }
@@ -61,11 +62,11 @@ private func rewrittenFrame(_ bytes: Bytes, kind: UInt8) throws -> Bytes {
 }
 
 private struct StoreInput {
-    var machine = StoreMachine()
+    var machine = MQTTStoreMachine()
     private var log: [LogIndex: Entry] = [:]
     private var time = WallTime(milliseconds: 1_000_000)
 
-    static func snapshot(_ machine: StoreMachine) -> Bytes { encoded { machine.encodeSnapshot(into: &$0) } }
+    static func snapshot(_ machine: MQTTStoreMachine) -> Bytes { encoded { machine.encodeSnapshot(into: &$0) } }
 
     /// Each entry has one byte for its sender (0 is the leader) and the seconds that pass, one for its length, and
     /// commands.
@@ -79,9 +80,9 @@ private struct StoreInput {
 
     mutating func apply(_ commands: Bytes, from node: UInt16) {
         let process = machine.gateways.incarnations[NodeID(node)] ?? Incarnation(1)
-        let sender = StoreBatch.Sender(GatewayID(node: NodeID(node), shard: 0), process)
+        let sender = MQTTStoreBatch.Sender(GatewayID(node: NodeID(node), loop: 0), process)
         let applied = machine.gateways[sender].applied
-        var batch = StoreBatch(from: sender, firstSequence: applied + 1, answeredThrough: applied, commands)
+        var batch = MQTTStoreBatch(from: sender, firstSequence: applied + 1, answeredThrough: applied, commands)
         if node == 0 { batch.sender = nil }
         apply(headers: batch.header, bodies: commands)
     }
@@ -95,23 +96,23 @@ private struct StoreInput {
                     bodies: $0)
             }
         }
-        var effects: [StoreEffect] = []
+        var effects: [MQTTStoreEffect] = []
         log[index] = entry
         machine.apply(entry, into: &effects)
     }
 
-    private static let queries: [StoreQuery] = [
+    private static let queries: [MQTTStoreQuery] = [
         .summary, .sessions(SessionSelection()), .retained([Bytes("#")]), .messages([1, 2]), .export(ExportCursor()),
     ]
 
-    func answers() -> [StoreAnswer] {
-        var reader = StoreReader(machine, time: time) { message in log[message.index].flatMap(message.content) }
+    func answers() -> [MQTTStoreAnswer] {
+        var reader = MQTTStoreReader(machine, time: time) { message in log[message.index].flatMap(message.content) }
         return StoreInput.queries.compactMap { reader.answer($0) }
     }
 
     /// Checks a machine that has only applied entries.
     mutating func check() {
-        guard let restored = try? StoreMachine(snapshot: StoreInput.snapshot(machine)) else {
+        guard let restored = try? MQTTStoreMachine(snapshot: StoreInput.snapshot(machine)) else {
             return promise(false, "an MQTT store cannot read its own snapshot")
         }
         var copy = self
@@ -120,8 +121,8 @@ private struct StoreInput {
         promise(answers.count == StoreInput.queries.count, "a stored MQTT message is not in its entry")
         promise(copy.answers() == answers, "an MQTT store answers differently after a snapshot")
         // Both now deliver a message, lose their clients and let their sessions expire.
-        let publish = StoreBatch([.publish(connection: 0, packetID: 0, MQTTInput.message("t/a"))]).commands
-        let losses = StoreBatch((1...3).map { .nodeLost(NodeID($0)) }).commands
+        let publish = MQTTStoreBatch([.publish(connection: 0, packetID: 0, MQTTInput.message("t/a"))]).commands
+        let losses = MQTTStoreBatch((1...3).map { .nodeLost(NodeID($0)) }).commands
         for (commands, node) in [(publish, 1), (losses, 0), (Bytes(), 0)] as [(Bytes, UInt16)] {
             apply(commands, from: node)
             copy.apply(commands, from: node)
@@ -137,11 +138,11 @@ private struct StoreInput {
 // MARK: Seeds
 
 extension StoreInput {
-    private static var upgrade: StoreCommand { .upgrade(.second(workPerStep: 4)) }
+    private static var upgrade: MQTTStoreCommand { .upgrade(.second(workPerStep: 4)) }
 
-    private static var commands: [StoreCommand] {
+    private static var commands: [MQTTStoreCommand] {
         [
-            .configure(StoreLimits()),
+            .configure(MQTTStoreLimits()),
             .connect(connection: 1, SessionRequest(MQTTInput.connect("a"), user: "u", stamp: 1)),
             .subscribe(connection: 1, MQTTInput.subscriptions),
             .publish(connection: 1, packetID: 1, MQTTInput.message("t/a", .exactlyOnce, retain: true)),
@@ -157,22 +158,22 @@ extension StoreInput {
         ]
     }
 
-    private static func entries(_ commands: some Sequence<StoreCommand>, head: UInt8 = 5) -> [UInt8] {
+    private static func entries(_ commands: some Sequence<MQTTStoreCommand>, head: UInt8 = 5) -> [UInt8] {
         commands.flatMap { command -> [UInt8] in
-            let bytes = StoreBatch([command]).commands.toArray()
+            let bytes = MQTTStoreBatch([command]).commands.toArray()
             return [head, UInt8(bytes.count)] + bytes
         }
     }
 
     private static func store(after count: Int, isUpgraded: Bool = true) -> StoreInput {
         var store = StoreInput()
-        if isUpgraded { store.apply(StoreBatch([upgrade]).commands, from: 0) }
-        for command in commands.prefix(count) { store.apply(StoreBatch([command]).commands, from: 1) }
+        if isUpgraded { store.apply(MQTTStoreBatch([upgrade]).commands, from: 0) }
+        for command in commands.prefix(count) { store.apply(MQTTStoreBatch([command]).commands, from: 1) }
         return store
     }
 
     static func seeds() -> [[UInt8]] {
-        let own: [StoreCommand] = [
+        let own: [MQTTStoreCommand] = [
             .relocate(id: 2, MQTTInput.message("t/a")), .nodeLost(NodeID(1)), .nodeRestarted(NodeID(1), Incarnation(2)),
         ]
         var seeds: [[UInt8]] = [[0] + entries(commands), [0] + entries([upgrade], head: 4) + entries(commands)]
@@ -184,8 +185,9 @@ extension StoreInput {
             seeds.append([[1], length, state, entries(commands.dropFirst(count))].flatMap(\.self))
             if case .export(let page, _)? = store.answers().last { seeds.append([2] + page.toArray()) }
         }
-        let sender = StoreBatch.Sender(GatewayID(node: NodeID(1), shard: 0), Incarnation(1))
-        let batch = StoreBatch(from: sender, firstSequence: 1, answeredThrough: 0, StoreBatch(commands).commands)
+        let sender = MQTTStoreBatch.Sender(GatewayID(node: NodeID(1), loop: 0), Incarnation(1))
+        let batch = MQTTStoreBatch(
+            from: sender, firstSequence: 1, answeredThrough: 0, MQTTStoreBatch(commands).commands)
         return seeds + [
             [[3, UInt8(batch.header.count)], batch.header.toArray(), batch.commands.toArray()].flatMap(\.self)
         ]
@@ -193,10 +195,10 @@ extension StoreInput {
 
     static func frameSeeds() -> [[UInt8]] {
         let (message, name) = (MQTTInput.message("t/a"), Bytes("a"))
-        let requests: [StoreRequest] =
+        let requests: [MQTTStoreRequest] =
             [.attach(answeredThrough: 1, filterVersion: 1), .commands(firstSequence: 1, answeredThrough: 0, name)]
             + queries.map { .query(id: 1, $0) }
-        let events: [StoreEvent] =
+        let events: [MQTTStoreEvent] =
             [
                 .attached(lastStamp: 1, connections: [1]), .filter(name, .all), .message(message),
                 .keep(id: 1, message), .kept(id: 1), .forget(id: 1),

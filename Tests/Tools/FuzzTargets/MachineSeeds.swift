@@ -5,10 +5,10 @@ import Topology
 
 /// Short lives of a queue and of a topology, for inputs to start from.
 enum MachineSeeds {
-    static let gateway = GatewayID(node: NodeID(1), shard: 0)
+    static let gateway = GatewayID(node: NodeID(1), loop: 0)
     private static let session = SessionID(gateway: gateway, incarnation: Incarnation(1), number: 1)
     private static let other = SessionID(
-        gateway: GatewayID(node: NodeID(2), shard: 0), incarnation: Incarnation(3), number: 7)
+        gateway: GatewayID(node: NodeID(2), loop: 0), incarnation: Incarnation(3), number: 7)
 
     private static func batch(_ body: (inout CommandEncoder) -> Void) -> CommandBatch {
         var encoder = CommandEncoder()
@@ -104,7 +104,7 @@ enum MachineSeeds {
                 arguments: ["x-match": .string("any"), "k": .bool(true), "d": .double(bits: 3)])),
         .raiseFeatureLevel(.newest),
         .storesReached([
-            StoreReach(node: NodeID(1), store: StoreID(high: 1, low: 2), incarnation: Incarnation(2), frame: 7)
+            StoreHighWaterMark(node: NodeID(1), store: StoreID(high: 1, low: 2), incarnation: Incarnation(2), frame: 7)
         ]),
         .replaceStore(NodeID(1), StoreID(high: 1, low: 2), by: StoreID(high: 3, low: 4)),
         .storeLeft(StoreID(high: 1, low: 2), queues: [8]),

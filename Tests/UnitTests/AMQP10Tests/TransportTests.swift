@@ -209,7 +209,7 @@ import Testing
                 limit = received + credit
             case 1: received += random.next(below: sent - received + 1)
             default:
-                let isAllowed = sender.take()
+                let isAllowed = sender.consume()
                 #expect(isAllowed == (sent < limit))
                 if isAllowed { sent += 1 }
             }

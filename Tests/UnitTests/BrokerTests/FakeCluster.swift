@@ -100,7 +100,7 @@ final class FakeCluster {
             let mail = gatewayMail
             gatewayMail = []
             for (from, to, payload) in mail {
-                self[Int(to.node.rawValue)].brokers.take(.gatewayMessage(payload, from: from, loop: to.shard))
+                self[Int(to.node.rawValue)].brokers.take(.gatewayMessage(payload, from: from, loop: to.loop))
                 isQuiet = false
             }
             if isQuiet && !waitAMoment() { return }
@@ -289,7 +289,7 @@ final class FakeCluster {
         if queue.losesAnswers { return !inbox.isEmpty }
         for (gateway, message) in out {
             self[Int(gateway.node.rawValue)].brokers.take(
-                .leaderMessage(message, group: group, from: leader, loop: gateway.shard))
+                .leaderMessage(message, group: group, from: leader, loop: gateway.loop))
         }
         return !inbox.isEmpty || !out.isEmpty
     }

@@ -107,7 +107,7 @@ import Topology
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: false)))
         cluster.run()
         let queue = try #require(cluster[1].topology.queue("q", vhost: "/"))
-        #expect(cluster.queue("q")?.machine.leavingLetters == 1)
+        #expect(cluster.queue("q")?.machine.unconfirmedLetters == 1)
         var answers = 0
         operations(cluster[2], within: .seconds(1)).deleteQueue(queue.name, .ifUnused) { _ in answers += 1 }
         cluster[3].broker.afterDeadLetters(queue) { answers += 10 }

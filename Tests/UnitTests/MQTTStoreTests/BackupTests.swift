@@ -30,7 +30,7 @@ import Testing
         for count in Array(stride(from: 0, to: records.count, by: 3)) + [records.count] {
             let repeated = TestStore()
             repeated.restore(records.prefix(count))
-            repeated.machine = try StoreMachine(snapshot: repeated.machine.snapshot)
+            repeated.machine = try MQTTStoreMachine(snapshot: repeated.machine.snapshot)
             repeated.restore(records)
             #expect(contents(repeated) == contents(once))
             #expect(repeated.summary.queued == once.summary.queued)
@@ -45,7 +45,8 @@ import Testing
         let large = String(repeating: "x", count: 200_000)
         for _ in 0..<3 { source.publish(message("t", large)) }
         // More deliveries than one record holds.
-        let small = [StoreCommand](repeating: .publish(connection: 0, packetID: 0, message("t", "s")), count: 16_400)
+        let small = [MQTTStoreCommand](
+            repeating: .publish(connection: 0, packetID: 0, message("t", "s")), count: 16_400)
         source.apply([source.batch(small, from: source.sender(1))])
         source.publish(message("r", "old", retain: true))
         let pages = try source.export {

@@ -25,7 +25,7 @@ import Testing
     }
 
     @Test func gatewaysLearnWhichFiltersTheStoreWants() {
-        func changes(_ command: StoreCommand) -> [Interest] {
+        func changes(_ command: MQTTStoreCommand) -> [Interest] {
             store.send(command)
             return store.effects.compactMap { if case .filterChanged(_, let interest) = $0 { interest } else { nil } }
         }
@@ -43,7 +43,7 @@ import Testing
         store.send(.acknowledge(connection: 1, number: 1))
         store.send(.acknowledge(connection: 1, number: 1))
         #expect(store.summary.messageBytes == content.bytes.count)
-        store.apply([StoreBatch([.relocate(id: 1, content)])])
+        store.apply([MQTTStoreBatch([.relocate(id: 1, content)])])
         let index = store.machine.appliedIndex
         #expect(store.machine.queues.messages.liveIndices == [index...index])
         #expect(store.queued("b") == "x")
@@ -155,10 +155,10 @@ import Testing
     // MARK: Limits
 
     @Test(arguments: [
-        (false, QoS.atLeastOnce, StoreOutcome.quotaExceeded, "y"), (false, .exactlyOnce, .quotaExceeded, ""),
+        (false, QoS.atLeastOnce, MQTTStoreOutcome.quotaExceeded, "y"), (false, .exactlyOnce, .quotaExceeded, ""),
         (true, .atLeastOnce, .done, "y"), (true, .exactlyOnce, .recorded(session: 2, serial: 1), "y"),
     ])
-    func aFullSessionRefusesOrDropsAMessage(drops: Bool, qos: QoS, outcome: StoreOutcome, delivered: String) {
+    func aFullSessionRefusesOrDropsAMessage(drops: Bool, qos: QoS, outcome: MQTTStoreOutcome, delivered: String) {
         let store = TestStore { ($0.queuedMessages, $0.dropsOverflow) = (1, drops) }
         store.connect("full", 1, to: subscription("t"))
         store.publish(message("t", "x"))
@@ -186,7 +186,7 @@ import Testing
     @Test func searchesOfRetainedTopicsHaveAWorkLimit() {
         // The filter `+` visits each of these topics and matches none.
         let commands = (0..<2_048).map {
-            StoreCommand.publish(connection: 0, packetID: 0, message("$\($0)", "x", retain: true))
+            MQTTStoreCommand.publish(connection: 0, packetID: 0, message("$\($0)", "x", retain: true))
         }
         store.apply([store.batch(commands, from: store.sender(1))])
         store.connect("a", 1)
@@ -194,7 +194,7 @@ import Testing
         #expect(store.send(.subscribe(connection: 1, filters)) == .quotaExceeded)
         #expect(store.answer(.retained(filters.map(\.filter))) == .tooManyRetained)
         #expect(store.summary.subscriptions == 0)
-        let few = StoreCommand.subscribe(connection: 1, Array(filters.prefix(10)))
+        let few = MQTTStoreCommand.subscribe(connection: 1, Array(filters.prefix(10)))
         let estimate = store.machine.work(of: few, from: store.sender(1).gateway)
         store.send(few)
         #expect(store.summary.subscriptions == 1)

@@ -35,7 +35,7 @@ import Testing
         }
         #expect(try GoldenLogTests.hasEveryCommand(store.log, version))
         let (snapshot, backup) = (lines[lines.count - 2].bytes, lines[lines.count - 1].bytes)
-        #expect(try StoreMachine(snapshot: snapshot).snapshot == store.machine.snapshot)
+        #expect(try MQTTStoreMachine(snapshot: snapshot).snapshot == store.machine.snapshot)
         #expect(try RestoreCommand.all(in: backup) == store.export().flatMap(\.self))
     }
 
@@ -43,7 +43,8 @@ import Testing
         try bodies.decode { reader throws(DecodingFailure) in
             var commands: [[UInt8]] = []
             while !reader.isAtEnd {
-                commands.append(StoreBatch([try StoreCommand(decoding: &reader, in: bodies)]).commands.toArray())
+                commands.append(
+                    MQTTStoreBatch([try MQTTStoreCommand(decoding: &reader, in: bodies)]).commands.toArray())
             }
             return commands
         }

@@ -40,9 +40,9 @@ import Testing
         #expect(page.messages.allSatisfy { $0?.age == 2_000 })
     }
 
-    @Test(arguments: [StoreQuery.messages([1, 2, 3]), .export(ExportCursor())])
-    func aReaderNamesTheEntriesThatItNeeds(query: StoreQuery) {
-        var reader = StoreReader(store.machine, time: store.time) { _ in nil }
+    @Test(arguments: [MQTTStoreQuery.messages([1, 2, 3]), .export(ExportCursor())])
+    func aReaderNamesTheEntriesThatItNeeds(query: MQTTStoreQuery) {
+        var reader = MQTTStoreReader(store.machine, time: store.time) { _ in nil }
         let answer = reader.answer(query)
         #expect(answer == nil)
         #expect(reader.missing == store.machine.queues.messages.messages(after: 0).map(\.index))
@@ -51,9 +51,9 @@ import Testing
     @Test func aStoreOfVersion1AnswersInTheFormatsOfVersion1() throws {
         let first = TestStore(rules: nil)
         first.connect("a", 1)
-        let tags = try [StoreQuery.summary, .sessions(SessionSelection())].map { query in
+        let tags = try [MQTTStoreQuery.summary, .sessions(SessionSelection())].map { query in
             let answer = try #require(first.answer(query))
-            return written { StoreEvent.answer(id: 1, answer).encode(into: &$0) }[2]
+            return written { MQTTStoreEvent.answer(id: 1, answer).encode(into: &$0) }[2]
         }
         #expect(tags == [5, 6])
     }
@@ -68,7 +68,7 @@ import Testing
             store.publish(message("many/\(steps)/x", "", retain: true))
             steps += 1
         }
-        var reader = StoreReader(store.machine, time: store.time, content: store.content)
+        var reader = MQTTStoreReader(store.machine, time: store.time, content: store.content)
         guard case .retained(let matches, _) = reader.answer(search) else { return #expect(Bool(false)) }
         #expect(matches == expected && matches.count == 102 && steps > 20)
     }
@@ -76,42 +76,43 @@ import Testing
     @Test func requestsAndEventsAreDecodedAsTheyWereEncoded() throws {
         var exact = SessionSelection()
         (exact.prefix, exact.isExact) = (Bytes("b1"), true)
-        let queries: [StoreQuery] = [
+        let queries: [MQTTStoreQuery] = [
             .hasSession(clientID: Bytes("a")), .retained([Bytes("#")]), .messages([2, 9]), .summary, .sessions(exact),
             .export(ExportCursor()),
         ]
-        let requests: [StoreRequest] = [
+        let requests: [MQTTStoreRequest] = [
             .attach(answeredThrough: 1, filterVersion: 2), .commands(firstSequence: 3, answeredThrough: 2, Bytes("x")),
         ]
         for request in requests + queries.map({ .query(id: 1, $0) }) {
             let bytes = written { request.encode(into: &$0) }
-            let decoded = try bytes.decode { r throws(DecodingFailure) in try StoreRequest(decoding: &r, in: bytes) }
+            let decoded = try bytes.decode { r throws(DecodingFailure) in try MQTTStoreRequest(decoding: &r, in: bytes)
+            }
             #expect(decoded == request)
         }
-        let outcomes: [StoreOutcome] = [
+        let outcomes: [MQTTStoreOutcome] = [
             .done, .notFound, .quotaExceeded, .gone, .connected(connection: 1, isPresent: true), .superseded(stamp: 2),
             .subscribed(filterVersion: 3, retainedThrough: 4), .recorded(session: 5, serial: 6), .removed(count: 7),
             .removedPart(count: 8, rest: 9),
         ]
-        var events: [StoreEvent] = [
+        var events: [MQTTStoreEvent] = [
             .detached(leader: nil), .detached(leader: NodeID(2)), .attached(lastStamp: 1, connections: [2, 3]),
             .filtersAreReplaced, .filter(Bytes("#"), .kept), .filtersAreCurrent(version: 4),
             .resumed(connection: 1, [subscription("t", 0x2E, id: 5)]), .closed(connection: 1, .deleted),
             .message(message("t", "x")), .progress(connection: 1, number: 2),
             .keep(id: 1, message("t", "x")), .kept(id: 1), .forget(id: 1), .closed(connection: 1, .blocked),
-            .delivery(StoreDelivery(to: 1, number: 2, store.items("a")[0], position: 3, isDuplicate: true, age: 4)),
+            .delivery(MQTTStoreDelivery(to: 1, number: 2, store.items("a")[0], position: 3, isDuplicate: true, age: 4)),
         ]
         events += outcomes.map { .outcome(sequence: 1, $0) }
         events += try queries.map { .answer(id: 1, try #require(store.answer($0))) }
         let first = TestStore(rules: nil)
         first.connect("b1", 1, to: subscription("$share/g/none"))
         events += try queries.map { .answer(id: 1, try #require(first.answer($0))) }
-        var reader = StoreReader(store.machine, time: store.time, content: store.content) { $0.id == 2 }
+        var reader = MQTTStoreReader(store.machine, time: store.time, content: store.content) { $0.id == 2 }
         let withReference = reader.answer(.messages([2, 3]))
         events.append(.answer(id: 1, try #require(withReference)))
         for event in events {
             let bytes = written { event.encode(into: &$0) }
-            let decoded = try bytes.decode { r throws(DecodingFailure) in try StoreEvent(decoding: &r, in: bytes) }
+            let decoded = try bytes.decode { r throws(DecodingFailure) in try MQTTStoreEvent(decoding: &r, in: bytes) }
             #expect(decoded == event)
         }
     }

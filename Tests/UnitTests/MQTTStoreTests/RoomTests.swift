@@ -10,7 +10,7 @@ import Testing
     }
 
     /// Adds one thing, and returns the outcome.
-    private func add(_ filling: Filling, _ number: UInt64, to store: TestStore) -> StoreOutcome {
+    private func add(_ filling: Filling, _ number: UInt64, to store: TestStore) -> MQTTStoreOutcome {
         switch filling {
         case .retained: return store.publish(message("r/\(number)", "x", retain: true))
         case .queued: return store.publish(message("offline", "x"))
@@ -28,7 +28,7 @@ import Testing
         store.connect("offline", 2, to: subscription("offline"))
         store.disconnect(2)
         #expect((1...2_000).contains { add(filling, $0, to: store) == .quotaExceeded })
-        #expect(store.summary.room ?? .max < 64)
+        #expect(store.summary.freeBytes ?? .max < 64)
         for number: UInt64 in 3...6 {
             let outcome = store.connect("clean-\(number)", number, clean: true, expiry: 0, will: will)
             #expect(outcome == .connected(connection: number, isPresent: false))
@@ -47,7 +47,7 @@ import Testing
         }
         #expect(store.machine.approximateSnapshotSize < 8_192 * 4 / 3)
         for number in 1...UInt64(store.items(nil).count) {
-            store.send(.acknowledge(connection: StoreCommand.noConnection, number: number))
+            store.send(.acknowledge(connection: MQTTStoreCommand.noConnection, number: number))
         }
         #expect(store.connect("device", 1_001, clean: true, expiry: 0, will: will) != .quotaExceeded)
     }
@@ -61,8 +61,8 @@ import Testing
         #expect(store.session("new")?.subscriptions.count == 1)
     }
 
-    @Test(arguments: [(StoreRules.second(), ""), (nil, "x")] as [(StoreRules?, String)])
-    func aRetainedMessageThatNobodyRepeatsRemovesTheOutdatedOne(rules: StoreRules?, retained: String) {
+    @Test(arguments: [(MQTTStoreRules.second(), ""), (nil, "x")] as [(MQTTStoreRules?, String)])
+    func aRetainedMessageThatNobodyRepeatsRemovesTheOutdatedOne(rules: MQTTStoreRules?, retained: String) {
         let store = TestStore(rules: rules) { $0.retainedBytes = message("t", "x").bytes.count }
         store.publish(message("t", "x", retain: true))
         #expect(store.publish(message("t", "larger", retain: true)) == .quotaExceeded && store.retained() == "x")
@@ -78,7 +78,7 @@ import Testing
         let (count, window) = (2_500, Int(DeliveryQueue.window))
         let store = TestStore { ($0.queuedMessages, $0.totalQueuedMessages) = (2, count + window) }
         let commands = (0..<count).map {
-            StoreCommand.publish(connection: 0, packetID: 0, message("t/\($0)", "\($0)", retain: true))
+            MQTTStoreCommand.publish(connection: 0, packetID: 0, message("t/\($0)", "\($0)", retain: true))
         }
         store.apply([store.batch(commands, from: store.sender(1))])
         for connection: UInt64 in 1...4 {
@@ -87,10 +87,10 @@ import Testing
         }
         let items = store.items("a")
         #expect(items.count == count + window && Set(items.dropFirst(window).map(\.message)).count == count)
-        store.machine = try StoreMachine(snapshot: store.machine.snapshot)
+        store.machine = try MQTTStoreMachine(snapshot: store.machine.snapshot)
         // Only the messages of publishers count towards their limits.
         #expect((0..<3).map { _ in store.publish(message("t/live", "x")) } == [.done, .done, .quotaExceeded])
-        let acknowledgements = (1...UInt64(items.count)).map { StoreCommand.acknowledge(connection: 4, number: $0) }
+        let acknowledgements = (1...UInt64(items.count)).map { MQTTStoreCommand.acknowledge(connection: 4, number: $0) }
         store.apply([store.batch(acknowledgements, from: store.sender(1))])
         #expect(store.queued("a") == "x x" && store.publish(message("t/live", "x")) == .quotaExceeded)
     }

@@ -67,7 +67,7 @@ import Testing
         store.connect("a", 3, will: Will(message("w", "bye", retain: true)))
         store.disconnect(3, will: true)
         #expect([store.queued("watcher"), store.queued(nil), store.retained()] == ["bye", "bye", "bye"])
-        store.send(.acknowledge(connection: StoreCommand.noConnection, number: 1))
+        store.send(.acknowledge(connection: MQTTStoreCommand.noConnection, number: 1))
         #expect(store.queued(nil) == "")
     }
 
@@ -92,11 +92,11 @@ import Testing
         #expect(store.queued(nil) == published)
     }
 
-    @Test(arguments: [StoreCommand.nodeLost(NodeID(2)), .nodeRestarted(NodeID(2), Incarnation(2))])
-    func theClientsOfALostProcessAreDisconnectedWithTheirWills(command: StoreCommand) {
+    @Test(arguments: [MQTTStoreCommand.nodeLost(NodeID(2)), .nodeRestarted(NodeID(2), Incarnation(2))])
+    func theClientsOfALostProcessAreDisconnectedWithTheirWills(command: MQTTStoreCommand) {
         store.connect("a", 1, will: will())
         store.connect("b", 2, node: 2, will: will())
-        store.apply([StoreBatch([command])])
+        store.apply([MQTTStoreBatch([command])])
         #expect(store.closeReasons == [.nodeLost])
         #expect(store.queued(nil) == "bye" && store.summary.sessions == 2)
         #expect(store.machine.gateways.nodesWithClients == [NodeID(1)])
@@ -104,10 +104,10 @@ import Testing
 
     @Test func aGatewaysCommandsTakeEffectOnceAndInOrder() {
         store.connect("a", 1, node: 2, to: subscription("t"))
-        let commands = StoreBatch([.publish(connection: 0, packetID: 0, message("t", "x"))]).commands
+        let commands = MQTTStoreBatch([.publish(connection: 0, packetID: 0, message("t", "x"))]).commands
         func send(_ sequence: UInt64, process: UInt32 = 1) -> Int {
             let sender = store.sender(1, process: process)
-            store.apply([StoreBatch(from: sender, firstSequence: sequence, answeredThrough: 0, commands)])
+            store.apply([MQTTStoreBatch(from: sender, firstSequence: sequence, answeredThrough: 0, commands)])
             return store.items("a").count
         }
         #expect([send(1), send(1), send(3), send(2)] == [1, 1, 1, 2])
@@ -117,7 +117,7 @@ import Testing
 
     @Test func onlyTheNewCommandsOfAnOverlappingBatchAreApplied() {
         store.connect("a", 1, node: 2, to: subscription("t"))
-        let commands = ["x", "y", "z"].map { StoreCommand.publish(connection: 0, packetID: 0, message("t", $0)) }
+        let commands = ["x", "y", "z"].map { MQTTStoreCommand.publish(connection: 0, packetID: 0, message("t", $0)) }
         let batches = [2, 1, 3, 3].map { store.batch(Array(commands.prefix($0)), from: store.sender(1)) }
         for batch in batches { store.apply([batch]) }
         #expect(store.queued("a") == "x y z")
@@ -125,20 +125,21 @@ import Testing
     }
 
     @Test func outcomesAreKeptUntilTheGatewayHasSeenThem() {
-        let (sender, commands) = (store.sender(1), StoreBatch([.release(connection: 9, packetID: 1)]).commands)
+        let (sender, commands) = (store.sender(1), MQTTStoreBatch([.release(connection: 9, packetID: 1)]).commands)
         for sequence: UInt64 in 1...3 {
-            store.apply([StoreBatch(from: sender, firstSequence: sequence, answeredThrough: sequence / 3, commands)])
+            store.apply([MQTTStoreBatch(from: sender, firstSequence: sequence, answeredThrough: sequence / 3, commands)]
+            )
         }
         #expect(store.machine.gateways[sender].outcomes.map(\.sequence) == [2, 3])
     }
 
     @Test func malformedAndMisplacedCommandsAreCountedAndIgnored() {
         store.connect("a", 1, to: subscription("t"))
-        let publish = StoreCommand.publish(connection: 0, packetID: 0, message("t", "x"))
+        let publish = MQTTStoreCommand.publish(connection: 0, packetID: 0, message("t", "x"))
         var batch = store.batch([publish], from: store.sender(1))
         batch.commands = Bytes(batch.commands.toArray() + [99] + batch.commands.toArray())
         store.apply([batch])
-        store.apply([StoreBatch([publish])])
+        store.apply([MQTTStoreBatch([publish])])
         store.send(.nodeLost(NodeID(1)))
         store.apply(headers: batch.header, bodies: Bytes())
         #expect(store.machine.faults == 4)
@@ -154,10 +155,10 @@ import Testing
         #expect(!isPending("lamp"))
         store.disconnect(1, will: true)
         #expect(isPending("lamp") && !isPending("fan"))
-        store.machine = try StoreMachine(snapshot: store.machine.snapshot)
+        store.machine = try MQTTStoreMachine(snapshot: store.machine.snapshot)
         #expect(isPending("lamp") && !isPending("fan"))
         #expect(store.answer(.hasSession(clientID: Bytes("lamp"))) == .hasSession(true))
-        store.send(.acknowledge(connection: StoreCommand.noConnection, number: 1))
+        store.send(.acknowledge(connection: MQTTStoreCommand.noConnection, number: 1))
         #expect(!isPending("lamp"))
         #expect(store.answer(.hasSession(clientID: Bytes("lamp"))) == .hasSession(false))
     }

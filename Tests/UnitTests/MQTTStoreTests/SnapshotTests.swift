@@ -10,13 +10,13 @@ import Testing
         let store = workload.store
         var snapshot = store.machine.snapshot
         for _ in 0..<250 {
-            var (copy, effects) = (try StoreMachine(snapshot: snapshot), [StoreEffect]())
+            var (copy, effects) = (try MQTTStoreMachine(snapshot: snapshot), [MQTTStoreEffect]())
             // The totals and indexes are not in a snapshot, so this compares the running counts with a recount.
-            try #require(StoreSummary(copy, listsShared: true) == store.summary)
+            try #require(MQTTStoreSummary(copy, listsShared: true) == store.summary)
             try #require(copy.approximateSnapshotSize == store.machine.approximateSnapshotSize)
             try #require(copy.queues.shared.mapValues(\.members) == store.machine.queues.shared.mapValues(\.members))
-            try #require(copy.room == store.machine.room)
-            var reader = StoreReader(copy, time: store.time, content: store.content)
+            try #require(copy.freeBytes == store.machine.freeBytes)
+            var reader = MQTTStoreReader(copy, time: store.time, content: store.content)
             let sessions = reader.answer(.sessions(SessionSelection()))
             try #require(sessions == store.answer(.sessions(SessionSelection())))
             workload.step()
@@ -38,13 +38,13 @@ import Testing
         store.send(.clearRetained(filter: Bytes("#")))
         store.send(.restore(.finish))
         for number in 1..<(store.machine.queues.sessions[StoredSession.wills]?.queue.next ?? 1) {
-            store.send(.acknowledge(connection: StoreCommand.noConnection, number: number))
+            store.send(.acknowledge(connection: MQTTStoreCommand.noConnection, number: number))
         }
         store.finishJobs()
         var empty = TestStore().summary
         empty.losses = store.summary.losses
         #expect(store.summary == empty)
-        #expect(store.machine.approximateSnapshotSize == StoreMachine().approximateSnapshotSize)
+        #expect(store.machine.approximateSnapshotSize == MQTTStoreMachine().approximateSnapshotSize)
         #expect(store.machine.queues.messages.liveIndices.isEmpty && store.machine.queues.index.interests.isEmpty)
         store.wait(seconds: 1_000)
         store.finishJobs()
@@ -57,7 +57,7 @@ import Testing
         let bytes = workload.store.machine.snapshot.toArray()
         let newer: [UInt8] = [3] + bytes.dropFirst()
         for damaged in bytes.indices.map({ Array(bytes[..<$0]) }) + [bytes + [0], newer] {
-            #expect(throws: DecodingFailure.self) { try StoreMachine(snapshot: Bytes(damaged)) }
+            #expect(throws: DecodingFailure.self) { try MQTTStoreMachine(snapshot: Bytes(damaged)) }
         }
     }
 }

@@ -27,30 +27,30 @@ func subscription(_ filter: String, _ options: UInt8 = 1, id: UInt32 = 0) -> MQT
     MQTTSubscription(Bytes(filter), SubscriptionOptions(byte: options) ?? .init(qos: .atMostOnce), identifier: id)
 }
 
-extension StoreMachine {
+extension MQTTStoreMachine {
     var snapshot: Bytes { written { encodeSnapshot(into: &$0) } }
 }
 
 /// A machine with its log and a clock. It numbers the commands as gateways do.
 final class TestStore {
-    var machine = StoreMachine()
+    var machine = MQTTStoreMachine()
     var log: [Entry] = []
     /// The effects of the last entry.
-    var effects: [StoreEffect] = []
+    var effects: [MQTTStoreEffect] = []
     var time = WallTime(milliseconds: 1_000_000)
 
     /// - Parameter rules: nil for version 1.
-    init(rules: StoreRules? = .second(), _ change: ((inout StoreLimits) -> Void)? = nil) {
-        if let rules { apply([StoreBatch([.upgrade(rules)])]) }
+    init(rules: MQTTStoreRules? = .second(), _ change: ((inout MQTTStoreLimits) -> Void)? = nil) {
+        if let rules { apply([MQTTStoreBatch([.upgrade(rules)])]) }
         guard let change else { return }
-        var limits = StoreLimits()
+        var limits = MQTTStoreLimits()
         change(&limits)
         send(.configure(limits))
     }
 
-    var summary: StoreSummary { StoreSummary(machine, listsShared: true) }
+    var summary: MQTTStoreSummary { MQTTStoreSummary(machine, listsShared: true) }
 
-    func apply(_ batches: [StoreBatch]) {
+    func apply(_ batches: [MQTTStoreBatch]) {
         let headers = written { writer in batches.forEach { writer.write($0.header) } }
         apply(headers: headers, bodies: written { writer in batches.forEach { writer.write($0.commands) } })
     }
@@ -84,19 +84,19 @@ final class TestStore {
         return work
     }
 
-    func sender(_ node: UInt16, process: UInt32? = nil) -> StoreBatch.Sender {
+    func sender(_ node: UInt16, process: UInt32? = nil) -> MQTTStoreBatch.Sender {
         let known = machine.gateways.incarnations[NodeID(node)]?.rawValue
-        return StoreBatch.Sender(GatewayID(node: NodeID(node), shard: 0), Incarnation(process ?? known ?? 1))
+        return MQTTStoreBatch.Sender(GatewayID(node: NodeID(node), loop: 0), Incarnation(process ?? known ?? 1))
     }
 
     /// The next batch of a gateway that has seen all its outcomes.
-    func batch(_ commands: [StoreCommand], from sender: StoreBatch.Sender) -> StoreBatch {
+    func batch(_ commands: [MQTTStoreCommand], from sender: MQTTStoreBatch.Sender) -> MQTTStoreBatch {
         let applied = machine.gateways[sender].applied
-        return StoreBatch(
-            from: sender, firstSequence: applied + 1, answeredThrough: applied, StoreBatch(commands).commands)
+        return MQTTStoreBatch(
+            from: sender, firstSequence: applied + 1, answeredThrough: applied, MQTTStoreBatch(commands).commands)
     }
 
-    @discardableResult func send(_ command: StoreCommand, node: UInt16 = 1) -> StoreOutcome {
+    @discardableResult func send(_ command: MQTTStoreCommand, node: UInt16 = 1) -> MQTTStoreOutcome {
         apply([batch([command], from: sender(node))])
         return machine.gateways[sender(node)].outcomes.first?.outcome ?? .done
     }
@@ -107,7 +107,7 @@ final class TestStore {
     @discardableResult func connect(
         _ client: String, _ connection: UInt64, node: UInt16 = 1, stamp: UInt64? = nil, clean: Bool = false,
         expiry: UInt32 = 100, receiveMaximum: UInt16 = 100, will: Will? = nil, to filters: MQTTSubscription...
-    ) -> StoreOutcome {
+    ) -> MQTTStoreOutcome {
         var packet = Connect(.v5, clientID: client)
         (packet.cleanStart, packet.sessionExpiry, packet.receiveMaximum) = (clean, expiry, receiveMaximum)
         packet.will = will
@@ -121,7 +121,8 @@ final class TestStore {
         send(.disconnect(connection: connection, expiry: expiry, publishesWill: will, sentThrough: sent))
     }
 
-    @discardableResult func publish(_ message: MQTTMessage, from connection: UInt64 = 0, id: UInt16 = 0) -> StoreOutcome
+    @discardableResult func publish(_ message: MQTTMessage, from connection: UInt64 = 0, id: UInt16 = 0)
+        -> MQTTStoreOutcome
     {
         send(.publish(connection: connection, packetID: id, checksum: message.checksum, message))
     }
@@ -159,8 +160,8 @@ final class TestStore {
         effects.compactMap { if case .closed(_, _, let reason) = $0 { reason } else { nil } }
     }
 
-    func answer(_ query: StoreQuery) -> StoreAnswer? {
-        var reader = StoreReader(machine, time: time, content: content)
+    func answer(_ query: MQTTStoreQuery) -> MQTTStoreAnswer? {
+        var reader = MQTTStoreReader(machine, time: time, content: content)
         return reader.answer(query)
     }
 

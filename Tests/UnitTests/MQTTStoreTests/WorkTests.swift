@@ -10,7 +10,8 @@ import Testing
 
     private func publish(_ count: Int, retain: Bool = false, expiry: UInt32? = nil, topic: (Int) -> String) {
         let commands = (0..<count).map {
-            StoreCommand.publish(connection: 0, packetID: 0, message(topic($0), "x", retain: retain, expiry: expiry))
+            MQTTStoreCommand.publish(
+                connection: 0, packetID: 0, message(topic($0), "x", retain: retain, expiry: expiry))
         }
         store.apply([store.batch(commands, from: store.sender(1))])
     }
@@ -38,8 +39,8 @@ import Testing
         store.send(.discard(clientID: Bytes("a"), stamp: nil))
         #expect(store.machine.work < 30_000 && store.summary.subscriptions > 2_000 && store.summary.shared.isEmpty)
 
-        var (copy, effects) = (try StoreMachine(snapshot: store.machine.snapshot), [StoreEffect]())
-        #expect(copy.room == store.machine.room)
+        var (copy, effects) = (try MQTTStoreMachine(snapshot: store.machine.snapshot), [MQTTStoreEffect]())
+        #expect(copy.freeBytes == store.machine.freeBytes)
         // The ended session still has this filter in the index, and must not count as a full one.
         #expect(store.publish(message("t999", "x")) == .done)
         copy.apply(store.log[store.log.count - 1], into: &effects)
@@ -88,7 +89,7 @@ import Testing
 
     @Test func theMembersOfALostNodeReturnTheirMessagesInSteps() {
         joinShared(members: 30, each: 5)
-        store.apply([StoreBatch([.nodeLost(NodeID(2))])])
+        store.apply([MQTTStoreBatch([.nodeLost(NodeID(2))])])
         #expect(store.summary.connected == 0 && store.summary.shared.map(\.waiting) == [10])
         // A member that comes back first returns its messages at once.
         store.connect("m30", 31, receiveMaximum: 1)
@@ -98,7 +99,7 @@ import Testing
     }
 
     @Test func theEstimatesCoverTheWorkOfLeavingAndOfBroadcasts() {
-        func check(_ command: StoreCommand, atLeast least: Int) {
+        func check(_ command: MQTTStoreCommand, atLeast least: Int) {
             let estimate = store.machine.work(of: command, from: store.sender(2).gateway)
             store.send(command, node: 2)
             #expect(least <= store.machine.work && store.machine.work <= estimate)

@@ -33,9 +33,9 @@ final class Workload {
     func step() {
         store.time.milliseconds += random.next(below: 1_000)
         guard store.log.count != upgradeAt else {
-            return store.apply([StoreBatch([.upgrade(.second(workPerStep: pick([1, 5, 40])))])])
+            return store.apply([MQTTStoreBatch([.upgrade(.second(workPerStep: pick([1, 5, 40])))])])
         }
-        guard !random.oneIn(15) else { return store.apply([StoreBatch([leaderCommand()])]) }
+        guard !random.oneIn(15) else { return store.apply([MQTTStoreBatch([leaderCommand()])]) }
         let client = pick(Workload.clients)
         let own = random.oneIn(12) ? nil : store.session(client)?.connection?.gateway.node.rawValue
         let commands = (0...random.next(below: 3)).map { _ in command(for: client) }
@@ -44,7 +44,7 @@ final class Workload {
         store.apply(random.oneIn(10) ? [start, batch] : [batch])
     }
 
-    private func leaderCommand() -> StoreCommand {
+    private func leaderCommand() -> MQTTStoreCommand {
         let node: UInt16 = pick([1, 2])
         let stored = Array(store.machine.queues.messages.messages(after: 0))
         if random.oneIn(2), let first = stored.first, let content = store.content(first) {
@@ -54,7 +54,7 @@ final class Workload {
         return random.oneIn(2) ? .nodeLost(NodeID(node)) : .nodeRestarted(NodeID(node), next)
     }
 
-    private func command(for client: String) -> StoreCommand {
+    private func command(for client: String) -> MQTTStoreCommand {
         guard let session = store.session(client), let connection = session.connection?.number, !random.oneIn(20) else {
             return random.oneIn(3) ? connect(client) : commandWithoutSession(client)
         }
@@ -76,7 +76,7 @@ final class Workload {
         }
     }
 
-    private func connect(_ client: String) -> StoreCommand {
+    private func connect(_ client: String) -> MQTTStoreCommand {
         var packet = Connect(.v5, clientID: client)
         (packet.cleanStart, packet.sessionExpiry) = (random.oneIn(5), pick([0, 5, 60, Connect.neverExpires]))
         packet.receiveMaximum = pick([1, 2, .max])
@@ -85,10 +85,10 @@ final class Workload {
         return .connect(connection: serial, SessionRequest(packet, user: "ann", stamp: random.oneIn(10) ? 1 : serial))
     }
 
-    private func commandWithoutSession(_ client: String) -> StoreCommand {
+    private func commandWithoutSession(_ client: String) -> MQTTStoreCommand {
         switch random.next(below: 14) {
         case 0:
-            var limits = StoreLimits()
+            var limits = MQTTStoreLimits()
             (limits.queuedMessages, limits.totalQueuedMessages) = (pick([4, 50]), pick([20, 500]))
             (limits.retainedMessages, limits.dropsOverflow) = (pick([2, 9]), random.oneIn(2))
             return .configure(limits)

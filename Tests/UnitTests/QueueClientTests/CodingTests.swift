@@ -108,7 +108,7 @@ private let leaderMessages: [LeaderMessage] = [
         }
         #expect(throws: Never.self) { try decode(someBatch { _ in }, as: gateway) }
         #expect(throws: DecodingFailure.self) {
-            try decode(someBatch { _ in }, as: GatewayID(node: NodeID(2), shard: 0))
+            try decode(someBatch { _ in }, as: GatewayID(node: NodeID(2), loop: 0))
         }
         #expect(throws: DecodingFailure.self) { try decode(someBatch { $0.gatewayExpired(NodeID(1)) }, as: gateway) }
         let honest = someBatch { _ in }

@@ -9,7 +9,7 @@ import Testing
         let (dialogue, _) = attached()
         _ = dialogue.client.openSession(number: 6)
         _ = dialogue.flush()
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         _ = dialogue.flush()
         dialogue.resumed([5: 1, 6: nil], accepted: .max)
         #expect(dialogue.flush() == ["n2 #2 b0 s6@1 open"])

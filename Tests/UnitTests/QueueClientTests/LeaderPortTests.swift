@@ -196,7 +196,7 @@ extension CommandEncoder {
 
     @Test func strangersAndOlderEpochsHaveNoEffect() {
         let host = leading()
-        let stranger = GatewayID(node: NodeID(3), shard: 0)
+        let stranger = GatewayID(node: NodeID(3), loop: 0)
         let message = CommandMessage(
             gateway: stranger, epoch: 9, number: 1, batchID: 1,
             batch: CommandBatch(headers: Bytes(), bodies: Bytes(), commandCount: 0))
@@ -228,7 +228,7 @@ extension CommandEncoder {
         }
         #expect(host.receive(batch).count == 1)
         _ = host.receive(commands(1, 3, batch: 3, session: 8, at: 1) { $0.open() })
-        host.port.linkReset(gateway.node)
+        host.port.peerLinkReset(gateway.node)
         #expect(host.flush() == [])
         #expect(host.receive(resume(2, session(5, 1, 7, received: 0, 1))) == [])
         #expect(
@@ -279,7 +279,7 @@ extension CommandEncoder {
         batch.attach(consumer: 1, options: ConsumerOptions(exclusive: true))
         batch.gatewayDown(gateway.node)
         let other = SessionID(
-            gateway: GatewayID(node: NodeID(3), shard: 0), incarnation: Incarnation(1), number: 6)
+            gateway: GatewayID(node: NodeID(3), loop: 0), incarnation: Incarnation(1), number: 6)
         batch.session(other, firstSequence: 1, lowWater: 0)
         batch.open()
         batch.attach(consumer: 1, options: ConsumerOptions(exclusive: true))
@@ -352,7 +352,7 @@ extension CommandEncoder {
         let host = leading()
         var down = CommandEncoder()
         down.gatewayDown(gateway.node)
-        host.port.linkReset(gateway.node)
+        host.port.peerLinkReset(gateway.node)
         host.commit(down.take())
         #expect(host.ownCommands() == "")
         _ = host.receive(resume(2, session(5, 1, 1)))
@@ -373,7 +373,7 @@ extension CommandEncoder {
 
     @Test func aSuspensionStillOnItsWayIsOvertakenByNothing() {
         let host = leading()
-        host.port.linkReset(gateway.node)
+        host.port.peerLinkReset(gateway.node)
         // The gatewayDown is proposed here, and not applied when the gateway resumes: the gatewayUp must follow it.
         _ = host.receive(resume(2, session(5, 1, 1)))
         #expect(host.machine.suspendedNodes == [])
@@ -388,7 +388,7 @@ extension CommandEncoder {
         #expect(out.map { describe($0.1) } == ["notLeader 1 t4 n3"])
         #expect(host.receive(resume(2, session(5, 1, 1))) == ["notLeader 2 t0 -"])
         out.removeAll()
-        LeaderPort.disown(.status(gateway: gateway, requestID: 1), term: Term(4), hint: NodeID(3), into: &out)
+        LeaderPort.replyNotLeader(.status(gateway: gateway, requestID: 1), term: Term(4), hint: NodeID(3), into: &out)
         #expect(out.map { describe($0.1) } == ["notLeader 0 t4 n3"])
     }
 
@@ -397,7 +397,7 @@ extension CommandEncoder {
         var out: [(GatewayID, LeaderMessage)] = []
         host.port.nodeUp(gateway.node, into: &out)
         #expect(out.isEmpty)
-        host.port.linkReset(gateway.node)
+        host.port.peerLinkReset(gateway.node)
         host.port.nodeUp(gateway.node, into: &out)
         #expect(out.map { describe($0.1) } == ["resumeNeeded 1"])
     }

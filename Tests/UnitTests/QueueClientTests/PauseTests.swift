@@ -18,7 +18,7 @@ import Testing
 
     @Test func aPauseFollowsEveryResume() {
         let (dialogue, session) = paused()
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         #expect(dialogue.flush() == ["\(firstLeader) resume [s5 2/2 c1@2]", "\(firstLeader) #1 s5 c1 paused"])
         dialogue.client.setPaused(session, consumer: 1, false)
         #expect(dialogue.needsFlush)
@@ -41,7 +41,7 @@ import Testing
         dialogue.say(.held(session: 5, consumer: 1, through: 4))
         for _ in 0..<2 { dialogue.client.returnHeld(session, consumer: 1) }
         #expect(dialogue.flush() == ["\(firstLeader) #4 b3 s5@3 return c1 3...4"])
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         #expect(dialogue.flush().first == "\(firstLeader) resume [s5 2/3 c1@4]")
     }
 

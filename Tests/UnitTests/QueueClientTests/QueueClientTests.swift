@@ -58,10 +58,10 @@ import Testing
         let (dialogue, session) = attached()
         dialogue.publish(session, "a")
         _ = dialogue.flush()
-        dialogue.client.linkReset(firstLeader)
-        dialogue.client.turn(to: NodeID(3))
+        dialogue.client.peerLinkReset(firstLeader)
+        dialogue.client.redirect(to: NodeID(3))
         #expect(dialogue.flush() == ["n3 resume [s5 1/2]", "n3 #1 b2 s5@2 enqueue×1"])
-        dialogue.client.turn(to: NodeID(3))
+        dialogue.client.redirect(to: NodeID(3))
         #expect(dialogue.flush() == [])
         dialogue.resumed([5: 1], from: NodeID(3), term: 2)
         #expect(dialogue.say(.applied(session: 5, through: 2), from: NodeID(3)) == ["applied s5 2"])
@@ -109,7 +109,7 @@ import Testing
             dialogue.publish(session, body)
             _ = dialogue.flush()
         }
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         #expect(
             dialogue.flush() == ["n2 resume [s5 1/9]", "n2 #1 b2 s5@2 enqueue×1", "n2 #2 b3 s5@3 enqueue×1"])
         dialogue.resumed([5: 6], accepted: 8)
@@ -122,7 +122,7 @@ import Testing
         let (dialogue, session) = attached()
         dialogue.publish(session, String(repeating: "x", count: EntryHeader.sizeLimit + 1))
         #expect(dialogue.flush() == ["n2 #2 b2 s5@2 enqueue×1"])
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         #expect(dialogue.flush() == ["n2 resume [s5 1/2]"])
         #expect(!dialogue.needsFlush)
         dialogue.resumed([5: 1], accepted: 2)
@@ -153,7 +153,7 @@ import Testing
         dialogue.client.perform(session, .purge)
         _ = dialogue.flush()
         #expect(dialogue.say(.outcome(session: 5, sequence: 2, .getEmpty)) == ["outcome s5 2 getEmpty"])
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         _ = dialogue.flush()
         dialogue.resumed([5: 3])
         #expect(
@@ -275,7 +275,7 @@ import Testing
 
     @Test func aSessionThatNobodyRemembersIsClosed() {
         let (dialogue, _) = attached()
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         _ = dialogue.flush()
         dialogue.resumed([5: 1], unlisted: [SessionProgress(number: 3, lastApplied: 17)])
         #expect(dialogue.flush() == ["n2 #1 b0 s3@18 close"])
@@ -389,7 +389,7 @@ import Testing
         dialogue.client.detach(session, consumer: 1)
         _ = dialogue.flush()
         #expect(dialogue.say(deliver(5, 1, 1, ["a"])) == ["delivered s5 c1 1: a"])
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         #expect(dialogue.flush() == ["n2 resume [s5 2/3 c1@1]", "n2 #1 b3 s5@3 detach c1"])
         dialogue.resumed([5: 3])
         #expect(
@@ -397,7 +397,7 @@ import Testing
                 == ["delivered s5 c1 2: b", "applied s5 3"])
         #expect(dialogue.say(deliver(5, 1, 3, ["c"])) == [])
         dialogue.client.settle(session, consumer: 1, 1...2)
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         #expect(dialogue.flush() == ["n2 resume [s5 3/3]", "n2 #1 b4 s5@4 settle c1 1...2"])
     }
 
@@ -407,7 +407,7 @@ import Testing
             dialogue.say(
                 .outcome(session: 5, sequence: 2, .consumerRefused(.exclusive)), .applied(session: 5, through: 2))
                 == ["outcome s5 2 consumerRefused(QuorumQueue.ConsumerRefusal.exclusive)", "applied s5 2"])
-        dialogue.client.linkReset(firstLeader)
+        dialogue.client.peerLinkReset(firstLeader)
         #expect(dialogue.flush() == ["n2 resume [s5 2/2]"])
     }
 

@@ -2,7 +2,7 @@ import Primitives
 import QueueClient
 import QuorumQueue
 
-let gateway = GatewayID(node: NodeID(1), shard: 0)
+let gateway = GatewayID(node: NodeID(1), loop: 0)
 let group = GroupID(7)
 let firstLeader = NodeID(2)
 
@@ -15,7 +15,7 @@ final class Dialogue {
     /// What a flush sends, as text.
     func flush(room: Int = .max, isPatient: Bool = false) -> [String] {
         var out: [(NodeID, ClientMessage)] = []
-        client.flush(room: room, isPatient: isPatient, into: &out)
+        client.flush(budget: room, mayDefer: isPatient, into: &out)
         for case (_, .resume(let request)) in out {
             epoch = request.epoch
             stretch = 0
@@ -85,7 +85,7 @@ final class Dialogue {
     var isIdle: Bool { client.isIdle }
     var isGone: Bool { client.isGone }
     var isBlocked: Bool { client.isBlocked }
-    var isRelieved: Bool { client.isRelieved }
+    var isRelieved: Bool { client.canUnblock }
     var unansweredCommands: Int { client.unansweredCommands }
     var unansweredBytes: Int { client.unansweredBytes }
     func unanswered(_ session: SessionID) -> UInt64 { client.unanswered(session) }

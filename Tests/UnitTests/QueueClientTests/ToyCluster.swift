@@ -234,9 +234,9 @@ final class ToyCluster {
         let isDown = !calm && random.oneIn(2)
         for (from, to) in [(first, second), (second, first)] {
             wires[from * 3 + to] = Wire(isDown: isDown)
-            nodes[from].gateway.client.linkReset(nodes[to].id)
+            nodes[from].gateway.client.peerLinkReset(nodes[to].id)
             guard nodes[from].port != nil else { continue }
-            nodes[from].port?.linkReset(nodes[to].id)
+            nodes[from].port?.peerLinkReset(nodes[to].id)
             if random.oneIn(2) {
                 var encoder = CommandEncoder()
                 encoder.gatewayDown(nodes[to].id)
@@ -301,7 +301,7 @@ final class ToyCluster {
     private func lead(_ message: ClientMessage, at node: Node) {
         var out: [(GatewayID, LeaderMessage)] = []
         if node.port == nil {
-            LeaderPort.disown(message, term: node.term, hint: node.knownLeader, into: &out)
+            LeaderPort.replyNotLeader(message, term: node.term, hint: node.knownLeader, into: &out)
         } else if case .propose(let batch) = node.port?.receive(message, machine: node.machine, into: &out) {
             node.pending.append(batch)
         }

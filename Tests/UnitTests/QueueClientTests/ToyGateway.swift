@@ -72,7 +72,7 @@ final class ToyGateway {
     private let manners: Manners
 
     init(node: NodeID, manners: Manners) {
-        id = GatewayID(node: node, shard: 0)
+        id = GatewayID(node: node, loop: 0)
         client = QueueClient(group: group, gateway: id, incarnation: Incarnation(1))
         self.manners = manners
     }

@@ -5,7 +5,7 @@ import Testing
 /// A queue knows the bytes of its backlog, although it has no limit, in memory that does not grow with each message.
 @Suite struct BacklogBytesTests {
     private let session = SessionID(
-        gateway: GatewayID(node: NodeID(1), shard: 0), incarnation: Incarnation(1), number: 1)
+        gateway: GatewayID(node: NodeID(1), loop: 0), incarnation: Incarnation(1), number: 1)
 
     private func apply(_ machine: inout QueueMachine, _ write: (inout CommandEncoder) -> Void) {
         var encoder = CommandEncoder()

@@ -130,7 +130,7 @@ struct CommandStream {
             }
             if version >= 2, random.oneIn(3) {
                 return random.oneIn(2)
-                    ? .serve : .look(skipped: UInt32(random.next(below: 4)), count: UInt32(random.next(below: 9)))
+                    ? .serve : .peek(skipped: UInt32(random.next(below: 4)), count: UInt32(random.next(below: 9)))
             }
             return random.oneIn(3) ? .close : .enqueue(2)
         }

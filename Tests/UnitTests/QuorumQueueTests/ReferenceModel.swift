@@ -95,7 +95,7 @@ struct ReferenceModel {
                 }
                 continue
             }
-            if command.isLeaders {
+            if command.isLeaderOnly {
                 current = nil
                 leader(command)
                 continue
@@ -292,7 +292,7 @@ struct ReferenceModel {
     /// A command finds the queue as if those before it had come by themselves.
     mutating func prepare(for command: Command) {
         switch command {
-        case .get, .look, .purge, .seal, .serve:
+        case .get, .peek, .purge, .seal, .serve:
             serve()
             expire()
             trim()
@@ -333,7 +333,7 @@ struct ReferenceModel {
             }
         case .detach(let number): detach(ConsumerID(session: id, number: number))
         case .seal(let conditions): record(seal(conditions), id, sequence)
-        case .look(let skipped, let count): look(skipped: Int(skipped), count: Int(count), id, sequence)
+        case .peek(let skipped, let count): look(skipped: Int(skipped), count: Int(count), id, sequence)
         case .setPrefetch(let number, let prefetch):
             sessions[id]?.consumers[number]?.prefetch = prefetch == 0 ? 2_000 : Int(prefetch)
             enlist(ConsumerID(session: id, number: number))

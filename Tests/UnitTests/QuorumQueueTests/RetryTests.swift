@@ -21,7 +21,7 @@ private struct Workbench {
         for case .deliver(let one) in ModelTests.single(queue.say([.session(session(1), sequence)] + commands)) {
             inbox.append((one.firstNumber...one.firstNumber, Int(one.firstOrdinal)))
         }
-        for command in commands where !command.isLeaders { sequence += UInt64(command.count) }
+        for command in commands where !command.isLeaderOnly { sequence += UInt64(command.count) }
         var writer = ByteWriter()
         machine.encodeSnapshot(into: &writer)
         queue.machine = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())

@@ -49,7 +49,8 @@ extension CommandEncoder {
         case .upgrade(let version): upgrade(to: version)
         case .seal(let conditions): seal(conditions)
         case .sealUnused: sealUnused()
-        case .stream(let embedded), .leaderStream(let embedded): stream(embedded.command, isLeaders: command.isLeaders)
+        case .stream(let embedded), .leaderStream(let embedded):
+            stream(embedded.command, isLeaderOnly: command.isLeaderOnly)
         case .link(let round): link(round)
         case .credit(let consumer, let limit, let drains): credit(consumer: consumer, limit: limit, drains: drains)
         case .annotate(let consumer, let numbers, let annotations): annotate(consumer: consumer, numbers, annotations)
@@ -58,7 +59,7 @@ extension CommandEncoder {
         case .blocked(let consumer, let letters): blocked(consumer: consumer, letters)
         case .reread(let consumer, let numbers, let first): reread(consumer: consumer, numbers, numberedFrom: first)
         case .serve: serve()
-        case .look(let skipped, let count): look(skipped: skipped, count: count)
+        case .peek(let skipped, let count): peek(skipped: skipped, count: count)
         case .reviveDeadLetters: perform(.reviveDeadLetters)
         case .purgeDeadLetters: perform(.purgeDeadLetters)
         }
@@ -74,7 +75,7 @@ extension Command {
 
 func session(_ number: UInt64, node: UInt16 = 1, shard: UInt16 = 0, incarnation: UInt32 = 1) -> SessionID {
     SessionID(
-        gateway: GatewayID(node: NodeID(node), shard: shard), incarnation: Incarnation(incarnation), number: number)
+        gateway: GatewayID(node: NodeID(node), loop: shard), incarnation: Incarnation(incarnation), number: number)
 }
 
 /// A queue spoken to in dialogue: each call is one entry and returns its effects.

@@ -69,8 +69,8 @@ extension ModelRun {
 
 extension ToyReplica {
     /// What a restart might go by.
-    fileprivate var configurationsOnDisk: [PlacedConfiguration] {
-        let all = [PlacedConfiguration(index: .zero, configuration: founding)] + disk.restored.configurations
+    fileprivate var configurationsOnDisk: [IndexedConfiguration] {
+        let all = [IndexedConfiguration(index: .zero, configuration: founding)] + disk.restored.configurations
         return Array(all[(all.lastIndex { $0.index <= disk.snapshotIndex } ?? 0)...])
     }
 }

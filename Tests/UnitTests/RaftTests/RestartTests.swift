@@ -68,7 +68,7 @@ import Testing
             append.count = 1
             append.entriesTerm = Term(1)
             let placed = voters.map {
-                PlacedConfiguration(
+                IndexedConfiguration(
                     index: LogIndex(previous + 1), configuration: RaftConfiguration(voters: $0.map { NodeID($0) }))
             }
             core.receive(.append(append), from: NodeID(1), configurations: placed.map { [$0] } ?? [], into: &ready)

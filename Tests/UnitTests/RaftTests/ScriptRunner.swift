@@ -74,7 +74,7 @@ struct ScriptRunner {
         case "thrifty":
             let turn = try arguments.number("turn") ?? 0
             cluster.input(try arguments.node(at: 0)) { core, _ in core.recipients = .quorum(turn: UInt64(turn)) }
-        case "spares": try each(arguments) { core, ready in core.replicateToSpares(into: &ready) }
+        case "spares": try each(arguments) { core, ready in core.sendDeferredAppends(into: &ready) }
         case "reset": try pair(arguments) { core, other, ready in core.peerReset(other, into: &ready) }
         case "retransmit": try pair(arguments) { core, other, ready in core.retransmit(other, into: &ready) }
         case "transfer": try pair(arguments) { core, other, ready in core.transfer(to: other, into: &ready) }

@@ -83,7 +83,7 @@ extension ToyCluster {
         replicas[position].core.installSnapshot(
             index: envelope.snapshot.index, term: envelope.snapshot.term,
             configuration: envelope.snapshot.configuration
-                ?? PlacedConfiguration(index: .zero, configuration: founding),
+                ?? IndexedConfiguration(index: .zero, configuration: founding),
             leaderTerm: envelope.leaderTerm, from: envelope.from, into: &ready)
         let isTaken = ready.snapshotInstalled != nil
         if isTaken {
@@ -114,7 +114,7 @@ extension ToyCluster {
     // MARK: Invariants
 
     /// Appends name only what the log still has, and none goes where a snapshot is needed.
-    mutating func checkAppend(_ order: AppendOrder, of node: NodeID) {
+    mutating func checkAppend(_ order: OutgoingAppend, of node: NodeID) {
         let core = core(node)
         check(order.append.prevIndex >= core.baseIndex, "\(node) sends what it has compacted")
         check(core.progress(of: order.to)?.pendingSnapshot == nil, "\(node) sends appends in place of a snapshot")

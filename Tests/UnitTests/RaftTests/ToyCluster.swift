@@ -322,11 +322,11 @@ struct ToyCluster {
     }
 
     /// What the log says, from the newest one up to the base on.
-    private func expectedConfigurations(of replica: ToyReplica) -> [PlacedConfiguration] {
-        var placed = [PlacedConfiguration(index: .zero, configuration: replica.founding)]
+    private func expectedConfigurations(of replica: ToyReplica) -> [IndexedConfiguration] {
+        var placed = [IndexedConfiguration(index: .zero, configuration: replica.founding)]
         for (position, entry) in replica.log.enumerated() {
             guard let configuration = entry.configuration else { continue }
-            placed.append(PlacedConfiguration(index: LogIndex(UInt64(position) + 1), configuration: configuration))
+            placed.append(IndexedConfiguration(index: LogIndex(UInt64(position) + 1), configuration: configuration))
         }
         let base = placed.lastIndex { $0.index <= replica.core.baseIndex } ?? 0
         return Array(placed[base...])

@@ -11,9 +11,9 @@ struct ToyEntry: Hashable {
 
 extension [ToyEntry] {
     /// The configurations among the entries, the first of which is at `index`.
-    func configurations(from index: LogIndex) -> [PlacedConfiguration] {
+    func configurations(from index: LogIndex) -> [IndexedConfiguration] {
         enumerated().compactMap { offset, entry in
-            entry.configuration.map { PlacedConfiguration(index: index + UInt64(offset), configuration: $0) }
+            entry.configuration.map { IndexedConfiguration(index: index + UInt64(offset), configuration: $0) }
         }
     }
 }
@@ -25,7 +25,7 @@ struct ToySnapshot: Hashable {
 
     var index: LogIndex { LogIndex(UInt64(entries.count)) }
     /// The last configuration; nil for the founding one.
-    var configuration: PlacedConfiguration? { entries.configurations(from: LogIndex(1)).last }
+    var configuration: IndexedConfiguration? { entries.configurations(from: LogIndex(1)).last }
     var term: Term { entries.last?.term ?? .zero }
 }
 
@@ -133,7 +133,7 @@ struct Envelope {
     var entries: [ToyEntry] = []
 
     /// The configurations among the entries.
-    var configurations: [PlacedConfiguration] {
+    var configurations: [IndexedConfiguration] {
         guard case .append(let append) = message else { return [] }
         return entries.configurations(from: append.prevIndex.next)
     }

@@ -149,7 +149,7 @@ import Topology
     @Test func aSessionThatBeginsAsItsNodeIsAwayGoesOn() throws {
         let (nodes, queue, client) = try attaching()
         nodes.cut(NodeID(1))
-        client.client.linkReset(NodeID(2))
+        client.client.peerLinkReset(NodeID(2))
         nodes.heal(NodeID(1))
         client.run()
         nodes.release(NodeID(2))

@@ -18,7 +18,7 @@ final class ToyClient {
     init(_ queue: QueueRecord, _ nodes: ToyNodes, generation: UInt32 = 1) {
         self.nodes = nodes
         client = QueueClient(
-            group: queue.group, gateway: GatewayID(node: NodeID(1), shard: 0), incarnation: Incarnation(1),
+            group: queue.group, gateway: GatewayID(node: NodeID(1), loop: 0), incarnation: Incarnation(1),
             generation: generation)
         session = client.openSession(number: UInt64(generation))
         let leader = nodes[1].leader(of: queue.group)

@@ -22,7 +22,7 @@ import Topology
         harness.declareQueue("q")
         let queue = try #require(harness.topology.queue("q", vhost: "/"))
         func move(to node: UInt16, from queue: QueueRecord) -> TopologyCommand {
-            let move = QueueSpread.Move(of: queue, to: [NodeID(node)], preferredLeader: NodeID(node))
+            let move = QueueRebalancer.Move(of: queue, to: [NodeID(node)], preferredLeader: NodeID(node))
             return .ifUnchanged(move.basis, move.command)
         }
         guard case .queue(let moved, created: false) = harness.apply(move(to: 1, from: queue)) else {

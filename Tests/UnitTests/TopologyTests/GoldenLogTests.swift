@@ -119,7 +119,7 @@ import Topology
         default:
             let incarnation = Incarnation(UInt32(random.next(below: 9)))
             return .storesReached([
-                StoreReach(node: node, store: store, incarnation: incarnation, frame: random.next(below: 1_000))
+                StoreHighWaterMark(node: node, store: store, incarnation: incarnation, frame: random.next(below: 1_000))
             ])
         }
     }

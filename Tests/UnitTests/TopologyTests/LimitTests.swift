@@ -33,9 +33,9 @@ import Topology
         harness.apply(.setLimit(.connections, of: .virtualHost("/"), 0))
         let topology = try harness.restored()
         #expect(topology.limitedOwners == [.virtualHost("/"), .user("guest")])
-        #expect(topology.limits(of: .user("guest")).most(.channels) == 3)
-        #expect(topology.limits(of: .virtualHost("/")).most(.connections) == 0)
-        #expect(topology.limits(of: .virtualHost("/")).most(.queues) == nil)
+        #expect(topology.limits(of: .user("guest")).maximum(.channels) == 3)
+        #expect(topology.limits(of: .virtualHost("/")).maximum(.connections) == 0)
+        #expect(topology.limits(of: .virtualHost("/")).maximum(.queues) == nil)
     }
 
     @Test func topicPermissionsKnowTheirUser() throws {

@@ -35,7 +35,7 @@ import Topology
         var (harness, queues) = try ReturningStoreTests.replaced()
         let (node, old) = (ReturningStoreTests.node, ReturningStoreTests.old)
         #expect(harness.topology.isReplaced(old, of: node) && !harness.topology.isRetired(old, of: node))
-        #expect(harness.topology.isCountedOn(old))
+        #expect(harness.topology.isDependedOn(old))
         #expect(harness.changes(.storeLeft(old, queues: [queues[0]])) == [])
         #expect(harness.changes(.storeLeft(old, queues: queues)) == [.storeRetired(node, old)])
         #expect(harness.topology.isRetired(old, of: node) && harness.topology.returningStores.isEmpty)
@@ -50,7 +50,7 @@ import Topology
         #expect(harness.changes(.replaceStore(node, new, by: old)) == [.storeReplaced(node, by: old)])
         #expect(harness.topology.store(of: node) == old && !harness.topology.isReplaced(old, of: node))
         // Now queues may count on the other one.
-        #expect(harness.topology.isReplaced(new, of: node) && harness.topology.isCountedOn(new))
+        #expect(harness.topology.isReplaced(new, of: node) && harness.topology.isDependedOn(new))
         #expect(try harness.restored().stateHash() == harness.topology.stateHash())
     }
 
@@ -76,7 +76,7 @@ import Topology
         harness.apply(.declareQueue(pair))
         let (node, old) = (ReturningStoreTests.node, ReturningStoreTests.old)
         harness.apply(.replaceStore(node, old, by: ReturningStoreTests.new))
-        #expect(!harness.topology.isRetired(old, of: node) && !harness.topology.isCountedOn(old))
+        #expect(!harness.topology.isRetired(old, of: node) && !harness.topology.isDependedOn(old))
     }
 
     /// Two lines of a node list change places.

@@ -21,7 +21,7 @@ import Topology
     private func spread(
         _ harness: inout Harness, over nodes: [UInt16], down: [UInt16] = []
     ) -> (moves: Int, copies: [Int], leads: [Int]) {
-        var spread = QueueSpread(
+        var spread = QueueRebalancer(
             harness.topology.queues, over: nodes.map { NodeID($0) }, down: Set(down.map { NodeID($0) }))
         let moves = spread.moves()
         for move in moves {
@@ -72,8 +72,8 @@ import Topology
     @Test func lostCopiesComeBack() {
         let harness = harness(queues: 6, on: [1, 2], leader: 1)
         func spread(over nodes: [NodeID]) -> (sizes: Set<Int>, short: Int) {
-            var spread = QueueSpread(harness.topology.queues, over: nodes) { _ in 3 }
-            return (Set(spread.moves().map(\.members.count)), spread.shortQueues)
+            var spread = QueueRebalancer(harness.topology.queues, over: nodes) { _ in 3 }
+            return (Set(spread.moves().map(\.members.count)), spread.underReplicatedCount)
         }
         #expect(spread(over: [NodeID(1), NodeID(2)]).short == 6)
         #expect(spread(over: [1, 2, 3, 4].map { NodeID($0) }) == (sizes: [3], short: 0))
@@ -86,7 +86,7 @@ import Topology
                 QueueDeclaration(
                     vhost: "/", name: "t", durable: false, autoDelete: true,
                     placement: .transient(owner: NodeID(1), incarnation: Incarnation(1), connection: nil))))
-        var spread = QueueSpread(harness.topology.queues, over: [NodeID(2)])
+        var spread = QueueRebalancer(harness.topology.queues, over: [NodeID(2)])
         #expect(spread.moves().isEmpty)
     }
 
@@ -101,10 +101,10 @@ import Topology
         #expect(harness.apply(.queueMembersSettled(id, revision: first)) == .stale)
         let queue = try #require(harness.topology.queues.first)
         #expect(
-            queue.membership?.leaving == [NodeID(3), NodeID(4)] && queue.copies.map(\.node.rawValue) == [1, 2, 3, 4])
+            queue.membership?.leaving == [NodeID(3), NodeID(4)] && queue.replicas.map(\.node.rawValue) == [1, 2, 3, 4])
         #expect(harness.apply(.queueMembersSettled(id, revision: queue.membershipRevision)) == .done)
         let settled = try #require(harness.topology.queues.first)
-        #expect(settled.copies.map(\.node) == settled.members && settled.copy(on: NodeID(1))?.since == 0)
+        #expect(settled.replicas.map(\.node) == settled.members && settled.replica(on: NodeID(1))?.since == 0)
         // And so it is in a snapshot.
         let restored = try harness.restored()
         #expect(restored.queues == [settled] && restored.stateHash() == harness.topology.stateHash())

@@ -40,7 +40,7 @@ class OutgoingLink: Link {
     /// Sends a message, after the outbox has allowed it.
     @inline(__always)
     final func send(_ message: UnsafeRawBufferPointer, tag: UInt64, isSettled: Bool) {
-        _ = allowance.take()
+        _ = allowance.consume()
         session.outbox.send(message, tag: tag, isSettled: isSettled, on: self)
     }
 

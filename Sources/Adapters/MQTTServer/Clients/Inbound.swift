@@ -134,7 +134,7 @@ final class Inbound {
             return host.publish(message, to: targets, route, from: session, confirmation)
         }
         // The store says whether the message is a repetition, and gives it the identity by which all others can tell.
-        let command = StoreCommand.publish(
+        let command = MQTTStoreCommand.publish(
             connection: session.id, packetID: packetID, checksum: message.checksum, targets.needsStore ? message : nil)
         host.store.submit(command, holding: message.bytes.count) { [self] outcome in
             guard case .recorded(let number, let identity) = outcome, let store = host.store.group else {

@@ -285,7 +285,7 @@ final class MQTTSession {
         for subscription in stored { set(subscription, for: subscription.filter) }
     }
 
-    func refusedByStore(_ outcome: StoreOutcome) {
+    func refusedByStore(_ outcome: MQTTStoreOutcome) {
         // The store does not know the connection, so it need not hear of its end.
         host.storedSessions[id] = nil
         switch outcome {

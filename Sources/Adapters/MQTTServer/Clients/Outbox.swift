@@ -104,7 +104,7 @@ final class Outbox: VolatileBacklog {
     }
 
     /// Takes a stored message. A leader sends the unfinished ones again after each attachment.
-    func take(_ stored: StoreDelivery, _ message: MQTTMessage?) {
+    func take(_ stored: MQTTStoreDelivery, _ message: MQTTMessage?) {
         guard stored.number > receivedThrough else { return }
         receivedThrough = stored.number
         var header = PublishHeader(qos: stored.item.qos)

@@ -25,7 +25,7 @@ final class Confirmation {
 
 extension PublishOutcome {
     /// The outcome of a store's `publish` command.
-    init(_ outcome: StoreOutcome) {
+    init(_ outcome: MQTTStoreOutcome) {
         switch outcome {
         case .notFound: self = .unroutable
         case .quotaExceeded: self = .refused(.queueFull)

@@ -220,7 +220,7 @@ package final class MQTTRouter: TopicBridge {
     /// Reads the store of a virtual host. `done` is not called while the store has no leader.
     ///
     /// - Returns: false if the store has too many unanswered requests.
-    package func ask(_ query: StoreQuery, in vhost: String, _ done: @escaping (StoreAnswer) -> Void) -> Bool {
+    package func ask(_ query: MQTTStoreQuery, in vhost: String, _ done: @escaping (MQTTStoreAnswer) -> Void) -> Bool {
         guard let store = existingHost(vhost)?.store else {
             done(.noStore)
             return true
@@ -233,12 +233,14 @@ package final class MQTTRouter: TopicBridge {
     /// Applies commands to the store of a virtual host, which is created if necessary.
     ///
     /// - Returns: false if the store has too many unanswered commands.
-    package func submit(_ commands: [StoreCommand], in vhost: String, _ done: @escaping ([StoreOutcome]) -> Void)
+    package func submit(
+        _ commands: [MQTTStoreCommand], in vhost: String, _ done: @escaping ([MQTTStoreOutcome]) -> Void
+    )
         -> Bool
     {
         let store = host(Bytes(vhost)).store
         guard !store.isCongested else { return false }
-        var outcomes: [StoreOutcome] = []
+        var outcomes: [MQTTStoreOutcome] = []
         for command in commands {
             store.submit(command) {
                 outcomes.append($0)

@@ -141,8 +141,8 @@ final class Mesh {
         var frame = ByteWriter(capacity: 64 + records.count)
         frame.write(GatewayPayload.bridge.rawValue)
         MeshHeader(
-            kind: kind, senderLoop: broker.gateway.shard, senderProcess: broker.node.incarnation,
-            loops: UInt16(clamping: broker.configuration.eventLoops), receiverLoop: peer.gateway.shard,
+            kind: kind, senderLoop: broker.gateway.loop, senderProcess: broker.node.incarnation,
+            loops: UInt16(clamping: broker.configuration.eventLoops), receiverLoop: peer.gateway.loop,
             receiverProcess: processes.incarnation(of: peer.gateway.node) ?? Incarnation(0),
             acknowledged: peer.acknowledged, position: MeshHeader.Position(epoch: peer.sent.epoch, number: number)
         ).encode(into: &frame)
@@ -198,7 +198,7 @@ final class Mesh {
         case .outdated: return
         }
         addPeers(of: node, loops: header.loops)
-        let sender = GatewayID(node: node, shard: header.senderLoop)
+        let sender = GatewayID(node: node, loop: header.senderLoop)
         guard let peer = peers.first(where: { $0.gateway == sender }) else { return }
         markDirty()
         if !broker.node.isUp(node) {
@@ -208,7 +208,7 @@ final class Mesh {
         if peer.isSuspended { beginStream(to: peer) }
         defer { review(peer) }
         // The frame is for an earlier process of this node. The sender learns of this one from any answer.
-        guard header.receiverLoop == broker.gateway.shard,
+        guard header.receiverLoop == broker.gateway.loop,
             header.receiverProcess == Incarnation(0) || header.receiverProcess == broker.node.incarnation
         else { return peer.dueFrame = peer.dueFrame ?? .acknowledgement }
         peer.acknowledge(header.acknowledged, now: broker.now)
@@ -307,7 +307,7 @@ final class Mesh {
         else {
             return
         }
-        for gateway in (0..<loops).map({ GatewayID(node: node, shard: $0) }) where gateway != broker.gateway {
+        for gateway in (0..<loops).map({ GatewayID(node: node, loop: $0) }) where gateway != broker.gateway {
             let position = peers.partitioningIndex { $0.gateway >= gateway }
             guard position == peers.count || peers[position].gateway != gateway else { continue }
             let peer = MeshPeer(gateway, now: broker.now)

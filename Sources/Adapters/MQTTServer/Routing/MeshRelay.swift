@@ -62,14 +62,14 @@ final class MeshRelay {
     private func send(_ payload: Bytes, to gateway: GatewayID, through relay: NodeID) {
         let envelope = wrap(
             payload[1..<payload.count], .request, naming: gateway, asksForRelay: !broker.node.isUp(gateway.node))
-        broker.node.sendToGateway(GatewayID(node: relay, shard: 0), envelope)
+        broker.node.sendToGateway(GatewayID(node: relay, loop: 0), envelope)
     }
 
     private func wrap(_ frame: Bytes, _ tag: Tag, naming gateway: GatewayID, asksForRelay: Bool) -> Bytes {
         var writer = ByteWriter(capacity: 8 + frame.count)
         writer.write([GatewayPayload.bridge.rawValue, tag.rawValue, asksForRelay ? 1 : 0])
         writer.write(gateway.node.rawValue)
-        writer.write(gateway.shard)
+        writer.write(gateway.loop)
         writer.write(frame)
         return writer.take()
     }
@@ -82,13 +82,13 @@ final class MeshRelay {
         let (asksForRelay, other, start) = try payload.decode { reader throws(DecodingFailure) in
             _ = try reader.read(UInt8.self)
             let asks = try reader.read(UInt8.self) != 0
-            return (asks, GatewayID(node: NodeID(try reader.read()), shard: try reader.read()), reader.offset)
+            return (asks, GatewayID(node: NodeID(try reader.read()), loop: try reader.read()), reader.offset)
         }
         guard other.node != broker.gateway.node, broker.node.members.contains(other.node) else { return nil }
         let frame = payload[start..<payload.count]
         guard tag == .forwarded else {
             guard broker.node.isUp(other.node) else { return nil }
-            let sender = GatewayID(node: node, shard: 0)
+            let sender = GatewayID(node: node, loop: 0)
             broker.node.sendToGateway(other, wrap(frame, .forwarded, naming: sender, asksForRelay: asksForRelay))
             return nil
         }

@@ -23,10 +23,10 @@ final class StoreClient {
     }
 
     private struct Query {
-        let query: StoreQuery
+        let query: MQTTStoreQuery
         /// It is sent once the commands up to this one have been applied.
         let after: UInt64
-        let done: (StoreAnswer) -> Void
+        let done: (MQTTStoreAnswer) -> Void
     }
 
     /// The unanswered bytes at which publishers wait.
@@ -53,7 +53,7 @@ final class StoreClient {
     private var transmitted = 0
     private var sequence = (last: UInt64(0), closed: UInt64(0), answered: UInt64(0))
     private var weight = (open: 0, closed: 0, queries: 0)
-    private var completions = Ring<(sequence: UInt64, done: (StoreOutcome) -> Void)>()
+    private var completions = Ring<(sequence: UInt64, done: (MQTTStoreOutcome) -> Void)>()
     private var queries: [UInt64: Query] = [:]
     private var unsentQueries = Ring<UInt64>()
     /// The large messages that the leader refers to in this epoch. All sessions that get one share its bytes.
@@ -100,8 +100,8 @@ final class StoreClient {
     /// - Parameters:
     ///   - holding: the bytes that `done` keeps in memory.
     ///   - done: never called at once.
-    func submit(_ command: StoreCommand, holding: Int = 0, _ done: ((StoreOutcome) -> Void)? = nil) {
-        if sequence.last == 0 { append(.configure(StoreLimits(broker.configuration.mqtt)), weight: 0) }
+    func submit(_ command: MQTTStoreCommand, holding: Int = 0, _ done: ((MQTTStoreOutcome) -> Void)? = nil) {
+        if sequence.last == 0 { append(.configure(MQTTStoreLimits(broker.configuration.mqtt)), weight: 0) }
         append(command, weight: done == nil ? 0 : StoreClient.overhead + holding)
         if let done { completions.append((sequence.last, done)) }
         switch command {
@@ -112,7 +112,7 @@ final class StoreClient {
         host.markDirty()
     }
 
-    private func append(_ command: StoreCommand, weight extra: Int) {
+    private func append(_ command: MQTTStoreCommand, weight extra: Int) {
         let before = open.count
         command.encode(into: &open)
         sequence.last += 1
@@ -127,7 +127,7 @@ final class StoreClient {
     }
 
     /// Reads the store after this gateway's earlier commands. `done` is called at once if there is no store.
-    func ask(_ query: StoreQuery, _ done: @escaping (StoreAnswer) -> Void) {
+    func ask(_ query: MQTTStoreQuery, _ done: @escaping (MQTTStoreAnswer) -> Void) {
         guard isInUse else { return done(.noStore) }
         let id = host.router.nextEpoch()
         queries[id] = Query(query: query, after: sequence.last, done: done)
@@ -141,7 +141,7 @@ final class StoreClient {
         guard case .attached(let leader) = link else { return }
         closeBatch()
         guard hasUnsent, broker.lease.admitsCommands() else { return }
-        var (requests, size) = ([StoreRequest](), 0)
+        var (requests, size) = ([MQTTStoreRequest](), 0)
         while let id = unsentQueries.first, queries[id]?.after ?? 0 <= sequence.answered {
             unsentQueries.popFirst()
             guard let query = queries[id]?.query else { continue }
@@ -163,36 +163,36 @@ final class StoreClient {
         if !requests.isEmpty { send(requests, to: leader, size: 0) }
     }
 
-    private func send(_ requests: [StoreRequest], to leader: NodeID, size: Int) {
+    private func send(_ requests: [MQTTStoreRequest], to leader: NodeID, size: Int) {
         guard let group else { return }
         frames.sent += 1
         var frame = ByteWriter(capacity: 128 + size)
         frame.write(GatewayPayload.toMachine.rawValue)
         frame.writeVarint(group.rawValue)
-        StoreFrameHeader(sender, epoch: frames.epoch, number: frames.sent).encode(into: &frame)
+        MQTTStoreFrameHeader(sender, epoch: frames.epoch, number: frames.sent).encode(into: &frame)
         for request in requests { request.encode(into: &frame) }
-        broker.node.sendToGateway(GatewayID(node: leader, shard: 0), frame.take())
+        broker.node.sendToGateway(GatewayID(node: leader, loop: 0), frame.take())
     }
 
-    private var sender: StoreBatch.Sender { StoreBatch.Sender(broker.gateway, broker.node.incarnation) }
+    private var sender: MQTTStoreBatch.Sender { MQTTStoreBatch.Sender(broker.gateway, broker.node.incarnation) }
 
     // MARK: Events
 
     /// - Parameter frame: a payload without its first byte and its group.
     func receive(_ frame: Bytes, from node: NodeID) throws(DecodingFailure) {
         try frame.decode { reader throws(DecodingFailure) in
-            let header = try StoreFrameHeader(decoding: &reader)
+            let header = try MQTTStoreFrameHeader(decoding: &reader)
             guard header.gateway == sender, header.epoch == frames.epoch, link.node == node else { return }
             guard header.number == 0 || header.number == frames.received + 1 else { return attach(to: node) }
             frames.received = header.number
             var messages: [MQTTMessage] = []
             while !reader.isAtEnd && header.epoch == frames.epoch {
-                take(try StoreEvent(decoding: &reader, in: frame), from: node, &messages)
+                take(try MQTTStoreEvent(decoding: &reader, in: frame), from: node, &messages)
             }
         }
     }
 
-    private func take(_ event: StoreEvent, from node: NodeID, _ messages: inout [MQTTMessage]) {
+    private func take(_ event: MQTTStoreEvent, from node: NodeID, _ messages: inout [MQTTMessage]) {
         switch event {
         case .detached(let hint):
             setLink(.detached)
@@ -234,7 +234,7 @@ final class StoreClient {
     }
 
     /// Returns nil if the answer refers to a message that this gateway does not keep.
-    private func resolved(_ answer: StoreAnswer) -> StoreAnswer? {
+    private func resolved(_ answer: MQTTStoreAnswer) -> MQTTStoreAnswer? {
         switch answer {
         case .retained(let matches, var page): page.resolve(with: kept) ? .retained(matches, page) : nil
         case .messages(var page): page.resolve(with: kept) ? .messages(page) : nil
@@ -242,7 +242,7 @@ final class StoreClient {
         }
     }
 
-    private func complete(through last: UInt64, _ outcome: StoreOutcome) {
+    private func complete(through last: UInt64, _ outcome: MQTTStoreOutcome) {
         guard last > sequence.answered, last <= sequence.closed else { return }
         sequence.answered = last
         while let first = batches.first, first.sequences.upperBound <= last {
@@ -343,7 +343,7 @@ final class StoreClient {
     }
 
     /// Answers everything that waits for a store that does not exist, and numbers the next commands from 1 again.
-    private func fail(_ outcome: StoreOutcome) {
+    private func fail(_ outcome: MQTTStoreOutcome) {
         let (commands, reads) = (completions, queries.sorted { $0.key < $1.key })
         open = ByteWriter()
         (batches, completions, queries, unsentQueries) = (Ring(), Ring(), [:], Ring())
@@ -353,7 +353,7 @@ final class StoreClient {
     }
 }
 
-extension StoreLimits {
+extension MQTTStoreLimits {
     fileprivate init(_ options: MQTTOptions) {
         self.init()
         (queuedMessages, totalQueuedMessages) = (options.maxQueuedMessages, options.maxTotalQueuedMessages)

@@ -176,8 +176,8 @@ final class VirtualHostRouter {
         _ confirmation: Confirmation?
     ) {
         if targets.needsStore {
-            let command = StoreCommand.publish(
-                connection: session?.id ?? StoreCommand.noConnection, packetID: 0, message)
+            let command = MQTTStoreCommand.publish(
+                connection: session?.id ?? MQTTStoreCommand.noConnection, packetID: 0, message)
             if let confirmation, !router.planted(.acknowledgesEarly) {
                 confirmation.expect()
                 store.submit(command) { confirmation.answer(PublishOutcome($0)) }
@@ -256,8 +256,8 @@ final class VirtualHostRouter {
     }
 
     /// Takes a message from the store. It is nil for a delivery that only needs its PUBREL.
-    func deliver(_ delivery: StoreDelivery, _ message: MQTTMessage?) {
-        guard delivery.connection == StoreCommand.noConnection else {
+    func deliver(_ delivery: MQTTStoreDelivery, _ message: MQTTMessage?) {
+        guard delivery.connection == MQTTStoreCommand.noConnection else {
             return storedSessions[delivery.connection]?.outbox.take(delivery, message) ?? ()
         }
         if let message { wills.take(delivery, message) }

@@ -11,7 +11,7 @@ final class WillForwarder {
     private static let connackDelay = Interval.seconds(1)
 
     private unowned let host: VirtualHostRouter
-    private var waiting: [(delivery: StoreDelivery, message: MQTTMessage)] = []
+    private var waiting: [(delivery: MQTTStoreDelivery, message: MQTTMessage)] = []
     /// The last will that has been forwarded. A leader sends the unfinished ones again after each attachment.
     private var last: (store: GroupID, number: UInt64)?
     /// Counts the attachments to the store that have ended.
@@ -37,7 +37,7 @@ final class WillForwarder {
         }
     }
 
-    func take(_ delivery: StoreDelivery, _ message: MQTTMessage) {
+    func take(_ delivery: MQTTStoreDelivery, _ message: MQTTMessage) {
         guard last?.store != host.store.group || delivery.number > last?.number ?? 0 else { return }
         waiting.append((delivery, message))
         prepare()
@@ -79,12 +79,12 @@ final class WillForwarder {
         prepare()
     }
 
-    private func forward(_ message: MQTTMessage, _ delivery: StoreDelivery, of store: GroupID) {
+    private func forward(_ message: MQTTMessage, _ delivery: MQTTStoreDelivery, of store: GroupID) {
         let confirmation = Confirmation { [self, host] outcome in
             guard host.store.group == store else { return }
             // Another queue may have replaced a deleted one. The other targets drop the repetition by its origin.
             guard outcome != .refused(.queueDeleted) else { return forward(message, delivery, of: store) }
-            host.store.submit(.acknowledge(connection: StoreCommand.noConnection, number: delivery.number))
+            host.store.submit(.acknowledge(connection: MQTTStoreCommand.noConnection, number: delivery.number))
         }
         let targets = host.targets(of: message)
         let route = try? host.route(message, targets, for: nil)

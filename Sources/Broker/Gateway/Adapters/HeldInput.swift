@@ -58,7 +58,7 @@ package final class HeldInput {
         guard connection.channels.values.allSatisfy({ $0.publisher.pace.distribution == nil }) else { return false }
         let broker = connection.broker
         let isLimited = [UsageOwner.virtualHost(connection.vhost), .user(connection.user)].contains { owner in
-            let limit = broker.node.topology.limits(of: owner).most(.connections)
+            let limit = broker.node.topology.limits(of: owner).maximum(.connections)
             return limit.map { Int64(broker.usage.total(Usage(.connections, of: owner))) > $0 / 2 } ?? false
         }
         return isLimited || broker.connectionCount.isAbove(broker.configuration.connectionLimit / 2)

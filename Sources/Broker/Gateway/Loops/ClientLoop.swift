@@ -56,7 +56,7 @@ final class ClientLoop {
         self.executor = executor
         self.main = main
         broker = BrokerLoop(
-            node: self, configuration: configuration, logger: logger, shard: gateway.shard,
+            node: self, configuration: configuration, logger: logger, shard: gateway.loop,
             connectionCount: connectionCount, seed: executor.newSeed(), now: now)
     }
 
@@ -178,7 +178,7 @@ extension ClientLoop: BrokerNode {
     }
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        send(.gateway(payload, shard: gateway.shard), to: gateway.node)
+        send(.gateway(payload, shard: gateway.loop), to: gateway.node)
     }
 
     func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {

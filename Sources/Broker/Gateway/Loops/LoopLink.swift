@@ -34,7 +34,7 @@ final class LoopLink {
     ) {
         self.node = node
         client = LoopConfined(nil, to: executor)
-        let gateway = GatewayID(node: node.nodeID, shard: shard)
+        let gateway = GatewayID(node: node.nodeID, loop: shard)
         let incarnation = node.incarnation
         let topology = node.topology
         let main = LoopConfined<([LoopRequest]) -> Void>({ [weak self] in self?.take($0) }, to: mainLoop)
@@ -130,7 +130,7 @@ final class LoopLink {
         switch parcel {
         case .client(let message, let group): node.send(message, group: group, to: receiver)
         case .gateway(let payload, let shard):
-            node.sendToGateway(GatewayID(node: receiver, shard: shard), payload)
+            node.sendToGateway(GatewayID(node: receiver, loop: shard), payload)
         }
         count(parcel, for: receiver)
     }

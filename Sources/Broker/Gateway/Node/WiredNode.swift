@@ -45,9 +45,9 @@ extension WiredNode {
 
     package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         if gateway.node == nodeID {
-            wiring.brokers.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
+            wiring.brokers.take(.gatewayMessage(payload, from: nodeID, loop: gateway.loop))
         } else {
-            shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
+            shard.sendToGateway(of: gateway.node, loop: gateway.loop, payload)
         }
         setNeedsFlush()
     }

@@ -134,7 +134,7 @@ final class QueueHandle {
 
     /// Unblocks publishers if the queue has caught up or is gone. Call it when commands may have been answered.
     func relieve() {
-        guard !waiters.isEmpty || !heldConnections.isEmpty, client.isRelieved || client.isGone else { return }
+        guard !waiters.isEmpty || !heldConnections.isEmpty, client.canUnblock || client.isGone else { return }
         while let connection = heldConnections.popLast() {
             connection.heldInput.overdraft = 0
             connection.releaseReading()

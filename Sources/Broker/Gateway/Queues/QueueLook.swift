@@ -33,7 +33,7 @@ private final class QueueLook: QueueUser {
         self.session = session
         self.range = range
         self.answer = answer
-        sequence = handle.client.look(
+        sequence = handle.client.peek(
             session, skipped: UInt32(clamping: range.skipped), count: UInt32(clamping: range.count))
     }
 

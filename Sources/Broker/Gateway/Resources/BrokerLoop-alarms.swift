@@ -76,7 +76,7 @@ extension BrokerLoop {
     }
 
     func reportResources(to other: NodeID) {
-        post(.resources(alarms.monitor.state), to: GatewayID(node: other, shard: 0))
+        post(.resources(alarms.monitor.state), to: GatewayID(node: other, loop: 0))
     }
 
     /// Handles a peer's resource report.

@@ -20,14 +20,14 @@ extension BrokerLoop {
     func admit(_ name: String, to vhost: String) throws(Refusal) {
         let topology = node.topology
         let host = Usage(.connections, of: .virtualHost(vhost))
-        let hostLimit = topology.limits(of: host.owner).most(.connections)
+        let hostLimit = topology.limits(of: host.owner).maximum(.connections)
         guard usage.enter(host, most: hostLimit) else {
             throw .notAllowed(
                 "access to vhost '\(vhost)' refused for user '\(name)': connection limit "
                     + "(\(hostLimit ?? 0)) is reached")
         }
         let user = Usage(.connections, of: .user(name))
-        let userLimit = topology.limits(of: user.owner).most(.connections)
+        let userLimit = topology.limits(of: user.owner).maximum(.connections)
         guard usage.enter(user, most: userLimit) else {
             usage.leave(host)
             throw .notAllowed(
@@ -40,7 +40,7 @@ extension BrokerLoop {
     ///
     /// - Throws: if the user has reached the channel limit.
     func admitChannel(of user: String) throws(Refusal) {
-        let limit = node.topology.limits(of: .user(user)).most(.channels)
+        let limit = node.topology.limits(of: .user(user)).maximum(.channels)
         guard usage.enter(Usage(.channels, of: .user(user)), most: limit) else {
             throw .notAllowed(
                 "number of channels opened for user '\(user)' has reached the maximum allowed user limit of "
@@ -63,7 +63,7 @@ extension BrokerLoop {
         mail.usageReport.told = current
         mail.usageReport.toldAt = now
         for other in topology.nodes.map(\.id).sorted() where other != node.nodeID {
-            post(.usage(current), to: GatewayID(node: other, shard: 0))
+            post(.usage(current), to: GatewayID(node: other, loop: 0))
         }
     }
 }

@@ -22,7 +22,7 @@ final class StreamRequests {
 
     private struct Pending {
         let group: GroupID
-        var question: StreamQuestion
+        var question: StreamReplicaRequest
         let deadline: Instant
         let onPause: (() -> Void)?
         let answer: Answer
@@ -57,7 +57,7 @@ final class StreamRequests {
         _ request: StreamRequest, of group: GroupID, timeout: Interval? = nil,
         onMissing: ((NodeID, _ until: UInt64) -> Void)? = nil, onPause: (() -> Void)? = nil, _ answer: @escaping Answer
     ) -> UInt64 {
-        let question = StreamQuestion(
+        let question = StreamReplicaRequest(
             request, from: broker.gateway, broker.node.incarnation, serial: broker.nextNumber())
         pending[question.id] = Pending(
             group: group, question: question, deadline: timeout.map { broker.now + $0 } ?? .distantFuture,

@@ -19,7 +19,7 @@ final class NoticePublisher {
         if audience.generation != broker.topologyGeneration {
             audience = (
                 broker.topologyGeneration,
-                broker.node.topology.leadsAnywhere(
+                broker.node.topology.hasRoutes(
                     exchange: BrokerLoop.eventExchange, vhost: broker.configuration.eventVirtualHost)
             )
         }

@@ -28,7 +28,7 @@ extension QueueHandle {
         guard let leader = client.leader else { return }
         for place in followed.indices
         where followed[place].epoch != client.epoch && client.isSent(batch: followed[place].batch) {
-            broker.post(.trace(followed[place].trace, in: group), to: GatewayID(node: leader, shard: 0))
+            broker.post(.trace(followed[place].trace, in: group), to: GatewayID(node: leader, loop: 0))
             followed[place].epoch = client.epoch
         }
     }

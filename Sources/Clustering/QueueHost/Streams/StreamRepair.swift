@@ -204,7 +204,7 @@ final class StreamRepair {
         let leader = host.leaderHint(for: stream.group).node
         let known = installation == nil ? host.peers(in: stream.group) : []
         // A member that is leaving may have the last copy.
-        let members = known + (host.topology.queue(group: stream.group)?.copies.map(\.node) ?? [])
+        let members = known + (host.topology.queue(group: stream.group)?.replicas.map(\.node) ?? [])
         let peers = Set(members + [leader ?? host.node]).subtracting([host.node]).sorted()
         // Followers are asked first, because the leader has the most to do.
         let candidates = peers.filter { $0 != leader } + peers.filter { $0 == leader }

@@ -64,7 +64,7 @@ final class StreamReplica {
     }
 
     /// Whether this node keeps the replica only until the members no longer need it.
-    var isLeaving: Bool { host.topology.queue(group: group)?.copy(on: host.node)?.isLeaving ?? false }
+    var isLeaving: Bool { host.topology.queue(group: group)?.replica(on: host.node)?.isLeaving ?? false }
 
     var segmentLimits: SegmentLimits {
         settings.segmentLimits(least: service.queues.configuration.snapshotThreshold / 16)

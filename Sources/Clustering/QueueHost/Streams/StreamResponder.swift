@@ -16,7 +16,7 @@ final class StreamResponder {
     /// A consumer tries another replica if the files take this long. It still accepts the late answer.
     private static let fileTimeout = Interval.seconds(2)
 
-    private typealias Waiting = (question: StreamQuestion, expiry: Instant)
+    private typealias Waiting = (question: StreamReplicaRequest, expiry: Instant)
 
     private unowned let stream: StreamReplica
     /// The reads and the watches that cannot be answered yet, oldest first. They are kept apart, so that an append
@@ -39,14 +39,14 @@ final class StreamResponder {
     /// Whether consumers have read in the last seconds.
     var hasReaders: Bool { lastRead.map { now - $0 < .seconds(2) } ?? false }
 
-    private func reply(_ reply: StreamReply, to question: StreamQuestion) {
+    private func reply(_ reply: StreamReply, to question: StreamReplicaRequest) {
         stream.service.reply(reply, to: question, group: stream.group)
     }
 
-    private func refuse(_ question: StreamQuestion) { stream.service.refuse(question, group: stream.group) }
+    private func refuse(_ question: StreamReplicaRequest) { stream.service.refuse(question, group: stream.group) }
 
     /// Answers a request, now or later. For those that need the leader, a quorum has confirmed this one.
-    func answer(_ question: StreamQuestion) {
+    func answer(_ question: StreamReplicaRequest) {
         guard !answersNow(question) else { return }
         guard !stream.repair.isInstalling, !stream.lag.isBehind,
             reads.count + watches.count < StreamResponder.limits.waiting
@@ -62,7 +62,7 @@ final class StreamResponder {
     }
 
     /// Returns false if the request has to wait for the stream.
-    private func answersNow(_ question: StreamQuestion) -> Bool {
+    private func answersNow(_ question: StreamReplicaRequest) -> Bool {
         switch question.request {
         case .read(_, 0): reply(.chunks([], stream.status), to: question)
         case .read(let offset, let limit):
@@ -79,7 +79,7 @@ final class StreamResponder {
             reply(.number(stream.state { $0.storedOffsets[Bytes(name)] } ?? nil), to: question)
         case .sequence where stream.state({ $0.copying?.takesSequences == true }) == true:
             // A copy must not raise a sequence that a publisher has read. The gateway asks again.
-            stream.queue?.propose { $0.stream(.copy(.freezeSequences), isLeaders: true) }
+            stream.queue?.propose { $0.stream(.copy(.freezeSequences), isLeaderOnly: true) }
             refuse(question)
         case .sequence(let name): reply(.number(stream.state { $0.sequences[Bytes(name)] } ?? nil), to: question)
         case .checkpoint(let withNames):
@@ -99,7 +99,7 @@ final class StreamResponder {
         return stream.givenUp.range(from: offset).flatMap { $0.contains(offset) ? $0.upperBound : nil } ?? offset
     }
 
-    private func read(from wanted: UInt64, byteLimit: Int, for question: StreamQuestion) -> Bool {
+    private func read(from wanted: UInt64, byteLimit: Int, for question: StreamReplicaRequest) -> Bool {
         let offset = max(wanted, stream.firstOffset)
         guard offset < stream.writer.availableEnd else { return false }
         if let chunks = stream.writer.chunks(from: offset, byteLimit: byteLimit) {
@@ -111,7 +111,7 @@ final class StreamResponder {
         return true
     }
 
-    private func fetch(from offset: UInt64, for question: StreamQuestion) {
+    private func fetch(from offset: UInt64, for question: StreamReplicaRequest) {
         let (first, status) = (stream.firstOffset, stream.status)
         guard offset >= first else {
             let extent = StreamStatus(
@@ -143,7 +143,7 @@ final class StreamResponder {
         return StreamChunk.offsetLimit
     }
 
-    private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for question: StreamQuestion) {
+    private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for question: StreamReplicaRequest) {
         // A gateway repeats a late read. Reading twice would make slow files slower still.
         let isUnderWay = (0..<fileReads.count).contains {
             fileReads[$0].question.id == question.id && fileReads[$0].question.gateway == question.gateway
@@ -175,7 +175,7 @@ final class StreamResponder {
         }
     }
 
-    private func send(_ chunks: [StreamChunk], from offset: UInt64, to question: StreamQuestion) {
+    private func send(_ chunks: [StreamChunk], from offset: UInt64, to question: StreamReplicaRequest) {
         // Records that were given up stay so, even if a disk can read them again.
         let end = stream.givenUp.range(from: offset)?.lowerBound ?? .max
         var chunks = chunks
@@ -184,7 +184,7 @@ final class StreamResponder {
         reply(.chunks(chunks, stream.status), to: question)
     }
 
-    private func resolve(_ position: StreamPosition, for question: StreamQuestion) {
+    private func resolve(_ position: StreamPosition, for question: StreamReplicaRequest) {
         let status = stream.status
         func found(_ offset: UInt64) {
             // A reader that stops at the end must not wait for last records that were given up.

@@ -52,7 +52,7 @@ package final class StreamService {
     func removeOrphans() {
         submit(.list, for: .topology) { [unowned self] result in
             for group in result.groups where host.hosts(group) && !host.hasReplica(of: group) {
-                let hasMoved = host.topology.queue(group: group).map { $0.copy(on: host.node) == nil } ?? false
+                let hasMoved = host.topology.queue(group: group).map { $0.replica(on: host.node) == nil } ?? false
                 if hasMoved || host.topology.isDeleted(group) { submit(.remove, for: group) { _ in } }
             }
         }
@@ -74,7 +74,7 @@ package final class StreamService {
 
     // MARK: Requests
 
-    func receive(_ question: StreamQuestion, group: GroupID) {
+    func receive(_ question: StreamReplicaRequest, group: GroupID) {
         // A replica without a state has to say what it lacks too, because other replicas wait for its answer.
         if case .fetch = question.request, host.hasReplica(of: group) {
             return replica(of: group).server.answer(question)
@@ -91,19 +91,19 @@ package final class StreamService {
 
     /// Sends a replica's request to another replica, and returns the number of its answer.
     func ask(_ peer: NodeID, _ request: StreamRequest, group: GroupID) -> UInt64 {
-        let question = StreamQuestion(
-            request, from: GatewayID(node: host.node, shard: StreamRepair.loop),
+        let question = StreamReplicaRequest(
+            request, from: GatewayID(node: host.node, loop: StreamRepair.loop),
             host.incarnation(of: host.node) ?? Incarnation(0), serial: host.nextRequestID())
         queues.send(.stream(question), group: group, to: peer, now: host.now)
         return question.id
     }
 
-    func refuse(_ question: StreamQuestion, group: GroupID) {
+    func refuse(_ question: StreamReplicaRequest, group: GroupID) {
         host.expediteElection(of: group)
         reply(.unavailable(leader: host.leaderHint(for: group).node), to: question, group: group)
     }
 
-    func reply(_ reply: StreamReply, to question: StreamQuestion, group: GroupID) {
+    func reply(_ reply: StreamReply, to question: StreamReplicaRequest, group: GroupID) {
         queues.deliver([(question.gateway, .stream(StreamAnswer(reply, to: question)))], group: group)
     }
 

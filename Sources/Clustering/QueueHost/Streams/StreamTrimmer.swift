@@ -57,7 +57,7 @@ final class StreamTrimmer {
         let due = max(since + StreamTrimmer.graceTime, nextSearch)
         guard now >= due else { return stream.wake(at: due) }
         nextSearch = now + StreamTrimmer.interval
-        queue.propose { $0.stream(.trim(before: status.nextOffset), isLeaders: true) }
+        queue.propose { $0.stream(.trim(before: status.nextOffset), isLeaderOnly: true) }
     }
 
     private func search(_ work: StreamJob.Work, in term: Term) {
@@ -74,7 +74,7 @@ final class StreamTrimmer {
             let offset = min(ranges.last { $0.lowerBound < found }.map { min($0.upperBound, found) } ?? 0, end)
             guard offset > stream.firstOffset else { return }
             let first = stream.service.planted(.trimsTooMuch) ? end : offset
-            queue.propose { $0.stream(.trim(before: first), isLeaders: true) }
+            queue.propose { $0.stream(.trim(before: first), isLeaderOnly: true) }
         }
     }
 

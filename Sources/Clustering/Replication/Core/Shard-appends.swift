@@ -4,7 +4,7 @@ import Raft
 // A leader's appends: attaching their entries, and holding them back while the link or the follower is busy.
 extension Shard {
     /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
-    func send(_ order: AppendOrder, of replica: Replica) {
+    func send(_ order: OutgoingAppend, of replica: Replica) {
         // A node on the wrong data directory is not a member, so sending it the log would be wasted.
         guard follows(order.to, replica) else { return }
         guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
@@ -12,7 +12,7 @@ extension Shard {
             return
         }
         guard let rest = sendAvailable(order, of: replica) else { return }
-        var waiting = Ring<AppendOrder>()
+        var waiting = Ring<OutgoingAppend>()
         waiting.append(rest)
         replica.leadership?.waitingAppends[order.to] = waiting
         goOn(with: rest, of: replica)
@@ -23,10 +23,10 @@ extension Shard {
 
     /// Sends the entries that are in memory, in messages of bounded size. Returns the remainder, which must be read
     /// from disk or does not fit the peer link or this tick.
-    private func sendAvailable(_ order: AppendOrder, of replica: Replica) -> AppendOrder? {
+    private func sendAvailable(_ order: OutgoingAppend, of replica: Replica) -> OutgoingAppend? {
         var rest = order.append
         while true {
-            if rest.count > 0 && isFull(order.to) { return AppendOrder(to: order.to, append: rest) }
+            if rest.count > 0 && isFull(order.to) { return OutgoingAppend(to: order.to, append: rest) }
             var entries: [Entry] = []
             var size = 0
             var index = rest.prevIndex.next
@@ -36,7 +36,7 @@ extension Shard {
                 size += entry.bytes.count
                 index = index.next
             }
-            if entries.isEmpty && rest.count > 0 { return AppendOrder(to: order.to, append: rest) }
+            if entries.isEmpty && rest.count > 0 { return OutgoingAppend(to: order.to, append: rest) }
             guard entries.count < Int(rest.count) else {
                 write(rest, entries, size, of: replica, to: order.to)
                 return nil
@@ -71,7 +71,7 @@ extension Shard {
     }
 
     /// Queues an append that could not be sent: for a read of its entries, or for a later tick if the link is full.
-    private func goOn(with rest: AppendOrder, of replica: Replica) {
+    private func goOn(with rest: OutgoingAppend, of replica: Replica) {
         guard isFull(rest.to) else { return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next) }
         agenda.postponedAppends.append((replica.group, rest.to))
     }

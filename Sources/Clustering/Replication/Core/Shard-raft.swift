@@ -299,7 +299,7 @@ extension Shard {
             if replica.isReconciling { enqueue(replica) }
         }
         let configurations = Shard.configurations(in: entries).map {
-            PlacedConfiguration(index: $0.index, configuration: replica.configuration(of: $0.descriptor))
+            IndexedConfiguration(index: $0.index, configuration: replica.configuration(of: $0.descriptor))
         }
         step(replica, incoming: entries) { $0.receive(message, from: node, configurations: configurations, into: &$1) }
         if case .appendReply(let reply) = message, !reply.mayVote { membership.noteVoteless(node, replica) }

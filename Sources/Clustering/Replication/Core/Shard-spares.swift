@@ -14,7 +14,7 @@ extension Shard {
 
     /// Accounts for an entry that the spares were not sent, and sends their backlog at `spareBytesLimit`.
     func noteSpares(_ replica: Replica, _ entry: Entry) {
-        guard inPlace(&replica.raft, { $0.hasSpareBacklog }) else { return }
+        guard inPlace(&replica.raft, { $0.hasDeferredAppends }) else { return }
         if replica.thrift.heldSince == nil { awaitSpares(of: replica) }
         replica.thrift.hold(bytes: entry.bytes.count, at: now)
         guard replica.thrift.heldBytes >= configuration.spareBytesLimit else { return }
@@ -50,7 +50,7 @@ extension Shard {
     /// Sends the deferred appends to the spares.
     func serveSpares(_ replica: Replica) {
         replica.thrift.release()
-        step(replica) { $0.replicateToSpares(into: &$1) }
+        step(replica) { $0.sendDeferredAppends(into: &$1) }
         // The sweep retransmits the appends if they are lost.
         activate(replica)
     }

@@ -88,14 +88,14 @@ package final class RollbackDetector {
         guard nextReport <= shard.now else { return }
         nextReport = shard.now + Self.reportInterval
         guard shard.topology.isEnabled(.returningStores), shard.replicas[.topology]?.isServing ?? false else { return }
-        let reports = shard.peerNodes.compactMap { peer -> StoreReach? in
+        let reports = shard.peerNodes.compactMap { peer -> StoreHighWaterMark? in
             // Skip a process that was not admitted: its position does not show what its directory held before.
             guard let store = shard.topology.store(of: peer), let (incarnation, frame) = memory.reach(of: store),
                 shard.peers[peer]?.process == incarnation, !shard.histories.hasSuspect(on: store),
                 !memory.isKnownToHaveForgotten(PeerIdentity(node: peer, store: store, incarnation: incarnation))
             else { return nil }
-            let reach = StoreReach(node: peer, store: store, incarnation: incarnation, frame: frame)
-            return shard.topology.reach(of: peer) == reach ? nil : reach
+            let reach = StoreHighWaterMark(node: peer, store: store, incarnation: incarnation, frame: frame)
+            return shard.topology.highWaterMark(of: peer) == reach ? nil : reach
         }
         if !reports.isEmpty { _ = shard.propose(.storesReached(reports), now: shard.now) }
     }
@@ -136,7 +136,7 @@ package final class RollbackDetector {
 
     /// Whether a process started with less in its directory than the metadata records for an earlier process.
     private func isBehindRecord(_ identity: PeerIdentity, _ found: StoreMark?) -> Bool {
-        guard let found, let known = shard.topology.reach(of: identity.node), known.store == identity.store,
+        guard let found, let known = shard.topology.highWaterMark(of: identity.node), known.store == identity.store,
             known.incarnation < identity.incarnation
         else { return false }
         return found.frame < known.frame || found.incarnation < known.incarnation

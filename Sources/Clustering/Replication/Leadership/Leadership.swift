@@ -28,7 +28,7 @@ final class Leadership {
     /// Entries with traced messages that some member has not stored yet.
     var traced: [TracedEntry] = []
     /// Appends that wait for a disk read, the peer link or the next tick, in order for each follower.
-    var waitingAppends = NodeMap<Ring<AppendOrder>>()
+    var waitingAppends = NodeMap<Ring<OutgoingAppend>>()
     /// The snapshot that followers are being sent.
     var transmission = SnapshotTransmission()
     var reconciliation = Reconciliation()

@@ -16,7 +16,7 @@ package struct GroupDescriptor: Hashable, Sendable {
     package struct Member: Hashable, Sendable {
         package var node: NodeID
         package var store: StoreID
-        /// The membership revision that added this replica; see `QueueCopy.since`.
+        /// The membership revision that added this replica; see `QueueReplica.since`.
         package var since: UInt64
         package var role: Role
 

@@ -67,7 +67,7 @@ final class MembershipReconciler {
     /// group, or knows only an older revision of it.
     private func target(for replica: Replica) -> GroupDescriptor? {
         guard replica.group != .topology else {
-            let placements = shard.clusterMembers.map { QueueCopy(node: $0, since: 0) }
+            let placements = shard.clusterMembers.map { QueueReplica(node: $0, since: 0) }
             return descriptor(placements, preferredLeader: replica.descriptor.preferredLeader, revision: 0)
                 .map { keepingReturningStores($0, of: replica) }
         }
@@ -75,14 +75,15 @@ final class MembershipReconciler {
         // together with a majority of the disks. The older record then applies.
         guard let queue = shard.topology.queue(group: replica.group),
             queue.membershipRevision >= replica.descriptor.revision
-                || shard.topology.hasGivenOut(replica.descriptor.revision)
+                || shard.topology.hasAssigned(replica.descriptor.revision)
         else { return nil }
         return descriptor(
-            queue.copies.filter { !$0.isLeaving }, preferredLeader: queue.preferredLeader,
+            queue.replicas.filter { !$0.isLeaving }, preferredLeader: queue.preferredLeader,
             revision: queue.membershipRevision)
     }
 
-    private func descriptor(_ placements: [QueueCopy], preferredLeader: NodeID, revision: UInt64) -> GroupDescriptor? {
+    private func descriptor(_ placements: [QueueReplica], preferredLeader: NodeID, revision: UInt64) -> GroupDescriptor?
+    {
         let members = placements.compactMap { copy -> GroupDescriptor.Member? in
             // No member can be on a directory that is permanently lost, or on the placeholder for its successor.
             let node = copy.node
@@ -100,7 +101,7 @@ final class MembershipReconciler {
         var next = target
         for place in next.members.indices {
             guard let member = replica.descriptor.member(next.members[place].node), member.role == .voter,
-                member.store != next.members[place].store, shard.topology.isCountedOn(member.store)
+                member.store != next.members[place].store, shard.topology.isDependedOn(member.store)
             else { continue }
             next.members[place] = member
         }

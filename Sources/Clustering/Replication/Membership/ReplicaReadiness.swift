@@ -79,14 +79,14 @@ package final class ReplicaReadiness {
         let missing = outsiders.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
         guard !missing.isEmpty else { return nil }
         let whole = shard.workers.sum { $0.allReplicas.count { $0.group != .topology && $0.isVoter && !$0.isVolatile } }
-        let orphans = missing.filter { queue in queue.copies.allSatisfy { $0.node == shard.node } }
+        let orphans = missing.filter { queue in queue.replicas.allSatisfy { $0.node == shard.node } }
         return RejoinProgress(queues: whole + missing.count, whole: whole, orphans: orphans.map(\.group).sorted())
     }
 
     /// Whether the node had its replica of a queue in an earlier data directory. Nothing depends on a replica that was
     /// assigned later, because the previous members keep the queue until it is complete.
     private func wasLost(_ queue: QueueRecord) -> Bool {
-        guard let copy = queue.copy(on: shard.node), !copy.isLeaving else { return false }
+        guard let copy = queue.replica(on: shard.node), !copy.isLeaving else { return false }
         // One counter numbers queues, membership changes and data directories. A directory that returns counts as a new
         // one, because it lacks what was confirmed in its absence.
         return shard.topology.stores(of: shard.node).dropFirst().contains { $0.since >= max(queue.id, copy.since) }
@@ -114,7 +114,7 @@ package final class ReplicaReadiness {
     func noteProgress(_ replica: Replica) {
         guard late.contains(replica.group) else { return }
         if replica.isServing { return late.remove(replica.group) }
-        guard !replica.isCatchingUp, let commit = replica.raft.heardCommit else { return }
+        guard !replica.isCatchingUp, let commit = replica.raft.knownLeaderCommit else { return }
         late.note(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
     }
 
@@ -135,7 +135,7 @@ package final class ReplicaReadiness {
         late.groups.count { group in shard.replicas[group].map { $0.isVoter && shard.hearsMajority($0) } ?? false }
     }
 
-    private func isBehind(_ replica: Replica) -> Bool { !replica.isLeader && !replica.raft.hasMostCommitted }
+    private func isBehind(_ replica: Replica) -> Bool { !replica.isLeader && !replica.raft.isNearlyCaughtUp }
 
     // MARK: Readiness
 
@@ -170,7 +170,7 @@ package final class ReplicaReadiness {
     private var ownVotelessReplicas: Int {
         voteless.count { group in
             shard.replicas[group]?.isVoter ?? false
-                || shard.topology.queue(group: group)?.copy(on: shard.node).map { !$0.isLeaving } ?? false
+                || shard.topology.queue(group: group)?.replica(on: shard.node).map { !$0.isLeaving } ?? false
         }
     }
 

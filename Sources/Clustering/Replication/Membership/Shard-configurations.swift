@@ -26,7 +26,7 @@ extension Shard {
         else { return false }
         return replica.group == .topology
             || replica.isReconciling
-                && topology.queue(group: replica.group)?.copy(on: peer)?.since == member.since
+                && topology.queue(group: replica.group)?.replica(on: peer)?.since == member.since
     }
 
     /// Returns the other voters that are up and linked.

@@ -27,7 +27,7 @@ struct MetadataEffects {
         for applied in results {
             if applied.request.node == shard.node && applied.request.incarnation == shard.incarnation {
                 shard.metadataProposer.requestApplied(applied.request.counter)
-                if applied.outcome == .stale, let known = shard.topology.newestProcess(of: shard.node),
+                if applied.outcome == .stale, let known = shard.topology.newestIncarnation(of: shard.node),
                     known > shard.incarnation
                 {
                     shard.output.events.append(.outrun(by: known))

@@ -87,7 +87,7 @@ final class DoubtResolver {
         else { return }
         shard.stayActive(replica)
         let isQuiet = replica.raft.hasAllCommitted && shard.now - replica.election.lastActivity >= Self.idleDelay
-        let isOverdue = replica.raft.hasMostCommitted && shard.now - replica.doubtWatch.since >= Self.busyDelay
+        let isOverdue = replica.raft.isNearlyCaughtUp && shard.now - replica.doubtWatch.since >= Self.busyDelay
         guard isQuiet || isOverdue, !replica.reception.isActive else { return }
         replica.election.lastActivity = shard.now
         replica.doubtWatch.since = shard.now

@@ -90,7 +90,7 @@ package final class EntryRepair {
         totals.found += 1
         replica.damaged.insert(location.index, location.term)
         // A replica that cannot apply its log could never serve, so it leads only as a caretaker.
-        if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.isCaretaker {
+        if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.mayLeadDamaged {
             if replica.raft.mayLeadNow { replica.damaged.barLeading = true }
             replica.raft.forbidLeading()
             if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
@@ -284,18 +284,18 @@ package final class EntryRepair {
         guard replica.knownLeader == nil, shard.hearsMajority(replica) else { return endCaretaking(replica) }
         let since = replica.damaged.leaderlessSince ?? shard.now
         replica.damaged.leaderlessSince = since
-        guard shard.now - since >= Self.caretakerDelay, !replica.raft.eligibility.isCaretaker else { return }
-        replica.raft.eligibility.isCaretaker = true
+        guard shard.now - since >= Self.caretakerDelay, !replica.raft.eligibility.mayLeadDamaged else { return }
+        replica.raft.eligibility.mayLeadDamaged = true
         shard.campaigns.schedule(replica, campaignAfter: .zero)
     }
 
     func endCaretaking(_ replica: Replica) {
-        replica.raft.eligibility.isCaretaker = false
+        replica.raft.eligibility.mayLeadDamaged = false
         replica.damaged.leaderlessSince = nil
     }
 
     private func takeCare(of replica: Replica, _ leadership: Leadership) {
-        guard replica.raft.eligibility.isCaretaker else { return }
+        guard replica.raft.eligibility.mayLeadDamaged else { return }
         guard shard.now - leadership.since < Self.caretakerTimeout else {
             return shard.step(replica) { $0.quorumLost(into: &$1) }
         }

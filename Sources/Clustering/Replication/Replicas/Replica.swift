@@ -81,7 +81,7 @@ final class Replica {
         self.peers = founding.members.map(\.node).filter { $0 != node }
         var restored = restored
         restored.configurations = configurations.map {
-            PlacedConfiguration(
+            IndexedConfiguration(
                 index: $0.index, configuration: $0.descriptor.after(losses).configuration(for: identity))
         }
         self.raft = RaftCore(

@@ -211,7 +211,7 @@ package final class ReplicaLifecycle {
     func host(_ record: QueueRecord) {
         guard shard.hosts(record.group) else { return }
         leave(record, at: shard.topology.lastApplied)
-        guard let copy = record.copy(on: shard.node), shard.replicas[record.group] == nil,
+        guard let copy = record.replica(on: shard.node), shard.replicas[record.group] == nil,
             // Only current metadata can tell which replica a log without a creation record belonged to.
             undescribed[record.group] == nil || shard.isMetadataCurrent,
             // Startup replays old metadata, which lists replicas that have since been deleted.
@@ -241,7 +241,7 @@ package final class ReplicaLifecycle {
             }
             guard (1...RaftLimits.voters).contains(members.count) else { return nil }
             return GroupDescriptor(
-                members: members, preferredLeader: preferred, revision: record.copy(on: shard.node)?.since ?? 0,
+                members: members, preferredLeader: preferred, revision: record.replica(on: shard.node)?.since ?? 0,
                 kind: record.isMQTTStore ? .mqttStore : .queue)
         }
     }
@@ -252,7 +252,7 @@ package final class ReplicaLifecycle {
     /// stays, because startup replays old metadata.
     func leave(_ record: QueueRecord, at index: LogIndex) {
         guard let replica = shard.replicas[record.group], replica.identity.since <= record.membershipRevision,
-            !record.isTransient, record.copy(on: shard.node)?.since != replica.identity.since
+            !record.isTransient, record.replica(on: shard.node)?.since != replica.identity.since
         else { return }
         shard.barriers.forget(record.group)
         shard.removeReplica(record.group, at: index)

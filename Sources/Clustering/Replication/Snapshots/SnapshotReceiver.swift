@@ -301,7 +301,7 @@ final class SnapshotReceiver {
         if let configuration = incoming.configuration {
             replica.descriptors[configuration.index] = configuration.descriptor
         }
-        let placed = PlacedConfiguration(
+        let placed = IndexedConfiguration(
             index: incoming.configuration?.index ?? .zero,
             configuration: replica.configuration(of: incoming.configuration?.descriptor ?? replica.founding))
         shard.step(replica) {

@@ -172,7 +172,7 @@ final class SnapshotTaker {
         replica.snapshots.writing = nil
         guard snapshot.index > replica.locations.base else { return }
         // Once these entries leave the log, a follower could get them only with a whole snapshot.
-        if replica.raft.hasSpareBacklog { shard.serveSpares(replica) }
+        if replica.raft.hasDeferredAppends { shard.serveSpares(replica) }
         shard.release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
         replica.raft.compact(through: snapshot.index)
         shard.dropUnneeded(replica)

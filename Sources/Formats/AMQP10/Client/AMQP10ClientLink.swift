@@ -50,7 +50,7 @@ package final class AMQP10ClientLink {
         guard let id = partial?.id ?? transfer.deliveryID, transfer.deliveryID ?? id == id else {
             throw .violation("amqp:invalid-field", "a transfer has a missing or wrong delivery-id")
         }
-        guard partial != nil || receiveCredit.take() else {
+        guard partial != nil || receiveCredit.consume() else {
             throw .violation("amqp:link:transfer-limit-exceeded", "a message arrived without link credit")
         }
         let isSettled = transfer.isSettled || partial?.isSettled == true

@@ -105,7 +105,7 @@ package final class AMQP10ClientSession {
         _ payload: UnsafeRawBufferPointer, on link: AMQP10ClientLink, isSettled: Bool = false,
         state: DeliveryState? = nil
     ) -> UInt32? {
-        guard canSend(on: link), link.sendCredit.take() else { return nil }
+        guard canSend(on: link), link.sendCredit.consume() else { return nil }
         let id = nextDeliveryID
         nextDeliveryID &+= 1
         withUnsafeBytes(of: id.bigEndian) { tag in
@@ -123,7 +123,7 @@ package final class AMQP10ClientSession {
         of payload: UnsafeRawBufferPointer, startingWith first: Transfer
     ) -> UnsafeRawBufferPointer {
         var (transfer, rest) = (first, payload)
-        while sendWindow.take() {
+        while sendWindow.consume() {
             rest = output.write(transfer, payload: rest, channel: 0, maximumSize: maximumFrameSize)
             if rest.isEmpty { break }
             transfer = Transfer(handle: first.handle)
@@ -213,7 +213,7 @@ package final class AMQP10ClientSession {
     ) throws(AMQP10ClientFailure) -> AMQP10ClientEvent? {
         guard phase != .ending else { return nil }
         let link = try self.link(withServerHandle: transfer.handle)
-        guard receiveWindow.take() else {
+        guard receiveWindow.consume() else {
             throw .violation("amqp:session:window-violation", "a transfer arrived beyond the session's window")
         }
         if reopensWindow && windowSize > 0 && receiveWindow.remaining <= windowSize / 2 {
@@ -303,7 +303,7 @@ package final class AMQP10ClientSession {
         }
         // A sender's count is ahead of its messages by the credit that it has drained.
         let drained = Int32(bitPattern: (state.deliveryCount ?? link.receiveCredit.count) &- link.receiveCredit.count)
-        guard link.receiveCredit.take(UInt32(max(0, drained))) else {
+        guard link.receiveCredit.consume(UInt32(max(0, drained))) else {
             throw .violation("amqp:link:transfer-limit-exceeded", "the server's delivery-count exceeds its credit")
         }
         guard link.isDraining, link.credit == 0 else { return false }

@@ -14,7 +14,7 @@ struct ReceiveAllowance {
     mutating func grant(_ allowance: UInt32) { (remaining, tolerated) = (allowance, max(allowance, tolerated)) }
 
     /// Counts what has arrived or has been drained, and returns whether the sender was allowed to use that much.
-    mutating func take(_ used: UInt32 = 1) -> Bool {
+    mutating func consume(_ used: UInt32 = 1) -> Bool {
         guard used <= tolerated else { return false }
         (count, remaining, tolerated) = (count &+ used, remaining - min(remaining, used), tolerated - used)
         return true

@@ -66,14 +66,14 @@ struct SQLLexer {
             }
             return .field(.applicationProperty(name))
         }
-        if take("0x") { return .constant(try binary()) }
+        if accept("0x") { return .constant(try binary()) }
         if first.isDigit { return .constant(try number()) }
         if first.isLetter { return try word() }
         return try symbol(beginningWith: first)
     }
 
     private mutating func symbol(beginningWith first: Unicode.Scalar) throws(InvalidFilter) -> SQLToken.Kind {
-        for symbol in SQLLexer.operators where take(symbol) { return .symbol(symbol == "!=" ? "<>" : symbol) }
+        for symbol in SQLLexer.operators where accept(symbol) { return .symbol(symbol == "!=" ? "<>" : symbol) }
         throw failure(first.isControl ? "unexpected control character" : "unexpected character '\(first)'")
     }
 
@@ -111,12 +111,12 @@ struct SQLLexer {
 
     private mutating func number() throws(InvalidFilter) -> FilterValue {
         skip(\.isDigit)
-        guard take(".") else {
+        guard accept(".") else {
             guard let number = Int128(text(from: start)) else { throw failure("the number is too large") }
             return .integer(number)
         }
         guard skip(\.isDigit) else { throw failure("the decimal point needs digits after it") }
-        if take("E+") || take("E-") || take("E") {
+        if accept("E+") || accept("E-") || accept("E") {
             guard skip(\.isDigit) else { throw failure("the exponent needs digits") }
         }
         guard let number = Double(text(from: start)), number.isFinite else { throw failure("the number is too large") }
@@ -128,7 +128,7 @@ struct SQLLexer {
         // With its hyphen, `application-properties.to` is refused instead of being read as a subtraction.
         skip { $0.isLetter || $0 == "_" || $0 == "-" }
         let section = text(from: start)
-        if take("."), peek()?.isLetter == true {
+        if accept("."), peek()?.isLetter == true {
             let nameStart = offset
             skip(\.isPartOfName)
             guard let field = FilterField(section: section, name: text(from: nameStart)) else {
@@ -169,9 +169,9 @@ struct SQLLexer {
 
     /// Reads a literal such as `57`, `0x1F`, `017`, `5L`, `7.`, `.5`, `7E3` or `1.5f`.
     private mutating func javaNumber() throws(InvalidFilter) -> FilterValue {
-        let isHexadecimal = take("0x") || take("0X")
+        let isHexadecimal = accept("0x") || accept("0X")
         skip { $0.isPartOfName || $0 == "." }
-        if !isHexadecimal, "eE".unicodeScalars.contains(scalars[offset - 1]), take("+") || take("-") {
+        if !isHexadecimal, "eE".unicodeScalars.contains(scalars[offset - 1]), accept("+") || accept("-") {
             skip(\.isPartOfName)
         }
         var literal = text(from: start).lowercased()[...]
@@ -191,7 +191,7 @@ struct SQLLexer {
 
     private func peek() -> Unicode.Scalar? { offset < scalars.count ? scalars[offset] : nil }
 
-    private mutating func take(_ expected: String) -> Bool {
+    private mutating func accept(_ expected: String) -> Bool {
         guard scalars[offset...].starts(with: expected.unicodeScalars) else { return false }
         offset += expected.unicodeScalars.count
         return true

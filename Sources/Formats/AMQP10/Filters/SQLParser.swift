@@ -19,13 +19,13 @@ struct SQLParser {
 
     private mutating func disjunction() throws(InvalidFilter) -> SQLExpression {
         var result = try conjunction()
-        while take("OR") { result = .or(result, try conjunction()) }
+        while accept("OR") { result = .or(result, try conjunction()) }
         return result
     }
 
     private mutating func conjunction() throws(InvalidFilter) -> SQLExpression {
         var result = try negation()
-        while take("AND") { result = .and(result, try negation()) }
+        while accept("AND") { result = .and(result, try negation()) }
         return result
     }
 
@@ -36,7 +36,7 @@ struct SQLParser {
         }
         nesting += 1
         defer { nesting -= 1 }
-        return take("NOT") ? .not(try negation()) : try predicate()
+        return accept("NOT") ? .not(try negation()) : try predicate()
     }
 
     private mutating func predicate() throws(InvalidFilter) -> SQLExpression {
@@ -46,22 +46,22 @@ struct SQLParser {
             index += 1
             return .comparison(comparison, left, try sum())
         }
-        if take("IS") {
+        if accept("IS") {
             guard case .field = left else { throw InvalidFilter("IS NULL needs a field before it", at: start) }
-            let isNegated = take("NOT")
+            let isNegated = accept("NOT")
             try require("NULL")
             return isNegated ? .not(.isNull(left)) : .isNull(left)
         }
-        let isNegated = take("NOT")
-        if take("BETWEEN") {
+        let isNegated = accept("NOT")
+        if accept("BETWEEN") {
             let low = try sum()
             try require("AND")
             return .isBetween(left, low, try sum(), isNegated: isNegated)
         }
         let test: SQLExpression
-        if take("LIKE") {
+        if accept("LIKE") {
             test = .isLike(left, try pattern())
-        } else if take("IN") {
+        } else if accept("IN") {
             test = .isIn(left, try list())
         } else {
             guard !isNegated else { throw expected("LIKE or IN") }
@@ -75,14 +75,14 @@ struct SQLParser {
         var parser = SQLParser(tokens)
         return tokens.indices.count { index in
             parser.index = index
-            return parser.take("LIKE")
+            return parser.accept("LIKE")
         }
     }
 
     private mutating func pattern() throws(InvalidFilter) -> LikePattern {
         let start = next.offset
         let text = try string()
-        guard take("ESCAPE") else { return try LikePattern(text, escape: nil, at: start, of: patternCount) }
+        guard accept("ESCAPE") else { return try LikePattern(text, escape: nil, at: start, of: patternCount) }
         let escapeStart = next.offset
         let escape = try string().unicodeScalars
         guard escape.count == 1 else { throw InvalidFilter("ESCAPE needs exactly one character", at: escapeStart) }
@@ -92,37 +92,39 @@ struct SQLParser {
     private mutating func list() throws(InvalidFilter) -> [SQLExpression] {
         try require("(")
         var items = [try sum()]
-        while take(",") { items.append(try sum()) }
+        while accept(",") { items.append(try sum()) }
         try require(")")
         return items
     }
 
     private mutating func sum() throws(InvalidFilter) -> SQLExpression {
         var result = try product()
-        while let operation = take(oneOf: [.add, .subtract]) { result = .arithmetic(operation, result, try product()) }
+        while let operation = accept(oneOf: [.add, .subtract]) {
+            result = .arithmetic(operation, result, try product())
+        }
         return result
     }
 
     private mutating func product() throws(InvalidFilter) -> SQLExpression {
         var result = try signed()
-        while let operation = take(oneOf: [.multiply, .divide, .remainder]) {
+        while let operation = accept(oneOf: [.multiply, .divide, .remainder]) {
             result = .arithmetic(operation, result, try signed())
         }
         return result
     }
 
     private mutating func signed() throws(InvalidFilter) -> SQLExpression {
-        guard let sign = take(oneOf: [.add, .subtract]) else { return try operand() }
+        guard let sign = accept(oneOf: [.add, .subtract]) else { return try operand() }
         return .arithmetic(sign, .constant(.integer(0)), try operand())
     }
 
     private mutating func operand() throws(InvalidFilter) -> SQLExpression {
-        if take("(") {
+        if accept("(") {
             let inner = try disjunction()
             try require(")")
             return inner
         }
-        if take("UTC") {
+        if accept("UTC") {
             try require("(")
             try require(")")
             return .currentTime
@@ -147,19 +149,19 @@ struct SQLParser {
 
     private var nextSymbol: String? { if case .symbol(let symbol) = next.kind { symbol } else { nil } }
 
-    private mutating func take(_ symbol: String) -> Bool {
+    private mutating func accept(_ symbol: String) -> Bool {
         guard nextSymbol == symbol else { return false }
         index += 1
         return true
     }
 
-    private mutating func take(oneOf operations: [SQLExpression.Arithmetic]) -> SQLExpression.Arithmetic? {
-        for operation in operations where take(operation.rawValue) { return operation }
+    private mutating func accept(oneOf operations: [SQLExpression.Arithmetic]) -> SQLExpression.Arithmetic? {
+        for operation in operations where accept(operation.rawValue) { return operation }
         return nil
     }
 
     private mutating func require(_ symbol: String) throws(InvalidFilter) {
-        guard take(symbol) else { throw expected("'\(symbol)'") }
+        guard accept(symbol) else { throw expected("'\(symbol)'") }
     }
 
     private func expected(_ what: String) -> InvalidFilter { InvalidFilter("expected \(what)", at: next.offset) }

@@ -85,7 +85,7 @@ package struct SendAllowance: Hashable, Sendable {
     }
 
     /// Returns whether one more may be sent, and counts it if so.
-    package mutating func take() -> Bool {
+    package mutating func consume() -> Bool {
         guard remaining > 0 else { return false }
         (count, remaining) = (count &+ 1, remaining - 1)
         return true

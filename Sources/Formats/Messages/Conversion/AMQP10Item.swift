@@ -4,19 +4,19 @@ import Primitives
 
 /// A field of a list section or an entry of a map section of an AMQP 1.0 message.
 struct AMQP10Item: MessageItem {
-    enum Place: UInt8, CaseIterable {
+    enum Location: UInt8, CaseIterable {
         case header, properties, applicationProperties, annotations, footer
         /// The map in the annotation `x-opt-headers`.
         case compoundHeaders
     }
 
-    let place: Place
+    let location: Location
     /// For a list section, the position as a `ubyte`.
     let key: AMQP10Value
     let value: AMQP10Value
 
-    init(_ place: Place, _ key: AMQP10Value, _ value: AMQP10Value) {
-        (self.place, self.key, self.value) = (place, key, value)
+    init(_ location: Location, _ key: AMQP10Value, _ value: AMQP10Value) {
+        (self.location, self.key, self.value) = (location, key, value)
     }
 
     init(header field: HeaderField, _ value: AMQP10Value) { self.init(.header, .ubyte(UInt8(field.rawValue)), value) }
@@ -27,9 +27,11 @@ struct AMQP10Item: MessageItem {
 
     init(annotation name: String, _ value: AMQP10Value) { self.init(.annotations, .symbol(name), value) }
 
-    var headerField: HeaderField? { place == .header ? position.flatMap { HeaderField(rawValue: $0) } : nil }
-    var propertyField: PropertyField? { place == .properties ? position.flatMap { PropertyField(rawValue: $0) } : nil }
-    var annotationName: String? { place == .annotations ? key.text : nil }
+    var headerField: HeaderField? { location == .header ? position.flatMap { HeaderField(rawValue: $0) } : nil }
+    var propertyField: PropertyField? {
+        location == .properties ? position.flatMap { PropertyField(rawValue: $0) } : nil
+    }
+    var annotationName: String? { location == .annotations ? key.text : nil }
     var fieldValue: FieldValue { FieldValue(value) }
 
     /// The optimizer of Swift 6.3 crashes on a pattern match of `key` that is inlined into a loop.
@@ -37,13 +39,13 @@ struct AMQP10Item: MessageItem {
 
     var slot: Bytes {
         Bytes { writer in
-            writer.write(place.rawValue)
+            writer.write(location.rawValue)
             writer.writeAMQP10(key)
         }
     }
 
     func isIdentical(to other: AMQP10Item) -> Bool {
-        guard place == other.place, key == other.key else { return false }
+        guard location == other.location, key == other.key else { return false }
         // A NaN is equal to itself only in its encoding.
         return value == other.value || Bytes { $0.writeAMQP10(value) } == Bytes { $0.writeAMQP10(other.value) }
     }
@@ -74,9 +76,9 @@ struct AMQP10Item: MessageItem {
     /// Leaves out the items with which a section would have more values than the decoder accepts.
     fileprivate static func withinLimits(_ items: [AMQP10Item]) -> [AMQP10Item] {
         // The reserve is for the section itself, and for the annotations that the broker adds.
-        var budgets = Place.allCases.map { _ in AMQP10Value.maximumCount - 1_024 }
+        var budgets = Location.allCases.map { _ in AMQP10Value.maximumCount - 1_024 }
         return items.filter { item in
-            let index = Int((item.place == .compoundHeaders ? .annotations : item.place).rawValue)
+            let index = Int((item.location == .compoundHeaders ? .annotations : item.location).rawValue)
             let weight = item.key.weight() + item.value.weight()
             guard weight <= budgets[index] else { return false }
             budgets[index] -= weight
@@ -87,13 +89,13 @@ struct AMQP10Item: MessageItem {
 
 /// Items, sorted into the sections of a message.
 struct AMQP10Sections {
-    private var items: [AMQP10Item.Place: [AMQP10Item]] = [:]
+    private var items: [AMQP10Item.Location: [AMQP10Item]] = [:]
 
     /// The keys of a map must be unique, so only the first item of a slot is kept.
     init(_ items: [AMQP10Item]) {
         var slots = Set<Bytes>()
         for item in AMQP10Item.withinLimits(items) where slots.insert(item.slot).inserted {
-            self.items[item.place, default: []].append(item)
+            self.items[item.location, default: []].append(item)
         }
         guard self.items[.compoundHeaders] != nil else { return }
         let table = AMQP10Item(annotation: ConversionName.compoundHeaders, map(.compoundHeaders))
@@ -111,20 +113,20 @@ struct AMQP10Sections {
     func appendFooter(to writer: inout ByteWriter) { append(.footer, .footer, map(.footer), to: &writer) }
 
     private func append(
-        _ place: AMQP10Item.Place, _ section: MessageSection, _ value: AMQP10Value, to writer: inout ByteWriter
+        _ location: AMQP10Item.Location, _ section: MessageSection, _ value: AMQP10Value, to writer: inout ByteWriter
     ) {
-        guard items[place] != nil else { return }
+        guard items[location] != nil else { return }
         writer.writeAMQP10Descriptor(section)
         writer.writeAMQP10(value)
     }
 
-    private func map(_ place: AMQP10Item.Place) -> AMQP10Value {
-        .map((items[place] ?? []).map { AMQP10Value.Pair($0.key, $0.value) })
+    private func map(_ location: AMQP10Item.Location) -> AMQP10Value {
+        .map((items[location] ?? []).map { AMQP10Value.Pair($0.key, $0.value) })
     }
 
-    private func list(_ place: AMQP10Item.Place) -> AMQP10Value {
+    private func list(_ location: AMQP10Item.Location) -> AMQP10Value {
         var values: [AMQP10Value] = []
-        for item in items[place] ?? [] {
+        for item in items[location] ?? [] {
             guard let position = item.position else { continue }
             while values.count <= position { values.append(.null) }
             values[position] = item.value

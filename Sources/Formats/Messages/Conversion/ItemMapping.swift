@@ -49,10 +49,10 @@ struct ItemMapping {
         case (.ttl?, .uint(let ttl)): return AMQP091Item(.expiration, .string(String(ttl)))
         default: break
         }
-        guard item.place != .footer, let name = item.key.text, name.utf8.count <= 255,
+        guard item.location != .footer, let name = item.key.text, name.utf8.count <= 255,
             !ConversionName.isAddedHeader(name)
         else { return nil }
-        guard item.place == .annotations else { return AMQP091Item(header: name, item.fieldValue) }
+        guard item.location == .annotations else { return AMQP091Item(header: name, item.fieldValue) }
         switch name {
         case ConversionName.type where !isTypeTaken: return AMQP091Item(.type, text: item.value.textOrBinary)
         case "x-cc": return AMQP091Item(header: "CC", item.fieldValue)

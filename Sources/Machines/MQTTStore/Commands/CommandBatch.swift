@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Consecutive commands of one sender. An entry's headers describe its batches, and its bodies hold their commands.
-package struct StoreBatch: Hashable, Sendable {
+package struct MQTTStoreBatch: Hashable, Sendable {
     /// One process of a gateway. It numbers its commands from 1.
     package struct Sender: Hashable, Sendable {
         package let gateway: GatewayID
@@ -25,7 +25,7 @@ package struct StoreBatch: Hashable, Sendable {
     }
 
     /// A batch of the leader.
-    package init(_ commands: [StoreCommand]) {
+    package init(_ commands: [MQTTStoreCommand]) {
         var writer = ByteWriter()
         for command in commands { command.encode(into: &writer) }
         self.commands = writer.take()

@@ -42,11 +42,11 @@ package struct SessionRequest: Hashable, Sendable {
 /// A `connection` is the number of a client's connection on the gateway that sends the command. The command has no
 /// effect on a session once another connection has taken it over. A message is always the last field of a command, so
 /// that the machine knows its position in the entry.
-package enum StoreCommand: Hashable, Sendable {
+package enum MQTTStoreCommand: Hashable, Sendable {
     /// The `connection` of a publisher without a session, and of the gateway that forwards wills.
     package static let noConnection: UInt64 = 0
 
-    case configure(StoreLimits)
+    case configure(MQTTStoreLimits)
     case connect(connection: UInt64, SessionRequest)
     /// - Parameter sentThrough: the highest delivery number that was written to the client.
     case disconnect(connection: UInt64, expiry: UInt32?, publishesWill: Bool, sentThrough: UInt64)
@@ -78,10 +78,10 @@ package enum StoreCommand: Hashable, Sendable {
     /// From the leader: a new copy of a message, which frees the entry that held it.
     case relocate(id: UInt64, MQTTMessage)
     /// From the leader, with the feature `mqttStore2`: later commands follow these rules.
-    case upgrade(StoreRules)
+    case upgrade(MQTTStoreRules)
 }
 
-extension StoreCommand {
+extension MQTTStoreCommand {
     package func encode(into writer: inout ByteWriter) {
         func begin(_ tag: UInt8, _ number: some BinaryInteger) {
             writer.write(tag)
@@ -147,7 +147,7 @@ extension StoreCommand {
     /// - Parameter source: the bytes that `reader` reads.
     package init(decoding reader: inout ByteReader, in source: Bytes) throws(DecodingFailure) {
         switch try reader.read(UInt8.self) {
-        case 1: self = .configure(try StoreLimits(decoding: &reader))
+        case 1: self = .configure(try MQTTStoreLimits(decoding: &reader))
         case 2: self = .connect(connection: try reader.number(), try SessionRequest(decoding: &reader, in: source))
         case 3:
             self = .disconnect(
@@ -176,7 +176,7 @@ extension StoreCommand {
         case 32: self = .nodeLost(NodeID(try reader.number()))
         case 33: self = .nodeRestarted(NodeID(try reader.number()), Incarnation(try reader.number()))
         case 34: self = .relocate(id: try reader.number(), try reader.message(in: source))
-        case 35: self = .upgrade(try StoreRules(decoding: &reader))
+        case 35: self = .upgrade(try MQTTStoreRules(decoding: &reader))
         default: throw .invalid("MQTT store command")
         }
     }

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// The result of a gateway's command. The store keeps every result other than `done` until the gateway has seen it.
-package enum StoreOutcome: Hashable, Sendable {
+package enum MQTTStoreOutcome: Hashable, Sendable {
     case done
     /// No session or shared subscription wanted the message, or there was no such session to discard.
     case notFound
@@ -74,7 +74,7 @@ package enum CloseReason: UInt8, Sendable {
 }
 
 /// What the leader has to do after an entry.
-package enum StoreEffect: Hashable, Sendable {
+package enum MQTTStoreEffect: Hashable, Sendable {
     /// Commands of the gateway have been applied.
     case applied(GatewayID)
     case opened(ConnectionID, session: UInt64)

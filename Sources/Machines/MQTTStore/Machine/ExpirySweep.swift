@@ -41,9 +41,9 @@ struct ExpirySweep: Sendable {
 
     private mutating func sweepSessions(from first: UInt64, _ queues: inout SessionQueues, until limit: Int) -> Position
     {
-        defer { queues.charge(StoreWork.scan(queues.sessions.count)) }
+        defer { queues.charge(MQTTStoreWork.scan(queues.sessions.count)) }
         // Each session but the last one costs a lookup, so the work ends before this list does.
-        let most = (limit - queues.work) / StoreWork.lookup + 2
+        let most = (limit - queues.work) / MQTTStoreWork.lookup + 2
         for number in queues.sessions.clients.values.lazy.filter({ $0 >= first }).least(most, by: <) {
             guard queues.work < limit, mayStay(queues.expire(inSession: number, until: limit), queues.time) else {
                 return .sessions(from: number)
@@ -53,8 +53,8 @@ struct ExpirySweep: Sendable {
     }
 
     private mutating func sweepShared(from first: Bytes, _ queues: inout SessionQueues, until limit: Int) -> Position {
-        defer { queues.charge(StoreWork.scan(queues.shared.count)) }
-        let most = (limit - queues.work) / StoreWork.lookup + 2
+        defer { queues.charge(MQTTStoreWork.scan(queues.shared.count)) }
+        let most = (limit - queues.work) / MQTTStoreWork.lookup + 2
         for filter in queues.shared.keys.filter({ !$0.precedes(first) }).least(most, by: { $0.precedes($1) }) {
             guard queues.work < limit, mayStay(queues.expire(inShared: filter, until: limit), queues.time) else {
                 return .sharedSubscriptions(from: filter)

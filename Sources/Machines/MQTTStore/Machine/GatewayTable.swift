@@ -5,7 +5,7 @@ package struct GatewayRecord: Sendable {
     /// The number of its last applied command.
     package internal(set) var applied: UInt64 = 0
     /// The outcomes other than `done` that the gateway may not have seen, in ascending order.
-    package internal(set) var outcomes = Ring<(sequence: UInt64, outcome: StoreOutcome)>()
+    package internal(set) var outcomes = Ring<(sequence: UInt64, outcome: MQTTStoreOutcome)>()
     /// The sessions of its connections, by connection number.
     package internal(set) var sessions: [UInt64: UInt64] = [:]
 }
@@ -22,7 +22,7 @@ package struct GatewayTable: Sendable {
     }
 
     /// The record of a process, which is empty if the process has not sent a command.
-    package subscript(sender: StoreBatch.Sender) -> GatewayRecord {
+    package subscript(sender: MQTTStoreBatch.Sender) -> GatewayRecord {
         (incarnations[sender.gateway.node] == sender.incarnation ? records[sender.gateway] : nil) ?? GatewayRecord()
     }
 
@@ -32,7 +32,7 @@ package struct GatewayTable: Sendable {
     }
 
     /// Returns whether a batch leaves no gap in its sender's commands, and forgets the outcomes that it has seen.
-    mutating func admit(_ batch: StoreBatch, from sender: StoreBatch.Sender) -> Bool {
+    mutating func admit(_ batch: MQTTStoreBatch, from sender: MQTTStoreBatch.Sender) -> Bool {
         guard incarnations[sender.gateway.node] == sender.incarnation,
             batch.firstSequence <= (records[sender.gateway]?.applied ?? 0) + 1
         else { return false }
@@ -44,7 +44,7 @@ package struct GatewayTable: Sendable {
     }
 
     /// Records the outcome of a gateway's next command.
-    mutating func record(_ outcome: StoreOutcome, for gateway: GatewayID) {
+    mutating func record(_ outcome: MQTTStoreOutcome, for gateway: GatewayID) {
         guard let index = records.index(forKey: gateway) else { return }
         records.values[index].applied += 1
         if case .done = outcome { return }
@@ -82,7 +82,7 @@ extension GatewayTable {
                 guard sequence > record.outcomes.last?.sequence ?? 0, sequence <= record.applied else {
                     throw .invalid("outcome")
                 }
-                record.outcomes.append((sequence, try StoreOutcome(decoding: &reader)))
+                record.outcomes.append((sequence, try MQTTStoreOutcome(decoding: &reader)))
             }
             guard incarnations[gateway.node] != nil else { throw .invalid("gateway") }
             records[gateway] = record

@@ -36,10 +36,10 @@ extension Restoration {
     }
 }
 
-extension StoreMachine {
+extension MQTTStoreMachine {
     /// - Returns: `notFound` if the store keeps what it has instead.
-    mutating func restore(_ command: RestoreCommand, at position: MessagePosition) -> StoreOutcome {
-        guard room > 0 || command == .finish else { return .quotaExceeded }
+    mutating func restore(_ command: RestoreCommand, at position: MessagePosition) -> MQTTStoreOutcome {
+        guard freeBytes > 0 || command == .finish else { return .quotaExceeded }
         switch command {
         case .message(let key, let storedAt, let content):
             guard restoration.messages[key] == nil else { return .notFound }
@@ -62,7 +62,7 @@ extension StoreMachine {
             }
         case .deliveries(let owner, let position, let items):
             guard restoration.positions[owner] == position else { return .notFound }
-            guard items.count <= queueRoom else { return .quotaExceeded }
+            guard items.count <= freeRows else { return .quotaExceeded }
             restoration.positions[owner] = position + items.count
             for item in items where item.state == .waiting { restore(item, for: owner) }
         case .finish:

@@ -34,11 +34,11 @@ package struct RetainedMessages: Sendable {
         return slots.compactMap { topics[slot: $0] }
     }
 
-    /// The cost of finding and queuing the messages for a filter, or at least `StoreWork.limit`.
+    /// The cost of finding and queuing the messages for a filter, or at least `MQTTStoreWork.limit`.
     func work(ofReplaying filter: Bytes) -> Int {
         var (search, work) = (TopicTree.Search(), 0)
-        let found = messages(matching: filter, &search, limit: StoreWork.limit, work: &work)
-        return work + StoreWork.delivery * found.count
+        let found = messages(matching: filter, &search, limit: MQTTStoreWork.limit, work: &work)
+        return work + MQTTStoreWork.delivery * found.count
     }
 
     /// The topic of a message that is retained.
@@ -47,7 +47,7 @@ package struct RetainedMessages: Sendable {
     subscript(topic: Bytes) -> UInt64? { topics[topic] }
 
     /// Whether the limits allow a message of `length` bytes on a topic. A replacement that is no larger always fits.
-    func hasRoom(for length: Int, on topic: Bytes, _ limits: StoreLimits, _ messages: StoredMessages) -> Bool {
+    func hasCapacity(for length: Int, on topic: Bytes, _ limits: MQTTStoreLimits, _ messages: StoredMessages) -> Bool {
         guard let replaced = topics[topic].flatMap({ messages[$0] }) else {
             return count < limits.retainedMessages && bytes + length <= limits.retainedBytes
         }
@@ -95,12 +95,12 @@ package struct RetainedMessages: Sendable {
     mutating func remove(matching filter: Bytes, _ messages: inout StoredMessages, limit: Int) -> Part {
         var (search, part) = (TopicTree.Search(), Part())
         let found = self.messages(matching: filter, &search, limit: limit, work: &part.work)
-        guard search.isFinished, found.count <= limit / StoreWork.topic else {
+        guard search.isFinished, found.count <= limit / MQTTStoreWork.topic else {
             part.rest = messages.lastID + 1
             return part
         }
         for id in found { remove(id, &messages) }
-        return Part(removed: found.count, work: part.work + StoreWork.topic * found.count)
+        return Part(removed: found.count, work: part.work + MQTTStoreWork.topic * found.count)
     }
 
     /// Examines the messages below an ID until the work reaches `limit`, and removes those that are selected.
@@ -121,10 +121,10 @@ package struct RetainedMessages: Sendable {
             }
             part.work += 1
             guard message.retainedSlot != 0, isSelected(message) else { continue }
-            part.work += StoreWork.topic
+            part.work += MQTTStoreWork.topic
             if let filter {
                 let topic = topic(of: message)
-                part.work += StoreWork.scan(topic.count)
+                part.work += MQTTStoreWork.scan(topic.count)
                 guard topic.withUnsafeBytes({ name in filter.withUnsafeBytes { Topic.matches($0, name) } }) else {
                     continue
                 }

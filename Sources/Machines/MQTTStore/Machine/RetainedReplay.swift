@@ -33,6 +33,6 @@ struct RetainedReplay {
             }
         }
         items = items.indices.compactMap { isQueued[$0] ? nil : items[$0] }
-        return StoreWork.scan(queue.count) + queue.replayed
+        return MQTTStoreWork.scan(queue.count) + queue.replayed
     }
 }

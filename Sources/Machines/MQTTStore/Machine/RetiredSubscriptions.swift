@@ -5,7 +5,7 @@ import Primitives
 /// but get no messages. None of them is shared.
 struct RetiredSubscriptions: Sendable {
     /// The most subscriptions that a session takes with it when it ends.
-    static let threshold = StoreWork.limit / StoreWork.topic
+    static let threshold = MQTTStoreWork.limit / MQTTStoreWork.topic
 
     /// By session number. No value is empty.
     private var sessions: [UInt64: [Bytes: MQTTSubscription]] = [:]

@@ -2,7 +2,7 @@ import MQTT
 package import Primitives
 
 /// The messages that have left the store without being delivered.
-package struct StoreLosses: Hashable, Sendable {
+package struct MQTTStoreLosses: Hashable, Sendable {
     /// Their expiry interval passed while their session was offline, or while they were retained.
     package internal(set) var expired: UInt64 = 0
     /// A limit was reached, and they were dropped or refused.
@@ -20,7 +20,7 @@ package struct SessionQueues: Sendable {
     package internal(set) var index = SubscriptionIndex()
     /// By the whole filter, including `$share/NAME/`.
     package internal(set) var shared: [Bytes: SharedSubscription] = [:]
-    package internal(set) var losses = StoreLosses()
+    package internal(set) var losses = MQTTStoreLosses()
     /// The messages that wait in shared subscriptions.
     package internal(set) var sharedBacklog = 0
     package private(set) var subscriptionCount = 0
@@ -28,10 +28,10 @@ package struct SessionQueues: Sendable {
     private(set) var subscriptionSize = 0
     /// The time of the entry that is being applied.
     var time = WallTime.zero
-    var effects: [StoreEffect] = []
-    /// See `StoreMachine.work`.
+    var effects: [MQTTStoreEffect] = []
+    /// See `MQTTStoreMachine.work`.
     var work = 0
-    var rules = StoreRules.first
+    var rules = MQTTStoreRules.first
     /// The references of ended sessions and shared subscriptions that have not been released yet.
     var abandoned: [UInt64] = []
     /// The sessions of lost nodes that may still hold messages of shared subscriptions.
@@ -51,20 +51,20 @@ package struct SessionQueues: Sendable {
     /// Continues what ended connections and sessions have left, until the work of the entry reaches `limit`.
     mutating func cleanUp(until limit: Int) {
         while work < limit, let number = returning.popFirst() {
-            work += StoreWork.lookup
+            work += MQTTStoreWork.lookup
             returnBorrowed(of: number)
             if returning.isEmpty { returning.removeAll() }
         }
         while work < limit, let message = abandoned.popLast() {
-            work += StoreWork.delivery
+            work += MQTTStoreWork.delivery
             messages.release(message)
             if abandoned.isEmpty { abandoned = [] }
         }
-        while work < limit, let part = retired.take(atMost: (limit - work) / StoreWork.topic + 1) {
-            work += StoreWork.topic * part.filters.count + StoreWork.scan(part.compared)
+        while work < limit, let part = retired.take(atMost: (limit - work) / MQTTStoreWork.topic + 1) {
+            work += MQTTStoreWork.topic * part.filters.count + MQTTStoreWork.scan(part.compared)
             for filter in part.filters {
                 count(filter, by: -1)
-                note(index.set(nil, for: filter, of: part.session))
+                emit(index.set(nil, for: filter, of: part.session))
             }
         }
     }
@@ -124,10 +124,10 @@ package struct SessionQueues: Sendable {
     ///
     /// - Parameters:
     ///   - isAtomic: give it to none of them if one has no room.
-    ///   - totalRoom: how many more rows all queues may have.
+    ///   - freeRows: how many more rows all queues may have.
     /// - Returns: how many recipients there are, and how many of them had no room.
     mutating func route(
-        _ message: StoredMessage, topic: Bytes, from publisher: UInt64?, limits: StoreLimits, totalRoom: Int,
+        _ message: StoredMessage, topic: Bytes, from publisher: UInt64?, limits: MQTTStoreLimits, freeRows: Int,
         isAtomic: Bool
     ) -> (recipients: Int, full: Int) {
         var (recipients, filters) = index.recipients(of: topic, isKept: message.isKeptForSessions, from: publisher)
@@ -135,12 +135,12 @@ package struct SessionQueues: Sendable {
         if !retired.isEmpty { recipients.removeAll { retired.contains($0.session) } }
         let count = recipients.count + filters.count
         work += count
-        charge((StoreWork.delivery - 1) * count)
+        charge((MQTTStoreWork.delivery - 1) * count)
         // When the whole store is full, clients that keep up must not suffer from those that do not.
-        let limit = count <= totalRoom ? limits.queuedMessages : min(limits.queuedMessages, Int(DeliveryQueue.window))
+        let limit = count <= freeRows ? limits.queuedMessages : min(limits.queuedMessages, Int(DeliveryQueue.window))
         recipients.removeAll { recipient in
             sessions.read(recipient.session) {
-                $0.queue.count - $0.queue.replayed >= limit || (count > totalRoom && $0.connection == nil)
+                $0.queue.count - $0.queue.replayed >= limit || (count > freeRows && $0.connection == nil)
             } ?? true
         }
         filters.removeAll { shared[$0]?.queue.count ?? limit >= limit }
@@ -165,7 +165,7 @@ package struct SessionQueues: Sendable {
     ///
     /// - Returns: when the first remaining one expires.
     mutating func expire(inSession number: UInt64, until limit: Int) -> WallTime? {
-        var (removed, allowed) = (0, (limit - work) / StoreWork.lookup + 1)
+        var (removed, allowed) = (0, (limit - work) / MQTTStoreWork.lookup + 1)
         let expiry = sessions.update(number) { session -> WallTime? in
             guard session.connection == nil else { return nil }
             for delivery in session.queue.unsent {
@@ -179,13 +179,13 @@ package struct SessionQueues: Sendable {
             return nil
         }
         losses.expired += UInt64(removed)
-        charge(StoreWork.lookup * (1 + removed))
+        charge(MQTTStoreWork.lookup * (1 + removed))
         return expiry ?? nil
     }
 
     /// The same for a shared subscription.
     mutating func expire(inShared filter: Bytes, until limit: Int) -> WallTime? {
-        defer { charge(StoreWork.lookup) }
+        defer { charge(MQTTStoreWork.lookup) }
         while let first = shared[filter]?.queue.first, let expiry = messages[first]?.expiresAt {
             guard expiry < time, work < limit else { return expiry }
             _ = takeFirst(of: filter)
@@ -200,13 +200,13 @@ package struct SessionQueues: Sendable {
     /// Adds or replaces a subscription.
     mutating func subscribe(_ subscription: MQTTSubscription, for number: UInt64) {
         let filter = subscription.filter
-        charge(StoreWork.topic)
+        charge(MQTTStoreWork.topic)
         let isNew = sessions.update(number) { $0.subscriptions.updateValue(subscription, forKey: filter) == nil }
         if isNew == true { count(filter, by: 1) }
-        guard subscription.isShared else { return note(index.set(subscription, for: filter, of: number)) }
+        guard subscription.isShared else { return emit(index.set(subscription, for: filter, of: number)) }
         guard isNew == true else { return }
         join(filter, number)
-        offerRoom(of: number, to: filter)
+        markReady(of: number, to: filter)
     }
 
     /// Enters the subscriptions of a session that a snapshot holds.
@@ -245,15 +245,15 @@ package struct SessionQueues: Sendable {
     mutating func unsubscribe(_ filter: Bytes, for number: UInt64) {
         guard sessions.update(number, { $0.subscriptions.removeValue(forKey: filter) != nil }) == true else { return }
         count(filter, by: -1)
-        charge(StoreWork.topic)
-        guard Topic.isShared(filter) else { return note(index.set(nil, for: filter, of: number)) }
+        charge(MQTTStoreWork.topic)
+        guard Topic.isShared(filter) else { return emit(index.set(nil, for: filter, of: number)) }
         shared[filter]?.members[number] = nil
         unlist(number, from: filter)
         guard shared[filter]?.members.isEmpty == true, let ended = shared.removeValue(forKey: filter) else { return }
         for message in ended.queue { abandon(message) }
         sharedBacklog -= ended.queue.count
-        charge(StoreWork.scan(ended.queue.count))
-        note(index.setShared(filter, exists: false))
+        charge(MQTTStoreWork.scan(ended.queue.count))
+        emit(index.setShared(filter, exists: false))
     }
 
     /// Removes an offline session with all that it holds.
@@ -261,7 +261,7 @@ package struct SessionQueues: Sendable {
         returnBorrowed(of: number)
         let total: Int = sessions.read(number) { $0.subscriptions.count } ?? 0
         if rules.isSecond && total > RetiredSubscriptions.threshold {
-            charge(StoreWork.scan(total))
+            charge(MQTTStoreWork.scan(total))
             for filter in sharedFilters(of: number) { unsubscribe(filter, for: number) }
         } else {
             for subscription in sessions[number]?.sortedSubscriptions ?? [] {
@@ -273,7 +273,7 @@ package struct SessionQueues: Sendable {
         for delivery in session.queue.first..<session.queue.next {
             if let item = session.queue[delivery], item.state == .waiting { abandon(item.message) }
         }
-        charge(StoreWork.connection + StoreWork.scan(session.queue.count))
+        charge(MQTTStoreWork.connection + MQTTStoreWork.scan(session.queue.count))
         if let will = session.will { messages.release(will.message) }
     }
 
@@ -282,7 +282,7 @@ package struct SessionQueues: Sendable {
         subscriptionSize += change * (16 + filter.count)
     }
 
-    private mutating func note(_ effect: StoreEffect?) {
+    private mutating func emit(_ effect: MQTTStoreEffect?) {
         if let effect { effects.append(effect) }
     }
 
@@ -303,13 +303,13 @@ package struct SessionQueues: Sendable {
     }
 
     private mutating func join(_ filter: Bytes, _ number: UInt64) {
-        if shared[filter] == nil { note(index.setShared(filter, exists: true)) }
+        if shared[filter] == nil { emit(index.setShared(filter, exists: true)) }
         let held = sessions.read(number) { $0.borrowedCount(from: filter) }
         shared[filter, default: SharedSubscription()].members[number] = held
     }
 
     private mutating func unlist(_ number: UInt64, from filter: Bytes) {
-        charge(StoreWork.scan(shared[filter]?.ready.count ?? 0))
+        charge(MQTTStoreWork.scan(shared[filter]?.ready.count ?? 0))
         shared[filter]?.unlist { $0 == number }
     }
 
@@ -321,10 +321,10 @@ package struct SessionQueues: Sendable {
 
     /// Lets a session that has just connected take messages from its shared subscriptions.
     mutating func resumeShared(of number: UInt64) {
-        for filter in sharedFilters(of: number) { offerRoom(of: number, to: filter) }
+        for filter in sharedFilters(of: number) { markReady(of: number, to: filter) }
     }
 
-    private mutating func offerRoom(of number: UInt64, to filter: Bytes) {
+    private mutating func markReady(of number: UInt64, to filter: Bytes) {
         guard let held = shared[filter]?.members[number],
             sessions.read(number, { $0.connection != nil && held < $0.sharedPrefetch }) == true
         else { return }
@@ -356,7 +356,7 @@ package struct SessionQueues: Sendable {
             defer { session.borrowed = [:] }
             return session.borrowed.sorted { $0.key > $1.key }
         }
-        charge(StoreWork.sharedMessage * (borrowed?.count ?? 0))
+        charge(MQTTStoreWork.sharedMessage * (borrowed?.count ?? 0))
         var filters: [Bytes] = []
         for (delivery, filter) in borrowed ?? [] where shared[filter] != nil {
             if shared[filter]?.members[number] != nil { shared[filter]?.members[number] = 0 }
@@ -386,7 +386,7 @@ package struct SessionQueues: Sendable {
         if shared.values[index].queue.isEmpty { shared.values[index].queue.removeAll() }
         shared.values[index].bytes -= message?.length ?? 0
         sharedBacklog -= 1
-        charge(StoreWork.sharedMessage)
+        charge(MQTTStoreWork.sharedMessage)
         return message
     }
 

@@ -3,12 +3,12 @@ package import Primitives
 
 /// The replicated state of one virtual host's MQTT clients: sessions, shared subscriptions, wills and retained
 /// messages. The bytes of messages stay in the entries that brought them.
-package struct StoreMachine: Sendable {
+package struct MQTTStoreMachine: Sendable {
     /// The most wills and session expiries that one entry handles, so that a lost node does not stall the others.
     private static let deadlinesPerEntry = 1_000
 
     package internal(set) var appliedIndex = LogIndex.zero
-    package internal(set) var limits = StoreLimits()
+    package internal(set) var limits = MQTTStoreLimits()
     package internal(set) var gateways = GatewayTable()
     package internal(set) var queues = SessionQueues()
     package internal(set) var retained = RetainedMessages()
@@ -24,8 +24,8 @@ package struct StoreMachine: Sendable {
     package init() {}
 
     package var time: WallTime { queues.time }
-    package var rules: StoreRules { queues.rules }
-    /// The work that the last entry has caused, in the units of ``StoreWork``, apart from that which its size bounds.
+    package var rules: MQTTStoreRules { queues.rules }
+    /// The work that the last entry has caused, in the units of ``MQTTStoreWork``, apart from that which its size bounds.
     package var work: Int { queues.work }
 
     package var nextTimeout: WallTime? {
@@ -42,7 +42,7 @@ package struct StoreMachine: Sendable {
 
     /// The bytes that may still be added before messages are refused; negative while the reserves are in use. A level
     /// of a topic takes far more memory than space in a snapshot.
-    package var room: Int {
+    package var freeBytes: Int {
         rules.capacity - approximateSnapshotSize - 128 * (queues.index.nodeCount + retained.nodeCount)
             + min(queues.sessions.connectionSize, rules.connectionShare)
     }
@@ -50,7 +50,7 @@ package struct StoreMachine: Sendable {
     // MARK: Entries
 
     /// Applies a committed entry. What follows a malformed part of it is ignored, identically on every replica.
-    package mutating func apply(_ entry: Entry, into effects: inout [StoreEffect]) {
+    package mutating func apply(_ entry: Entry, into effects: inout [MQTTStoreEffect]) {
         swap(&effects, &queues.effects)
         defer { swap(&effects, &queues.effects) }
         (appliedIndex, queues.work) = (entry.index, 0)
@@ -59,9 +59,9 @@ package struct StoreMachine: Sendable {
             do { try applyBatches(of: entry) } catch { faults += 1 }
         }
         let start = work
-        for _ in 0..<StoreMachine.deadlinesPerEntry {
-            guard work < start + StoreWork.limit, let session = queues.sessions.takeDue(at: time) else { break }
-            meetDeadline(of: session)
+        for _ in 0..<MQTTStoreMachine.deadlinesPerEntry {
+            guard work < start + MQTTStoreWork.limit, let session = queues.sessions.takeDue(at: time) else { break }
+            handleDeadline(of: session)
         }
         // The sweep comes last, because it must not expire a message that is still to be returned.
         let limit = rules.isSecond ? start + rules.workPerStep : .max
@@ -74,11 +74,11 @@ package struct StoreMachine: Sendable {
         var offset = 0
         try entry.headers.decode { headers throws(DecodingFailure) in
             while !headers.isAtEnd {
-                let batch = try StoreBatch(header: &headers, bodies: bodies, at: offset)
+                let batch = try MQTTStoreBatch(header: &headers, bodies: bodies, at: offset)
                 let start = MessagePosition(index: entry.index, entrySize: entry.bytes.count, end: offset)
                 offset += batch.commands.count
                 if let sender = batch.sender {
-                    noteProcess(sender.incarnation, of: sender.gateway.node)
+                    recordIncarnation(sender.incarnation, of: sender.gateway.node)
                     guard gateways.admit(batch, from: sender) else { continue }
                     queues.effects.append(.applied(sender.gateway))
                 }
@@ -87,12 +87,12 @@ package struct StoreMachine: Sendable {
         }
     }
 
-    private mutating func apply(_ batch: StoreBatch, from start: MessagePosition) throws(DecodingFailure) {
+    private mutating func apply(_ batch: MQTTStoreBatch, from start: MessagePosition) throws(DecodingFailure) {
         // A leader may cut a batch, so the beginning of a repeated one may have been applied.
         var repeated = batch.sender.map { gateways[$0].applied + 1 - batch.firstSequence } ?? 0
         try batch.commands.decode { reader throws(DecodingFailure) in
             while !reader.isAtEnd {
-                let command = try StoreCommand(decoding: &reader, in: batch.commands)
+                let command = try MQTTStoreCommand(decoding: &reader, in: batch.commands)
                 guard repeated == 0 else {
                     repeated -= 1
                     continue
@@ -108,10 +108,10 @@ package struct StoreMachine: Sendable {
         }
     }
 
-    private mutating func applyOwn(_ command: StoreCommand, at position: MessagePosition) {
+    private mutating func applyOwn(_ command: MQTTStoreCommand, at position: MessagePosition) {
         switch command {
         case .nodeLost(let node): disconnectClients(of: node)
-        case .nodeRestarted(let node, let incarnation): noteProcess(incarnation, of: node)
+        case .nodeRestarted(let node, let incarnation): recordIncarnation(incarnation, of: node)
         case .relocate(let id, let message): queues.messages.relocate(id, length: message.bytes.count, to: position)
         case .upgrade(let new): if new.version > rules.version { queues.rules = new }
         default: faults += 1
@@ -119,8 +119,8 @@ package struct StoreMachine: Sendable {
     }
 
     private mutating func apply(
-        _ command: StoreCommand, from gateway: GatewayID, at position: MessagePosition
-    ) -> StoreOutcome {
+        _ command: MQTTStoreCommand, from gateway: GatewayID, at position: MessagePosition
+    ) -> MQTTStoreOutcome {
         switch command {
         case .configure(let new): limits = new
         case .connect(let number, let request):
@@ -149,7 +149,7 @@ package struct StoreMachine: Sendable {
             guard let session = session(of: connection, on: gateway) else { return .gone }
             queues.advance(number, of: session, to: .released)
         case .acknowledge(let connection, let number):
-            let isWill = connection == StoreCommand.noConnection
+            let isWill = connection == MQTTStoreCommand.noConnection
             guard let session = isWill ? StoredSession.wills : session(of: connection, on: gateway) else { break }
             queues.advance(number, of: session, to: .done)
             if isWill { pendingWills.remove(number) }
@@ -171,18 +171,18 @@ package struct StoreMachine: Sendable {
 
     private mutating func connect(
         _ connection: ConnectionID, _ request: SessionRequest, at position: MessagePosition
-    ) -> StoreOutcome {
+    ) -> MQTTStoreOutcome {
         guard session(of: connection.number, on: connection.gateway) == nil else { return .gone }
         var existing = queues.sessions.clients[request.clientID]
         if let stamp = existing.flatMap({ queues.sessions.read($0) { $0.stamp } }), stamp > request.stamp {
             return .superseded(stamp: stamp)
         }
-        guard hasRoom(for: request, isReturning: existing != nil) else { return .quotaExceeded }
-        queues.charge(StoreWork.connection)
+        guard hasCapacity(for: request, isReturning: existing != nil) else { return .quotaExceeded }
+        queues.charge(MQTTStoreWork.connection)
         if let number = existing {
             disconnect(number, publishesWill: true, sentThrough: nil, reason: .takenOver)
             queues.returnBorrowed(of: number)
-            meetDeadline(of: number)
+            handleDeadline(of: number)
             if request.cleanStart { end(number) }
             existing = queues.sessions.clients[request.clientID]
         }
@@ -207,7 +207,7 @@ package struct StoreMachine: Sendable {
         return .connected(connection: connection.number, isPresent: existing != nil)
     }
 
-    private func hasRoom(for request: SessionRequest, isReturning: Bool) -> Bool {
+    private func hasCapacity(for request: SessionRequest, isReturning: Bool) -> Bool {
         // A returning client is what empties a full store.
         if isReturning && request.will == nil { return true }
         if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionShare {
@@ -215,7 +215,7 @@ package struct StoreMachine: Sendable {
             let published = pendingWills.count * (8 + StoredMessage.snapshotSize + PendingWills.snapshotSize)
             if published < rules.willReserve { return true }
         }
-        return room > -(isReturning ? rules.reserve : rules.sessionReserve)
+        return freeBytes > -(isReturning ? rules.reserve : rules.sessionReserve)
     }
 
     /// Takes a session offline, if it has a connection.
@@ -227,7 +227,7 @@ package struct StoreMachine: Sendable {
         _ number: UInt64, publishesWill: Bool, sentThrough: UInt64?, reason: CloseReason?, suspendsShared: Bool = true
     ) {
         guard let connection = queues.sessions.read(number, { $0.connection }) ?? nil else { return }
-        queues.charge(StoreWork.connection)
+        queues.charge(MQTTStoreWork.connection)
         let now = time
         queues.sessions.update(number) { session in
             let sent = min(sentThrough ?? session.queue.first + DeliveryQueue.window - 1, session.queue.next - 1)
@@ -241,7 +241,7 @@ package struct StoreMachine: Sendable {
         if queues.messages.expiringCount > 0 { sweep.schedule(for: time) }
     }
 
-    private mutating func discard(_ clientID: Bytes, stamp: UInt64?) -> StoreOutcome {
+    private mutating func discard(_ clientID: Bytes, stamp: UInt64?) -> MQTTStoreOutcome {
         guard let number = queues.sessions.clients[clientID] else { return .notFound }
         if let own = queues.sessions.read(number, { $0.stamp }), let stamp, own > stamp {
             return .superseded(stamp: own)
@@ -262,7 +262,7 @@ package struct StoreMachine: Sendable {
     }
 
     /// Ends the earlier processes of a node when a newer one appears.
-    private mutating func noteProcess(_ incarnation: Incarnation, of node: NodeID) {
+    private mutating func recordIncarnation(_ incarnation: Incarnation, of node: NodeID) {
         if let known = gateways.incarnations[node], known >= incarnation { return }
         disconnectClients(of: node)
         gateways.records = gateways.records.filter { $0.key.node != node }
@@ -270,7 +270,7 @@ package struct StoreMachine: Sendable {
     }
 
     /// Publishes the will of an offline session and ends the session, as far as their times have come.
-    private mutating func meetDeadline(of number: UInt64) {
+    private mutating func handleDeadline(of number: UInt64) {
         guard let deadline = queues.sessions.read(number, { $0.deadline }) ?? nil, deadline <= time else { return }
         publishWill(of: number)
         if let expiry = queues.sessions.read(number, { $0.expiresAt }) ?? nil, expiry <= time { end(number) }
@@ -310,11 +310,12 @@ package struct StoreMachine: Sendable {
     // MARK: Subscribing
 
     /// Adds all subscriptions or none, and queues their retained messages.
-    private mutating func subscribe(_ subscriptions: [MQTTSubscription], for number: UInt64) -> StoreOutcome {
+    private mutating func subscribe(_ subscriptions: [MQTTSubscription], for number: UInt64) -> MQTTStoreOutcome {
         var (replay, size) = (RetainedReplay(), 0)
         let (queued, replayed) = queues.sessions.read(number) { ($0.queue.count, $0.queue.replayed) } ?? (0, 0)
         let allowed = min(
-            limits.queuedMessages + limits.retainedMessages - queued, limits.totalQueuedMessages - queues.rows, room / 8
+            limits.queuedMessages + limits.retainedMessages - queued, limits.totalQueuedMessages - queues.rows,
+            freeBytes / 8
         )
         let limit = work + RetainedMessages.searchLimit
         for subscription in subscriptions {
@@ -328,8 +329,8 @@ package struct StoreMachine: Sendable {
         }
         let matched = replay.items.count
         let scanned = queues.sessions.read(number) { replay.removeUnsent(in: $0.queue) }
-        queues.charge(StoreWork.delivery * matched + (scanned ?? 0))
-        guard replay.items.count <= max(0, allowed), size == 0 || size <= room + rules.sessionReserve else {
+        queues.charge(MQTTStoreWork.delivery * matched + (scanned ?? 0))
+        guard replay.items.count <= max(0, allowed), size == 0 || size <= freeBytes + rules.sessionReserve else {
             return .quotaExceeded
         }
         for subscription in subscriptions { queues.subscribe(subscription, for: number) }
@@ -341,16 +342,16 @@ package struct StoreMachine: Sendable {
     // MARK: Publishing
 
     /// How many more rows publishers may add to all queues.
-    var queueRoom: Int { min(limits.totalQueuedMessages - queues.rows + queues.sessions.replayed, room / 8) }
+    var freeRows: Int { min(limits.totalQueuedMessages - queues.rows + queues.sessions.replayed, freeBytes / 8) }
 
     private mutating func publishOnce(
         _ message: MQTTMessage?, _ packetID: UInt16, _ checksum: UInt32, _ number: UInt64, _ position: MessagePosition
-    ) -> StoreOutcome {
+    ) -> MQTTStoreOutcome {
         // A device that restarts may forget its half of the session, and reuse the identifier for another message.
         if let known = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil, known.checksum == checksum {
             return .recorded(session: number, serial: known.serial)
         }
-        guard room > -rules.reserve else { return .quotaExceeded }
+        guard freeBytes > -rules.reserve else { return .quotaExceeded }
         // The client may repeat a refused message, so no session must have it.
         if let message, publish(message, from: number, at: position, isAtomic: true) == .quotaExceeded {
             return .quotaExceeded
@@ -365,7 +366,7 @@ package struct StoreMachine: Sendable {
 
     private mutating func publish(
         _ content: MQTTMessage, from session: UInt64?, at position: MessagePosition, isAtomic: Bool
-    ) -> StoreOutcome {
+    ) -> MQTTStoreOutcome {
         let message = queues.messages.add(content, at: position, time: time)
         defer { queues.messages.release(message.id) }
         return distribute(
@@ -376,9 +377,9 @@ package struct StoreMachine: Sendable {
     private mutating func distribute(
         _ message: StoredMessage, topic: Bytes, isEmpty: Bool, from session: UInt64?, isAtomic: Bool,
         isWill: Bool = false
-    ) -> StoreOutcome {
+    ) -> MQTTStoreOutcome {
         let fits = !message.retain || isEmpty || mayRetain(message, on: topic)
-        if message.retain { queues.charge(StoreWork.topic) }
+        if message.retain { queues.charge(MQTTStoreWork.topic) }
         if !fits { queues.losses.overflowed += 1 }
         if !fits && (isWill || message.qos == .atMostOnce) {
             // Nobody will send it again, so the earlier message is outdated (MQTT 5.0, section 3.3.1.3).
@@ -387,7 +388,7 @@ package struct StoreMachine: Sendable {
         }
         guard fits || !isAtomic else { return .quotaExceeded }
         let (recipients, full) = queues.route(
-            message, topic: topic, from: session, limits: limits, totalRoom: queueRoom,
+            message, topic: topic, from: session, limits: limits, freeRows: freeRows,
             isAtomic: isAtomic && !limits.dropsOverflow)
         let isRefused = full > 0 && !limits.dropsOverflow
         if message.retain && fits && !(isRefused && isAtomic) {
@@ -398,12 +399,12 @@ package struct StoreMachine: Sendable {
     }
 
     func mayRetain(_ message: StoredMessage, on topic: Bytes) -> Bool {
-        retained.hasRoom(for: message.length, on: topic, limits, queues.messages)
-            && (room > 0 || retained[topic] != nil)
+        retained.hasCapacity(for: message.length, on: topic, limits, queues.messages)
+            && (freeBytes > 0 || retained[topic] != nil)
     }
 
     /// - Parameter bound: where an earlier part has stopped; nil for the first part.
-    private mutating func clearRetained(_ filter: Bytes, below bound: UInt64?, limit: Int) -> StoreOutcome {
+    private mutating func clearRetained(_ filter: Bytes, below bound: UInt64?, limit: Int) -> MQTTStoreOutcome {
         let part =
             if let bound {
                 retained.remove(below: bound, matching: filter, &queues.messages, limit: limit)

@@ -1,7 +1,7 @@
 package import Primitives
 
 // Equal states have equal snapshots. Indexes and totals are not encoded, but computed again.
-extension StoreMachine {
+extension MQTTStoreMachine {
     package func encodeSnapshot(into writer: inout ByteWriter) {
         rules.encode(into: &writer)
         let losses = queues.losses
@@ -55,7 +55,7 @@ extension StoreMachine {
     }
 
     private mutating func decode(_ reader: inout ByteReader) throws(DecodingFailure) {
-        queues.rules = try StoreRules(decoding: &reader)
+        queues.rules = try MQTTStoreRules(decoding: &reader)
         (appliedIndex, queues.time) = (LogIndex(try reader.number()), try reader.time())
         (lastStamp, faults) = (try reader.number(), try reader.number())
         (queues.losses.expired, queues.losses.overflowed) = (try reader.number(), try reader.number())
@@ -64,7 +64,7 @@ extension StoreMachine {
         sweep.nextStart = nextSweep == .zero ? nil : nextSweep
         let filterVersion: UInt64 = try reader.number()
         queues.sessions.lastNumber = try reader.number()
-        limits = try StoreLimits(decoding: &reader)
+        limits = try MQTTStoreLimits(decoding: &reader)
         gateways = try GatewayTable(decoding: &reader)
         queues.messages = try StoredMessages(decoding: &reader, appliedIndex: appliedIndex)
         try decodeSessions(&reader)

@@ -3,8 +3,8 @@ package import Primitives
 
 /// The costs of a store's operations. One unit is about 150 nanoseconds, such as one step of a search.
 ///
-/// The costs decide where an entry interrupts a job, so changing one needs a new version of ``StoreRules``.
-package enum StoreWork {
+/// The costs decide where an entry interrupts a job, so changing one needs a new version of ``MQTTStoreRules``.
+package enum MQTTStoreWork {
     /// The work of about ten milliseconds.
     package static let limit = 65_536
 
@@ -23,40 +23,40 @@ package enum StoreWork {
     static func scan(_ rows: Int) -> Int { rows / 16 }
 }
 
-extension StoreMachine {
-    /// Estimates the work of applying a command now. An estimate above `StoreWork.limit` may be too low.
-    package func work(of command: StoreCommand, from gateway: GatewayID) -> Int {
+extension MQTTStoreMachine {
+    /// Estimates the work of applying a command now. An estimate above `MQTTStoreWork.limit` may be too low.
+    package func work(of command: MQTTStoreCommand, from gateway: GatewayID) -> Int {
         switch command {
         case .publish(_, _, _, let message?):
-            return StoreWork.delivery * message.withTopic(queues.index.subscriberCount)
-                + (message.retain ? StoreWork.topic : 0)
+            return MQTTStoreWork.delivery * message.withTopic(queues.index.subscriberCount)
+                + (message.retain ? MQTTStoreWork.topic : 0)
         case .subscribe(let connection, let subscriptions):
             let queued = session(of: connection, on: gateway).flatMap { number in
                 queues.sessions.read(number) { $0.queue.replayed > 0 ? $0.queue.count : 0 }
             }
-            return subscriptions.reduce(StoreWork.scan(queued ?? 0)) { work, one in
-                guard work < StoreWork.limit, !one.isShared else { return work + StoreWork.topic }
-                return work + StoreWork.topic + retained.work(ofReplaying: one.filter)
+            return subscriptions.reduce(MQTTStoreWork.scan(queued ?? 0)) { work, one in
+                guard work < MQTTStoreWork.limit, !one.isShared else { return work + MQTTStoreWork.topic }
+                return work + MQTTStoreWork.topic + retained.work(ofReplaying: one.filter)
             }
-        case .unsubscribe(_, let filters): return StoreWork.topic * filters.count
+        case .unsubscribe(_, let filters): return MQTTStoreWork.topic * filters.count
         case .connect(_, let request): return work(ofClosing: queues.sessions.clients[request.clientID])
         case .disconnect(let connection, _, _, _): return work(ofClosing: session(of: connection, on: gateway))
         case .discard(let clientID, _): return work(ofClosing: queues.sessions.clients[clientID])
-        case .clearRetained, .clearRetainedPart: return StoreWork.limit
-        case .restore(.deliveries(_, _, let items)): return StoreWork.lookup * items.count
-        case .restore: return StoreWork.topic
+        case .clearRetained, .clearRetainedPart: return MQTTStoreWork.limit
+        case .restore(.deliveries(_, _, let items)): return MQTTStoreWork.lookup * items.count
+        case .restore: return MQTTStoreWork.topic
         default: return 0
         }
     }
 
     /// Assumes that the session ends, and that those who close before it double its shared messages.
     private func work(ofClosing number: UInt64?) -> Int {
-        guard let number else { return StoreWork.connection }
+        guard let number else { return MQTTStoreWork.connection }
         let own = queues.sessions.read(number) {
-            StoreWork.topic * $0.subscriptions.count + 4 * StoreWork.sharedMessage * $0.borrowed.count
-                + StoreWork.scan($0.queue.count)
+            MQTTStoreWork.topic * $0.subscriptions.count + 4 * MQTTStoreWork.sharedMessage * $0.borrowed.count
+                + MQTTStoreWork.scan($0.queue.count)
         }
         let members = queues.sharedFilters(of: number).reduce(0) { $0 + (queues.shared[$1]?.ready.count ?? 0) }
-        return StoreWork.connection + (own ?? 0) + StoreWork.scan(members)
+        return MQTTStoreWork.connection + (own ?? 0) + MQTTStoreWork.scan(members)
     }
 }

@@ -54,7 +54,7 @@ package struct StoredSession: Sendable {
     /// The estimated size in a snapshot, without the subscriptions and the queue.
     var baseSize: Int { 64 + clientID.count + user.count + (will?.topic.count ?? 0) + 16 * incoming.count }
 
-    /// The part of the store's estimated size that belongs to `StoreRules.connectionShare`.
+    /// The part of the store's estimated size that belongs to `MQTTStoreRules.connectionShare`.
     var connectionSize: Int {
         (expiry == 0 ? baseSize : will?.topic.count ?? 0) + (will == nil ? 0 : StoredMessage.snapshotSize)
     }

@@ -36,7 +36,7 @@ package struct SubscriptionIndex: Sendable {
     }
 
     /// Adds, replaces or, if `subscription` is nil, removes a session's subscription that is not shared.
-    mutating func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: UInt64) -> StoreEffect? {
+    mutating func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: UInt64) -> MQTTStoreEffect? {
         change(filter) { subscribers in
             let position = subscribers.sessions.partitioningIndex { $0.session >= session }
             if position < subscribers.sessions.count && subscribers.sessions[position].session == session {
@@ -50,7 +50,7 @@ package struct SubscriptionIndex: Sendable {
         }
     }
 
-    mutating func setShared(_ filter: Bytes, exists: Bool) -> StoreEffect? {
+    mutating func setShared(_ filter: Bytes, exists: Bool) -> MQTTStoreEffect? {
         change(Topic.pattern(of: filter)) { subscribers in
             let position = subscribers.shared.partitioningIndex { !$0.precedes(filter) }
             if exists {
@@ -61,7 +61,7 @@ package struct SubscriptionIndex: Sendable {
         }
     }
 
-    private mutating func change(_ filter: Bytes, _ change: (inout Subscribers) -> Void) -> StoreEffect? {
+    private mutating func change(_ filter: Bytes, _ change: (inout Subscribers) -> Void) -> MQTTStoreEffect? {
         let (before, after) = filters.update(filter) { value in
             var subscribers = value.take() ?? Subscribers()
             let before = subscribers.interest

@@ -6,7 +6,7 @@ package import Primitives
 package struct RetainedSearch {
     private let retained: RetainedMessages
     private let filters: [Bytes]
-    private let mostMatches: Int
+    private let maxMatches: Int
     /// The filter that is being searched.
     private var position = 0
     private var search = TopicTree.Search()
@@ -15,9 +15,9 @@ package struct RetainedSearch {
     private(set) var matches: [RetainedMatch]? = []
     package private(set) var isFinished = false
 
-    package init(_ filters: [Bytes], in machine: borrowing StoreMachine) {
+    package init(_ filters: [Bytes], in machine: borrowing MQTTStoreMachine) {
         (retained, self.filters) = (machine.retained, filters)
-        mostMatches = 2 * max(machine.limits.retainedMessages, machine.retained.count)
+        maxMatches = 2 * max(machine.limits.retainedMessages, machine.retained.count)
     }
 
     /// Searches until the work reaches `limit`, and returns the work.
@@ -31,7 +31,7 @@ package struct RetainedSearch {
             guard search.isFinished else { continue }
             (position, search) = (position + 1, TopicTree.Search())
             let isTooLong = position < filters.count && visited > RetainedMessages.searchLimit
-            if isTooLong || matches?.count ?? 0 > mostMatches { matches = nil }
+            if isTooLong || matches?.count ?? 0 > maxMatches { matches = nil }
         }
         matches?.sort { ($0.message, $0.filter) < ($1.message, $1.filter) }
         isFinished = true

@@ -47,11 +47,11 @@ package struct ExportCursor: Hashable, Sendable {
     }
 }
 
-extension StoreReader {
+extension MQTTStoreReader {
     /// The most deliveries in one record.
     private static let deliveriesPerRecord = 16_384
 
-    mutating func export(from start: ExportCursor) -> StoreAnswer? {
+    mutating func export(from start: ExportCursor) -> MQTTStoreAnswer? {
         var cursor = start
         var page = ByteWriter()
         if cursor.part == .start { (cursor.part, cursor.lastMessage) = (.messages, machine.queues.messages.lastID) }
@@ -67,7 +67,7 @@ extension StoreReader {
         var size = 0
         missing = []
         for message in machine.queues.messages.messages(after: cursor.key) {
-            guard size < StoreReader.pageSize else { return }
+            guard size < MQTTStoreReader.pageSize else { return }
             // A newer retained message may have replaced one that the backup has not reached.
             guard message.id <= cursor.lastMessage || message.retain else { continue }
             size += 16 + message.length
@@ -88,7 +88,7 @@ extension StoreReader {
     private func exportSessions(_ cursor: inout ExportCursor, into page: inout ByteWriter) {
         for number in machine.queues.sessions.sortedNumbers where number >= cursor.key {
             if number > cursor.key { cursor.move(to: .sessions, key: number) }
-            guard page.count < StoreReader.pageSize else { return }
+            guard page.count < MQTTStoreReader.pageSize else { return }
             guard let session = machine.queues.sessions[number], session.expiry > 0 else { continue }
             if cursor.written == 0 {
                 RestoreCommand.session(
@@ -107,7 +107,7 @@ extension StoreReader {
     private func exportShared(_ cursor: inout ExportCursor, into page: inout ByteWriter) -> Bool {
         let filters = machine.queues.shared.keys.sorted { $0.precedes($1) }
         for filter in filters.dropFirst(Int(cursor.key)) {
-            guard page.count < StoreReader.pageSize else { return false }
+            guard page.count < MQTTStoreReader.pageSize else { return false }
             let last = cursor.last
             let ids = (machine.queues.shared[filter]?.queue.filter { $0 > last } ?? []).sorted()
             let waiting = ids.lazy.map { ($0, QueuedMessage(message: $0, qos: .atMostOnce)) }
@@ -123,12 +123,12 @@ extension StoreReader {
         _ cursor: inout ExportCursor, into page: inout ByteWriter
     ) -> Bool {
         let lastMessage = cursor.lastMessage
-        let items = Array(waiting.lazy.filter { $1.message <= lastMessage }.prefix(StoreReader.deliveriesPerRecord))
+        let items = Array(waiting.lazy.filter { $1.message <= lastMessage }.prefix(MQTTStoreReader.deliveriesPerRecord))
         guard let last = items.last else { return true }
         var deliveries = items.map(\.1)
         for index in deliveries.indices { deliveries[index].isReplay = false }
         RestoreCommand.deliveries(owner, position: Int(cursor.written), deliveries).encode(into: &page)
         (cursor.last, cursor.written) = (last.0, cursor.written + UInt64(items.count))
-        return items.count < StoreReader.deliveriesPerRecord
+        return items.count < MQTTStoreReader.deliveriesPerRecord
     }
 }

@@ -5,12 +5,12 @@ package import Primitives
 ///
 /// A gateway *attaches* to a leader with a new epoch. Within an epoch, each side numbers its frames from 1. A gap in
 /// the numbers ends the epoch, and so does a lost link or a change of leader.
-package struct StoreFrameHeader: Hashable, Sendable {
-    package var gateway: StoreBatch.Sender
+package struct MQTTStoreFrameHeader: Hashable, Sendable {
+    package var gateway: MQTTStoreBatch.Sender
     package var epoch: UInt64
     package var number: UInt64
 
-    package init(_ gateway: StoreBatch.Sender, epoch: UInt64, number: UInt64) {
+    package init(_ gateway: MQTTStoreBatch.Sender, epoch: UInt64, number: UInt64) {
         (self.gateway, self.epoch, self.number) = (gateway, epoch, number)
     }
 
@@ -22,18 +22,18 @@ package struct StoreFrameHeader: Hashable, Sendable {
     }
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        gateway = StoreBatch.Sender(try reader.gateway(), Incarnation(try reader.number()))
+        gateway = MQTTStoreBatch.Sender(try reader.gateway(), Incarnation(try reader.number()))
         (epoch, number) = (try reader.number(), try reader.number())
     }
 }
 
 /// What a gateway sends to a store's leader.
-package enum StoreRequest: Hashable, Sendable {
-    /// The first request of an epoch. The gateway sends no other before `StoreEvent.attached`.
+package enum MQTTStoreRequest: Hashable, Sendable {
+    /// The first request of an epoch. The gateway sends no other before `MQTTStoreEvent.attached`.
     case attach(answeredThrough: UInt64, filterVersion: UInt64)
     case commands(firstSequence: UInt64, answeredThrough: UInt64, Bytes)
     /// A linearizable read, which also reflects the commands that precede it.
-    case query(id: UInt64, StoreQuery)
+    case query(id: UInt64, MQTTStoreQuery)
 
     package func encode(into writer: inout ByteWriter) {
         switch self {
@@ -60,17 +60,17 @@ package enum StoreRequest: Hashable, Sendable {
             self = .commands(
                 firstSequence: try reader.number(), answeredThrough: try reader.number(),
                 try reader.readSlice(of: source))
-        case 3: self = .query(id: try reader.number(), try StoreQuery(decoding: &reader))
+        case 3: self = .query(id: try reader.number(), try MQTTStoreQuery(decoding: &reader))
         default: throw .invalid("MQTT store request")
         }
     }
 }
 
 /// A message of a session, on its way to the session's connection.
-package struct StoreDelivery: Hashable, Sendable {
+package struct MQTTStoreDelivery: Hashable, Sendable {
     package var connection: UInt64
     package var number: UInt64
-    /// Its `message` is the position of the message among the `StoreEvent.message` events of the same frame.
+    /// Its `message` is the position of the message among the `MQTTStoreEvent.message` events of the same frame.
     package private(set) var item: QueuedMessage
     /// Whether an earlier connection may have sent it.
     package var isDuplicate: Bool
@@ -87,7 +87,7 @@ package struct StoreDelivery: Hashable, Sendable {
 }
 
 /// What a store's leader sends to a gateway.
-package enum StoreEvent: Hashable, Sendable {
+package enum MQTTStoreEvent: Hashable, Sendable {
     /// The epoch has ended. It is sent in a frame with the number 0.
     case detached(leader: NodeID?)
     /// Ends the answer to an attachment. The gateway's connections that are not listed have lost their sessions.
@@ -99,14 +99,14 @@ package enum StoreEvent: Hashable, Sendable {
     /// The subscriptions of a session that a connection has resumed. It precedes the outcome.
     case resumed(connection: UInt64, [MQTTSubscription])
     /// The outcome of a command. All earlier commands without an outcome are `done`.
-    case outcome(sequence: UInt64, StoreOutcome)
+    case outcome(sequence: UInt64, MQTTStoreOutcome)
     case closed(connection: UInt64, CloseReason)
     /// A message for one or more of the deliveries that follow in this frame.
     case message(MQTTMessage)
-    case delivery(StoreDelivery)
+    case delivery(MQTTStoreDelivery)
     /// A connection has been sent all of its deliveries up to this number.
     case progress(connection: UInt64, number: UInt64)
-    case answer(id: UInt64, StoreAnswer)
+    case answer(id: UInt64, MQTTStoreAnswer)
     /// A large message that the gateway keeps until `forget` or the end of the epoch, so that all of its sessions share
     /// one copy. This and the next two are sent only by stores of version 2.
     case keep(id: UInt64, MQTTMessage)
@@ -173,7 +173,7 @@ package enum StoreEvent: Hashable, Sendable {
             self = .filter(try reader.filter(), interest)
         case 5: self = .filtersAreCurrent(version: try reader.number())
         case 6: self = .resumed(connection: try reader.number(), try reader.subscriptions())
-        case 7: self = .outcome(sequence: try reader.number(), try StoreOutcome(decoding: &reader))
+        case 7: self = .outcome(sequence: try reader.number(), try MQTTStoreOutcome(decoding: &reader))
         case 8:
             let connection: UInt64 = try reader.number()
             guard let reason = CloseReason(rawValue: try reader.read()) else { throw .invalid("close reason") }
@@ -183,11 +183,11 @@ package enum StoreEvent: Hashable, Sendable {
             let (connection, number): (UInt64, UInt64) = (try reader.number(), try reader.number())
             let item = try QueuedMessage(decoding: &reader)
             self = .delivery(
-                StoreDelivery(
+                MQTTStoreDelivery(
                     to: connection, number: number, item, position: Int(item.message), isDuplicate: try reader.flag(),
                     age: try reader.number()))
         case 11: self = .progress(connection: try reader.number(), number: try reader.number())
-        case 12: self = .answer(id: try reader.number(), try StoreAnswer(decoding: &reader, in: source))
+        case 12: self = .answer(id: try reader.number(), try MQTTStoreAnswer(decoding: &reader, in: source))
         case 13: self = .keep(id: try reader.number(), try reader.message(in: source))
         case 14: self = .kept(id: try reader.number())
         case 15: self = .forget(id: try reader.number())

@@ -2,7 +2,7 @@ package import MQTT
 package import Primitives
 
 /// A read of the store, which adds nothing to its log.
-package enum StoreQuery: Hashable, Sendable {
+package enum MQTTStoreQuery: Hashable, Sendable {
     /// Whether the client has a session, or has left a will that has not been forwarded.
     case hasSession(clientID: Bytes)
     /// Whether a will of the client has been published and not yet forwarded. It needs `ClusterFeature.mqttStore2`.
@@ -79,7 +79,7 @@ package struct MessagePage: Hashable, Sendable {
         package let age: UInt64
     }
 
-    /// A message that the gateway keeps (see `StoreEvent.keep`).
+    /// A message that the gateway keeps (see `MQTTStoreEvent.keep`).
     struct Reference: Hashable, Sendable {
         let id: UInt64
         let age: UInt64
@@ -131,8 +131,8 @@ extension MessagePage {
     }
 }
 
-/// The answer to a ``StoreQuery``.
-package enum StoreAnswer: Hashable, Sendable {
+/// The answer to a ``MQTTStoreQuery``.
+package enum MQTTStoreAnswer: Hashable, Sendable {
     /// The virtual host has no store, or it has been deleted.
     case noStore
     case hasSession(Bool)
@@ -142,7 +142,7 @@ package enum StoreAnswer: Hashable, Sendable {
     /// The filters match more retained messages than a subscriber may receive at once, or take too long to search.
     case tooManyRetained
     case messages(MessagePage)
-    case summary(StoreSummary)
+    case summary(MQTTStoreSummary)
     /// - Parameter matching: the number of sessions that the selection matches, on this page or another.
     case sessions([SessionSummary], matching: Int)
     /// Encoded ``RestoreCommand``s, and where the next page begins; nil after the last page.
@@ -165,7 +165,7 @@ package enum StoreAnswer: Hashable, Sendable {
             writer.write(UInt8(4))
             page.encode(into: &writer)
         case .summary(let summary):
-            writer.write(UInt8(summary.room == nil ? 5 : 8))
+            writer.write(UInt8(summary.freeBytes == nil ? 5 : 8))
             summary.encode(into: &writer)
         case .sessions(let sessions, let matching):
             writer.write(UInt8(sessions.first?.queuedBytes == nil ? 6 : 9))
@@ -191,7 +191,7 @@ package enum StoreAnswer: Hashable, Sendable {
         case 3: self = .tooManyRetained
         case 4: self = .messages(try MessagePage(decoding: &reader, in: source))
         case let tag where tag == 5 || tag == 8:
-            self = .summary(try StoreSummary(decoding: &reader, hasSizes: tag == 8))
+            self = .summary(try MQTTStoreSummary(decoding: &reader, hasSizes: tag == 8))
         case let tag where tag == 6 || tag == 9:
             let sessions = try reader.list { reader throws(DecodingFailure) in
                 try SessionSummary(decoding: &reader, hasSize: tag == 9)

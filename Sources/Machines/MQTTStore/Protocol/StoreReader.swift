@@ -2,31 +2,31 @@ package import MQTT
 package import Primitives
 
 /// Answers queries from a store's state, and from the entries that are in memory.
-package struct StoreReader {
+package struct MQTTStoreReader {
     /// The bytes of messages from which an answer takes no further one.
     static let pageSize = 256 << 10
 
-    let machine: StoreMachine
+    let machine: MQTTStoreMachine
     private let time: WallTime
     let content: (StoredMessage) -> MQTTMessage?
     private let share: (StoredMessage) -> Bool
     /// The entries that have to be read, after `answer` has returned nil.
     package internal(set) var missing: [LogIndex] = []
-    /// The cost of its answers, in the units of ``StoreWork``.
+    /// The cost of its answers, in the units of ``MQTTStoreWork``.
     package private(set) var work = 0
 
     /// - Parameters:
     ///   - content: returns nil if the message's entry is not in memory.
     ///   - share: returns whether the gateway keeps the message, so that a page needs only a reference to it.
     package init(
-        _ machine: StoreMachine, time: WallTime, content: @escaping (StoredMessage) -> MQTTMessage?,
+        _ machine: MQTTStoreMachine, time: WallTime, content: @escaping (StoredMessage) -> MQTTMessage?,
         share: @escaping (StoredMessage) -> Bool = { _ in false }
     ) {
         (self.machine, self.time, self.content, self.share) = (machine, time, content, share)
     }
 
     /// Returns nil if entries have to be read first.
-    package mutating func answer(_ query: StoreQuery) -> StoreAnswer? {
+    package mutating func answer(_ query: MQTTStoreQuery) -> MQTTStoreAnswer? {
         switch query {
         case .hasSession(let clientID):
             return .hasSession(machine.queues.sessions.clients[clientID] != nil || machine.hasPendingWill(of: clientID))
@@ -35,18 +35,18 @@ package struct StoreReader {
         case .messages(let ids):
             let page = page(of: ids)
             return page.messages.isEmpty && !ids.isEmpty ? nil : .messages(page)
-        case .summary: return .summary(StoreSummary(machine, listsShared: true))
+        case .summary: return .summary(MQTTStoreSummary(machine, listsShared: true))
         case .sessions(let selection): return sessions(selection)
         case .export(let cursor): return export(from: cursor)
         }
     }
 
     /// Answers a `retained` query whose search has finished.
-    package mutating func answer(_ search: RetainedSearch) -> StoreAnswer {
+    package mutating func answer(_ search: RetainedSearch) -> MQTTStoreAnswer {
         search.matches.map { answer($0) } ?? .tooManyRetained
     }
 
-    private mutating func retained(_ filters: [Bytes]) -> StoreAnswer {
+    private mutating func retained(_ filters: [Bytes]) -> MQTTStoreAnswer {
         guard !filters.isEmpty else {
             // No filter matches all topics, because of those that begin with `$`.
             let all = machine.queues.messages.messages(after: 0).lazy.filter { $0.retainedSlot != 0 }
@@ -57,7 +57,7 @@ package struct StoreReader {
         return answer(search)
     }
 
-    private mutating func answer(_ matches: [RetainedMatch]) -> StoreAnswer {
+    private mutating func answer(_ matches: [RetainedMatch]) -> MQTTStoreAnswer {
         work += matches.count
         return .retained(matches, page(of: matches.lazy.map(\.message)))
     }
@@ -68,8 +68,8 @@ package struct StoreReader {
         var (page, size) = (MessagePage(), 0)
         missing = []
         for id in ids {
-            guard size < StoreReader.pageSize else { break }
-            work += StoreWork.lookup
+            guard size < MQTTStoreReader.pageSize else { break }
+            work += MQTTStoreWork.lookup
             guard let message = machine.queues.messages[id], !message.isExpired(at: time) else {
                 if missing.isEmpty { page.messages.append(nil) }
                 continue
@@ -87,7 +87,7 @@ package struct StoreReader {
         return page
     }
 
-    private mutating func sessions(_ selection: SessionSelection) -> StoreAnswer {
+    private mutating func sessions(_ selection: SessionSelection) -> MQTTStoreAnswer {
         let (table, hasSize) = (machine.queues.sessions, machine.rules.isSecond)
         guard !selection.isExact else {
             let found = table.clients[selection.prefix].flatMap { table[$0] }

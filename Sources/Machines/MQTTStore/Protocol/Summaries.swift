@@ -2,7 +2,7 @@ package import MQTT
 package import Primitives
 
 /// The totals of a store, for operators.
-package struct StoreSummary: Hashable, Sendable {
+package struct MQTTStoreSummary: Hashable, Sendable {
     package struct Shared: Hashable, Sendable {
         package let filter: Bytes
         package let members: Int
@@ -21,16 +21,16 @@ package struct StoreSummary: Hashable, Sendable {
     package var (retained, retainedBytes) = (0, 0)
     /// The size of all stored messages, and of the log entries that hold them.
     package var (messageBytes, logBytes) = (0, 0)
-    /// See `StoreMachine.room`. It is not negative. It is nil for a store of version 1, whose answers lack it.
-    package var room: Int?
-    package var losses = StoreLosses()
+    /// See `MQTTStoreMachine.freeBytes`. It is not negative. It is nil for a store of version 1, whose answers lack it.
+    package var freeBytes: Int?
+    package var losses = MQTTStoreLosses()
     /// The shared subscriptions with the longest backlogs.
     package var shared: [Shared] = []
 
     package init() {}
 
     /// - Parameter listsShared: whether to fill `shared`.
-    package init(_ machine: StoreMachine, listsShared: Bool) {
+    package init(_ machine: MQTTStoreMachine, listsShared: Bool) {
         let queues = machine.queues
         (sessions, subscriptions) = (queues.sessions.count, queues.subscriptionCount)
         connected = machine.gateways.records.values.reduce(0) { $0 + $1.sessions.count }
@@ -38,18 +38,18 @@ package struct StoreSummary: Hashable, Sendable {
         (retained, retainedBytes) = (machine.retained.count, machine.retained.bytes)
         (messageBytes, logBytes, losses) = (queues.messages.bytes, queues.messages.pinnedBytes, queues.losses)
         let hasSizes = machine.rules.isSecond
-        room = hasSizes ? max(0, machine.room) : nil
+        freeBytes = hasSizes ? max(0, machine.freeBytes) : nil
         guard listsShared else { return }
         let all = queues.shared.lazy.map {
             Shared(
                 filter: $0, members: $1.members.count, waiting: $1.queue.count, waitingBytes: hasSizes ? $1.bytes : nil)
         }
-        shared = all.least(StoreSummary.sharedLimit) {
+        shared = all.least(MQTTStoreSummary.sharedLimit) {
             $0.waiting == $1.waiting ? $0.filter.precedes($1.filter) : $0.waiting > $1.waiting
         }
     }
 
-    private static var counts: [WritableKeyPath<StoreSummary, Int>] {
+    private static var counts: [WritableKeyPath<MQTTStoreSummary, Int>] {
         [
             \.sessions, \.connected, \.subscriptions, \.sharedSubscriptions, \.queued, \.retained, \.retainedBytes,
             \.messageBytes, \.logBytes,
@@ -57,7 +57,7 @@ package struct StoreSummary: Hashable, Sendable {
     }
 
     func encode(into writer: inout ByteWriter) {
-        for count in StoreSummary.counts { writer.put(self[keyPath: count]) }
+        for count in MQTTStoreSummary.counts { writer.put(self[keyPath: count]) }
         for loss in [losses.expired, losses.overflowed, losses.abandoned] { writer.put(loss) }
         writer.put(shared) {
             $0.put($1.filter)
@@ -65,11 +65,11 @@ package struct StoreSummary: Hashable, Sendable {
             $0.put($1.waiting)
             if let bytes = $1.waitingBytes { $0.put(bytes) }
         }
-        if let room { writer.put(room) }
+        if let freeBytes { writer.put(freeBytes) }
     }
 
     init(decoding reader: inout ByteReader, hasSizes: Bool) throws(DecodingFailure) {
-        for count in StoreSummary.counts { self[keyPath: count] = try reader.number() }
+        for count in MQTTStoreSummary.counts { self[keyPath: count] = try reader.number() }
         (losses.expired, losses.overflowed) = (try reader.number(), try reader.number())
         losses.abandoned = try reader.number()
         shared = try reader.list { reader throws(DecodingFailure) in
@@ -77,7 +77,7 @@ package struct StoreSummary: Hashable, Sendable {
                 filter: try reader.name(), members: try reader.number(), waiting: try reader.number(),
                 waitingBytes: hasSizes ? try reader.number() as Int : nil)
         }
-        room = hasSizes ? try reader.number() as Int : nil
+        freeBytes = hasSizes ? try reader.number() as Int : nil
     }
 }
 

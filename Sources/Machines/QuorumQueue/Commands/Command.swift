@@ -19,7 +19,7 @@ enum CommandTag: UInt8 {
     case reviveDeadLetters = 14
     case seal = 15
     case serve = 16
-    case look = 17
+    case peek = 17
     case stream = 18
     case link = 19
     case credit = 20
@@ -76,7 +76,7 @@ public enum Command: Hashable, Sendable {
     /// Delivers, expires or drops earlier messages before the next command. A get, purge or seal does so implicitly.
     case serve
     /// Peeks at up to `count` ready messages after the first `skipped`, without removing them.
-    case look(skipped: UInt32, count: UInt32)
+    case peek(skipped: UInt32, count: UInt32)
     /// Seals the queue if the conditions hold. A sealed queue accepts nothing more and awaits deletion.
     case seal(SealConditions)
     /// A session's command for the stream. All nodes have to know the feature `streams`.
@@ -120,7 +120,7 @@ public enum Command: Hashable, Sendable {
     }
 
     /// Whether only the queue's leader may issue this command.
-    public var isLeaders: Bool {
+    public var isLeaderOnly: Bool {
         switch self {
         case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused,
             .leaderStream:

@@ -194,8 +194,8 @@ public struct CommandEncoder: ~Copyable, Sendable {
     public mutating func perform(_ action: BulkAction) { sessionCommand(action.tag) }
 
     /// Peeks at ready messages without removing them.
-    public mutating func look(skipped: UInt32, count: UInt32) {
-        sessionCommand(.look)
+    public mutating func peek(skipped: UInt32, count: UInt32) {
+        sessionCommand(.peek)
         headers.writeVarint(UInt64(skipped))
         headers.writeVarint(UInt64(count))
     }
@@ -260,8 +260,8 @@ public struct CommandEncoder: ~Copyable, Sendable {
     public mutating func sealUnused() { leaderCommand(.sealUnused) }
 
     /// Adds a command for the stream, as a command of the session or of the leader.
-    package mutating func stream(_ command: StreamCommand, isLeaders: Bool) {
-        if isLeaders { leaderCommand(.leaderStream) } else { sessionCommand(.stream) }
+    package mutating func stream(_ command: StreamCommand, isLeaderOnly: Bool) {
+        if isLeaderOnly { leaderCommand(.leaderStream) } else { sessionCommand(.stream) }
         command.encode(into: &headers)
     }
 

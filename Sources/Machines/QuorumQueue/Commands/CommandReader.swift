@@ -57,9 +57,9 @@ public struct CommandReader {
         case .upgrade: return .upgrade(try reader.readVarint32("machine version"))
         case .sealUnused: return .sealUnused
         case .serve: return .serve
-        case .look:
+        case .peek:
             let skipped = try reader.readVarint32("messages")
-            return .look(skipped: skipped, count: try reader.readVarint32("messages"))
+            return .peek(skipped: skipped, count: try reader.readVarint32("messages"))
         case .seal:
             let conditions = try reader.read(UInt8.self)
             guard conditions < 16 else { throw .invalid("conditions") }

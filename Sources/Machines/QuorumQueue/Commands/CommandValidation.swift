@@ -28,7 +28,7 @@ extension CommandReader {
                 sequence = first
                 continue
             }
-            if command.isLeaders {
+            if command.isLeaderOnly {
                 guard origin == .leader else { throw .invalid("command's origin") }
                 sequence = nil
                 continue

@@ -23,8 +23,8 @@ extension QueueMachine {
             service.levels.contains(where: { hasEligible($0) })
         else { return }
         activeSlot = nil
-        takeLeft(from: slot)
-        putBackLeft()
+        takeLost(from: slot)
+        requeueLost()
     }
 
     /// Returns the active consumer's slot (nil while it is suspended), activating the next in the rotation if needed.
@@ -34,7 +34,7 @@ extension QueueMachine {
             if consumers[slot].isSuspended { return nil }
             if consumers[slot].unsettled.count > 0 || !isOutranked(slot) { return slot }
             activeSlot = nil
-            enlist(slot)
+            addToRotation(slot)
         }
         while let next = service.popFirst() {
             consumers[Int(next.slot)].isQueued = false

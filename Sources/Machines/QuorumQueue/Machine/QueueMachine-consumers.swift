@@ -3,55 +3,55 @@ import Primitives
 extension QueueMachine {
     /// Applies an open session's command about consumers or messages. The caller has filtered out duplicates.
     mutating func apply(
-        session command: Command, at place: Int, sequence: UInt64, into effects: inout [QueueEffect]
+        session command: Command, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]
     ) {
         switch command {
         case .attach(let number, let options):
-            if let refusal = attach(number, options, at: place, into: &effects) {
-                record(.consumerRefused(refusal), at: place, sequence: sequence, into: &effects)
+            if let refusal = attach(number, options, at: index, into: &effects) {
+                record(.consumerRefused(refusal), at: index, sequence: sequence, into: &effects)
             }
         case .detach(let number):
-            if let slot = sessions[place].slot(of: number) { detach(slot) }
+            if let slot = sessions[index].slot(of: number) { detach(slot) }
         case .setPrefetch(let number, let prefetch):
-            if let slot = sessions[place].slot(of: number) {
+            if let slot = sessions[index].slot(of: number) {
                 consumers[slot].prefetch = effective(prefetch)
-                enlist(slot)
+                addToRotation(slot)
             }
         case .settle(let number, let numbers):
-            if let slot = sessions[place].slot(of: number) { settle(slot, numbers) }
+            if let slot = sessions[index].slot(of: number) { settle(slot, numbers) }
         case .discard(let number, let numbers):
-            if let slot = sessions[place].slot(of: number) { discard(slot, numbers) }
+            if let slot = sessions[index].slot(of: number) { discard(slot, numbers) }
         case .return(let number, let numbers, .lost):
-            if let slot = sessions[place].slot(of: number) {
-                takeLeft(numbers, from: slot)
-                putBackLeft()
-                tidy(slot)
+            if let slot = sessions[index].slot(of: number) {
+                takeLost(numbers, from: slot)
+                requeueLost()
+                rejoinOrFree(slot)
             }
         case .return(let number, let numbers, let reason):
-            if let slot = sessions[place].slot(of: number) {
+            if let slot = sessions[index].slot(of: number) {
                 take(numbers, from: slot, reason)
-                putBack(reason, getter: number == 0 ? slot : nil)
-                tidy(slot)
+                requeueReturning(reason, getter: number == 0 ? slot : nil)
+                rejoinOrFree(slot)
             }
         case .postpone(let number, let numbers, let reason, let time):
-            if let slot = sessions[place].slot(of: number) {
+            if let slot = sessions[index].slot(of: number) {
                 take(numbers, from: slot, reason)
-                putBack(reason, until: time)
-                tidy(slot)
+                requeueReturning(reason, until: time)
+                rejoinOrFree(slot)
             }
         case .annotate(let number, let numbers, let new):
-            guard let slot = sessions[place].slot(of: number) else { break }
+            guard let slot = sessions[index].slot(of: number) else { break }
             for run in consumers[slot].unsettled.runs(in: numbers) { annotations.add(new, to: run) }
         case .credit(let number, let limit, let drains):
-            setCredit(limit, drains: drains, of: number, at: place, sequence: sequence, into: &effects)
+            setCredit(limit, drains: drains, of: number, at: index, sequence: sequence, into: &effects)
         case .blocked(let number, let letters):
-            guard let slot = sessions[place].slot(of: number), slot == deadLetterSlot else { break }
+            guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
             deadLetters.blocked = letters.count > 0 ? letters : BlockedLetters()
         case .reread(let number, let numbers, let first):
-            guard let slot = sessions[place].slot(of: number), slot == deadLetterSlot else { break }
+            guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
             effects += consumers[slot].copies(of: numbers, numberedFrom: first).map { .deliver($0) }
         case .get(let autoAck):
-            get(autoAck: autoAck, at: place, sequence: sequence, into: &effects)
+            get(autoAck: autoAck, at: index, sequence: sequence, into: &effects)
         case .purge:
             let count = ready.count + delayed.count
             if !annotations.isEmpty {
@@ -62,8 +62,8 @@ extension QueueMachine {
             }
             ready.removeAll()
             delayed = DelayedMessages()
-            notePurged(count)
-            record(.purged(UInt64(count)), at: place, sequence: sequence, into: &effects)
+            recordPurged(count)
+            record(.purged(UInt64(count)), at: index, sequence: sequence, into: &effects)
         case .purgeDeadLetters, .reviveDeadLetters:
             recallBlockedLetters(into: &effects)
             let count = deadLetters.count
@@ -72,33 +72,33 @@ extension QueueMachine {
             } else {
                 while !annotations.isEmpty, let run = deadLetters.popFirst(limit: .max) { annotations.remove(run) }
                 deadLetters = DeadLetters()
-                notePurged(count)
+                recordPurged(count)
             }
-            record(.purged(UInt64(count)), at: place, sequence: sequence, into: &effects)
-        case .look(let skipped, let count):
-            let shown = look(skipping: Int(skipped), count: Int(count))
+            record(.purged(UInt64(count)), at: index, sequence: sequence, into: &effects)
+        case .peek(let skipped, let count):
+            let shown = peek(skipping: Int(skipped), count: Int(count))
             let number = UInt64(shown.reduce(0) { $0 + Int($1.count) })
             let remaining = UInt64(max(0, ready.count - Int(skipped))) - number
-            record(.shown(count: number, remaining: remaining), at: place, sequence: sequence, into: &effects)
-            show(shown, at: place, into: &effects)
-        case .link(let round): publishers.links.begin(round, by: sessions[place].id, at: time)
-        case .seal(let conditions): record(seal(conditions), at: place, sequence: sequence, into: &effects)
+            record(.shown(count: number, remaining: remaining), at: index, sequence: sequence, into: &effects)
+            deliverPeeked(shown, at: index, into: &effects)
+        case .link(let round): publishers.links.begin(round, by: sessions[index].id, at: time)
+        case .seal(let conditions): record(seal(conditions), at: index, sequence: sequence, into: &effects)
         default:
             // A second `open` has no effect, `prepare` handles `serve`, and no other command reaches this function.
             break
         }
     }
 
-    private mutating func notePurged(_ count: Int) {
+    private mutating func recordPurged(_ count: Int) {
         traffic.ended += UInt64(count)
-        traffic.endings.purged += UInt64(count)
+        traffic.removals.purged += UInt64(count)
     }
 
     mutating func record(
-        _ outcome: Outcome, at place: Int, sequence: UInt64, into effects: inout [QueueEffect]
+        _ outcome: Outcome, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]
     ) {
-        sessions[place].record(outcome, sequence: sequence, limit: settings.outcomeLimit)
-        effects.append(.outcome(sessions[place].id, sequence: sequence, outcome))
+        sessions[index].record(outcome, sequence: sequence, limit: settings.outcomeLimit)
+        effects.append(.outcome(sessions[index].id, sequence: sequence, outcome))
     }
 
     private func effective(_ prefetch: UInt32) -> UInt32 { prefetch == 0 ? settings.defaultPrefetch : prefetch }
@@ -106,29 +106,29 @@ extension QueueMachine {
     // MARK: Attaching and detaching
 
     private mutating func attach(
-        _ number: UInt32, _ options: ConsumerOptions, at place: Int, into effects: inout [QueueEffect]
+        _ number: UInt32, _ options: ConsumerOptions, at index: Int, into effects: inout [QueueEffect]
     ) -> ConsumerRefusal? {
-        if number == 0 || sessions[place].slot(of: number) != nil { return .duplicate }
+        if number == 0 || sessions[index].slot(of: number) != nil { return .duplicate }
         if options.link != 0 { replaceConsumers(of: options.link, into: &effects) }
         if options.takesDeadLetters {
             guard replaceDeadLetterConsumer() else { return .exclusive }
-        } else if !makeWay(for: options, into: &effects) {
+        } else if !resolveExclusivity(for: options, into: &effects) {
             return .exclusive
         }
         if knownConsumers >= settings.consumerLimit { return .limit }
-        let id = ConsumerID(session: sessions[place].id, number: number)
+        let id = ConsumerID(session: sessions[index].id, number: number)
         var consumer = Consumer(
             id: id, options: options, prefetch: effective(options.prefetch), isAttached: true)
-        consumer.isSuspended = sessions[place].isSuspended
-        let slot = add(consumer, at: place)
+        consumer.isSuspended = sessions[index].isSuspended
+        let slot = add(consumer, at: index)
         knownConsumers += 1
-        noteAttached(slot)
-        enlist(slot)
+        recordAttached(slot)
+        addToRotation(slot)
         return nil
     }
 
     /// Updates the counters and the exclusive or dead-letter slot for a newly attached consumer.
-    mutating func noteAttached(_ slot: Int) {
+    mutating func recordAttached(_ slot: Int) {
         if consumers[slot].options.takesDeadLetters {
             deadLetterSlot = slot
         } else {
@@ -138,7 +138,7 @@ extension QueueMachine {
         }
     }
 
-    private mutating func add(_ consumer: Consumer, at place: Int) -> Int {
+    private mutating func add(_ consumer: Consumer, at index: Int) -> Int {
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = Int(free)
@@ -147,7 +147,7 @@ extension QueueMachine {
             slot = consumers.count
             consumers.append(consumer)
         }
-        sessions[place].add(consumer: consumer.id.number, slot: slot)
+        sessions[index].add(consumer: consumer.id.number, slot: slot)
         return slot
     }
 
@@ -156,7 +156,7 @@ extension QueueMachine {
         withdraw(slot)
         if consumers[slot].isQueued { service.remove { $0 == UInt32(slot) } }
         consumers[slot].isQueued = false
-        tidy(slot)
+        rejoinOrFree(slot)
     }
 
     private mutating func withdraw(_ slot: Int) {
@@ -184,7 +184,7 @@ extension QueueMachine {
     }
 
     /// Adds a consumer to the rotation if it can receive messages.
-    mutating func enlist(_ slot: Int) {
+    mutating func addToRotation(_ slot: Int) {
         if consumers[slot].isQueued || !consumers[slot].isEligible || activeSlot == slot || deadLetterSlot == slot {
             return
         }
@@ -193,12 +193,12 @@ extension QueueMachine {
     }
 
     /// Call after a consumer gives up messages. Returns it to the rotation, or frees it if it is detached and empty.
-    private mutating func tidy(_ slot: Int) {
+    private mutating func rejoinOrFree(_ slot: Int) {
         if consumers[slot].suspect != 0 { consumers[slot].reviewSuspect() }
-        enlist(slot)
+        addToRotation(slot)
         let id = consumers[slot].id
         guard !consumers[slot].isAttached && id.number != 0 && consumers[slot].unsettled.count == 0 else { return }
-        sessions[place(of: id.session)].remove(consumer: id.number)
+        sessions[sessionIndex(of: id.session)].remove(consumer: id.number)
         free(slot)
     }
 
@@ -222,7 +222,7 @@ extension QueueMachine {
             traffic.acknowledged += UInt64(settled)
             if !consumers[slot].options.autoAck { traffic.manuallyAcknowledged += UInt64(settled - automatic) }
         }
-        tidy(slot)
+        rejoinOrFree(slot)
     }
 
     /// Rejects messages without requeueing: they are dead-lettered, or dropped if they already are dead letters.
@@ -234,26 +234,26 @@ extension QueueMachine {
         for run in rejected {
             if run.state.death == nil { deadLetter(run, .rejected) } else { annotations.remove(run) }
         }
-        tidy(slot)
+        rejoinOrFree(slot)
     }
 
     /// Moves messages from a consumer to `scratch.returning`. A link's messages are requeued directly.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason, isLost: Bool = false) {
-        guard consumers[slot].options.link == 0 else { return takeBack(numbers, fromLink: slot) }
+        guard consumers[slot].options.link == 0 else { return requeue(numbers, fromLink: slot) }
         // Use a local array: exclusive access forbids the closure to use `self` while a consumer is mutated.
         var runs: [MessageRun] = []
         swap(&runs, &scratch.returning)
         var taken = 0
         // From version 4, the broker's own retries of dead letters do not count as deliveries.
         let countsLetters = version < 4
-        let (notesLoss, threshold) = (isLost && version >= 6, isLost ? rules.suspectThreshold : nil)
+        let (recordsLoss, threshold) = (isLost && version >= 6, isLost ? rules.suspectThreshold : nil)
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
             messages.state.redelivered = true
             let counts = countsLetters || messages.state.death == nil
             if counts, messages.state.acquiredCount < .max { messages.state.acquiredCount += 1 }
             if counts, reason.isFailure, messages.state.deliveryCount < .max { messages.state.deliveryCount += 1 }
-            if notesLoss { messages.state.noteLoss(threshold: threshold) }
+            if recordsLoss { messages.state.recordLoss(threshold: threshold) }
             runs.append(messages)
             taken += Int(run.count)
         }
@@ -270,17 +270,17 @@ extension QueueMachine {
 
     mutating func requeueAll(from slot: Int, _ reason: ReturnReason) {
         takeAll(from: slot, reason)
-        putBack(reason)
+        requeueReturning(reason)
     }
 
-    private mutating func get(autoAck: Bool, at place: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
+    private mutating func get(autoAck: Bool, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
         let isPaused =
-            delayed.backOffCount > 0 && sessions[place].slot(of: 0).map { consumers[$0].pausedUntil != 0 } ?? false
+            delayed.backOffCount > 0 && sessions[index].slot(of: 0).map { consumers[$0].pausedUntil != 0 } ?? false
         guard hasMessage(), !isPaused else {
             traffic.emptyGets += 1
-            return record(.getEmpty, at: place, sequence: sequence, into: &effects)
+            return record(.getEmpty, at: index, sequence: sequence, into: &effects)
         }
-        let slot = sessions[place].slot(of: 0) ?? addGetter(at: place)
+        let slot = sessions[index].slot(of: 0) ?? addGetter(at: index)
         if autoAck {
             traffic.autoAckGets += 1
             consumers[slot].autoAckGets &+= 1
@@ -288,21 +288,21 @@ extension QueueMachine {
             traffic.gets += 1
         }
         let outcome = Outcome.got(number: consumers[slot].nextNumber, remaining: UInt64(ready.count - 1))
-        record(outcome, at: place, sequence: sequence, into: &effects)
+        record(outcome, at: index, sequence: sequence, into: &effects)
         assign(to: slot, limit: 1, into: &effects)
     }
 
-    mutating func addGetter(at place: Int) -> Int {
-        let id = ConsumerID(session: sessions[place].id, number: 0)
-        return add(Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false), at: place)
+    mutating func addGetter(at index: Int) -> Int {
+        let id = ConsumerID(session: sessions[index].id, number: 0)
+        return add(Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false), at: index)
     }
 
     #if TEST_HOOKS
         /// A planted bug: redistributes all unsettled deliveries, as a snapshot without them would.
         package mutating func forgetDeliveries() {
             for slot in consumers.indices where !consumers[slot].isGone { takeAll(from: slot, .unused) }
-            putBack(.unused)
-            for slot in consumers.indices where !consumers[slot].isGone { tidy(slot) }
+            requeueReturning(.unused)
+            for slot in consumers.indices where !consumers[slot].isGone { rejoinOrFree(slot) }
             var lost: [QueueEffect] = []
             serve(into: &lost)
         }

@@ -5,17 +5,17 @@ import Primitives
 extension QueueMachine {
     /// - Parameter drains: the consumer is served now, and then gives up the credit that it could not use.
     mutating func setCredit(
-        _ limit: UInt64, drains: Bool, of number: UInt32, at place: Int, sequence: UInt64,
+        _ limit: UInt64, drains: Bool, of number: UInt32, at index: Int, sequence: UInt64,
         into effects: inout [QueueEffect]
     ) {
-        guard let slot = sessions[place].slot(of: number), consumers[slot].options.usesCredit else { return }
+        guard let slot = sessions[index].slot(of: number), consumers[slot].options.usesCredit else { return }
         consumers[slot].creditLimit = limit
-        enlist(slot)
+        addToRotation(slot)
         guard drains else { return }
         serve(into: &effects)
         let last = consumers[slot].nextNumber - 1
         consumers[slot].creditLimit = last
-        record(.drained(through: last, ready: UInt64(ready.count)), at: place, sequence: sequence, into: &effects)
+        record(.drained(through: last, ready: UInt64(ready.count)), at: index, sequence: sequence, into: &effects)
     }
 
     /// The single active consumer, if it uses credit. Only such consumers are told whether they are active.
@@ -37,9 +37,9 @@ extension QueueMachine {
     /// - Parameter received: the last delivery number that the gateway has.
     /// - Returns: nil for other consumers. No delivery up to `skippedThrough` will be sent any more.
     package func creditStatus(of consumer: ConsumerID, received: UInt64) -> (skippedThrough: UInt64, isActive: Bool)? {
-        let place = place(of: consumer.session)
-        guard place < sessions.count, sessions[place].id == consumer.session,
-            let slot = sessions[place].slot(of: consumer.number), consumers[slot].options.usesCredit
+        let index = sessionIndex(of: consumer.session)
+        guard index < sessions.count, sessions[index].id == consumer.session,
+            let slot = sessions[index].slot(of: consumer.number), consumers[slot].options.usesCredit
         else { return nil }
         let next = deliveries(to: consumer, after: received).first?.firstNumber ?? consumers[slot].nextNumber
         return (next - 1, activeSlot == slot)

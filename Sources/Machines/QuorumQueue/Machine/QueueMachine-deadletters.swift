@@ -7,10 +7,10 @@ extension QueueMachine {
     mutating func deadLetter(_ run: MessageRun, _ reason: DeathReason) {
         traffic.ended += UInt64(run.count)
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
-            traffic.endings.dropped[reason] += UInt64(run.count)
+            traffic.removals.dropped[reason] += UInt64(run.count)
             return annotations.remove(run)
         }
-        traffic.endings.deadLettered[reason] += UInt64(run.count)
+        traffic.removals.deadLettered[reason] += UInt64(run.count)
         var run = run
         run.state.death = reason
         run.state.expiry = MessageState.never

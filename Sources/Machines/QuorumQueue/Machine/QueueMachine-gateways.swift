@@ -22,11 +22,11 @@ extension QueueMachine {
     }
 
     /// The indices of a node's sessions in `sessions`.
-    func places(of node: NodeID) -> Range<Int> {
+    func sessionIndices(of node: NodeID) -> Range<Int> {
         func first(_ node: UInt16, _ number: UInt64) -> Int {
-            place(
+            sessionIndex(
                 of: SessionID(
-                    gateway: GatewayID(node: NodeID(node), shard: number == 0 ? 0 : .max),
+                    gateway: GatewayID(node: NodeID(node), loop: number == 0 ? 0 : .max),
                     incarnation: Incarnation(number == 0 ? 0 : .max), number: number))
         }
         // No session has the number `.max`, so that search finds the index after the node's last session.
@@ -34,18 +34,18 @@ extension QueueMachine {
     }
 
     private mutating func suspend(_ node: NodeID) {
-        for place in places(of: node) {
-            sessions[place].isSuspended = true
-            for consumer in sessions[place].consumers { consumers[Int(consumer.slot)].isSuspended = true }
+        for index in sessionIndices(of: node) {
+            sessions[index].isSuspended = true
+            for consumer in sessions[index].consumers { consumers[Int(consumer.slot)].isSuspended = true }
         }
     }
 
     private mutating func resume(_ node: NodeID) {
-        for place in places(of: node) where sessions[place].isSuspended {
-            sessions[place].isSuspended = false
-            for consumer in sessions[place].consumers {
+        for index in sessionIndices(of: node) where sessions[index].isSuspended {
+            sessions[index].isSuspended = false
+            for consumer in sessions[index].consumers {
                 consumers[Int(consumer.slot)].isSuspended = false
-                enlist(Int(consumer.slot))
+                addToRotation(Int(consumer.slot))
             }
         }
     }
@@ -71,27 +71,27 @@ extension QueueMachine {
     private mutating func closeSessions(
         of node: NodeID, into effects: inout [QueueEffect], where isClosed: (Session) -> Bool
     ) {
-        let places = places(of: node)
-        var kept = places.lowerBound
-        for place in places {
-            if isClosed(sessions[place]) {
-                effects.append(.sessionClosed(sessions[place].id))
-                release(at: place)
+        let indices = sessionIndices(of: node)
+        var kept = indices.lowerBound
+        for index in indices {
+            if isClosed(sessions[index]) {
+                effects.append(.sessionClosed(sessions[index].id))
+                release(at: index)
             } else {
-                sessions.swapAt(kept, place)
+                sessions.swapAt(kept, index)
                 kept += 1
             }
         }
-        if kept == places.upperBound { return }
-        sessions.removeSubrange(kept..<places.upperBound)
+        if kept == indices.upperBound { return }
+        sessions.removeSubrange(kept..<indices.upperBound)
         sweep()
     }
 
     /// Detaches a consumer that its gateway does not know. No client saw its messages, so they do not count as failed.
     private mutating func detachUnknown(_ id: ConsumerID) {
-        let place = place(of: id.session)
-        guard place < sessions.count && sessions[place].id == id.session else { return }
-        guard let slot = sessions[place].slot(of: id.number) else { return }
+        let index = sessionIndex(of: id.session)
+        guard index < sessions.count && sessions[index].id == id.session else { return }
+        guard let slot = sessions[index].slot(of: id.number) else { return }
         requeueAll(from: slot, .unused)
         if id.number != 0 { detach(slot) }
     }

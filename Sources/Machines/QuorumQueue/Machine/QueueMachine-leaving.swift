@@ -2,11 +2,11 @@ import Primitives
 
 // Requeueing the messages of lost consumers, and replacing suspended consumers.
 extension QueueMachine {
-    /// Removes the unsettled messages of a lost consumer. The caller must call `putBackLeft` afterwards.
+    /// Removes the unsettled messages of a lost consumer. The caller must call `requeueLost` afterwards.
     ///
     /// The loss counts as a failed delivery of its suspects or, if it has none, of its oldest message. Every message of
     /// a `basic.get` has failed, because the client asked for each one in order to work on it.
-    mutating func takeLeft(_ numbers: ClosedRange<UInt64> = 1...CommandLimits.number, from slot: Int) {
+    mutating func takeLost(_ numbers: ClosedRange<UInt64> = 1...CommandLimits.number, from slot: Int) {
         guard version >= 2 else { return take(numbers, from: slot, .failed) }
         guard !consumers[slot].options.takesDeadLetters else { return take(numbers, from: slot, .unused) }
         let held = consumers[slot].unsettled.parts(in: numbers)
@@ -20,19 +20,19 @@ extension QueueMachine {
         take(numbers, from: slot, .unused, isLost: true)
     }
 
-    /// Requeues the messages that one or more calls of `takeLeft` have collected.
-    mutating func putBackLeft() {
-        guard version >= 2 else { return putBack(.failed) }
+    /// Requeues the messages that one or more calls of `takeLost` have collected.
+    mutating func requeueLost() {
+        guard version >= 2 else { return requeueReturning(.failed) }
         swap(&scratch.failing, &scratch.returning)
-        putBack(.failed)
+        requeueReturning(.failed)
         swap(&scratch.failing, &scratch.returning)
-        putBack(.unused)
+        requeueReturning(.unused)
     }
 
     /// Resolves a conflict over exclusive access by detaching the existing consumers, if all of them are suspended.
     /// Their gateways are notified if they return.
     /// - Returns: whether the new consumer may attach.
-    mutating func makeWay(for options: ConsumerOptions, into effects: inout [QueueEffect]) -> Bool {
+    mutating func resolveExclusivity(for options: ConsumerOptions, into effects: inout [QueueEffect]) -> Bool {
         guard exclusiveSlot != nil || options.exclusive && attachedConsumers > 0 else { return true }
         guard version >= 2 else { return false }
         // Iterate by session, because the order of slots differs between replicas.
@@ -40,8 +40,8 @@ extension QueueMachine {
             consumers[$0].isAttached && !consumers[$0].options.takesDeadLetters
         }
         guard slots.allSatisfy({ consumers[$0].isSuspended }) else { return false }
-        for slot in slots { takeLeft(from: slot) }
-        putBackLeft()
+        for slot in slots { takeLost(from: slot) }
+        requeueLost()
         for slot in slots {
             effects.append(.consumerGone(consumers[slot].id))
             detach(slot)

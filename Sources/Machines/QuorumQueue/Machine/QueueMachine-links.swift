@@ -6,16 +6,17 @@ extension QueueMachine {
     ///
     /// - Parameter store: stores the message, and returns false if the queue is full.
     mutating func enqueue(
-        fromLink options: PublishOptions, in turn: Turn, at place: Int, into effects: inout [QueueEffect],
+        fromLink options: PublishOptions, in context: CommandContext, at sessionIndex: Int,
+        into effects: inout [QueueEffect],
         store: (inout QueueMachine, inout [QueueEffect]) -> Bool
     ) {
         guard let id = options.publishingID, let index = publishers.links.index(of: id.publisher) else {
-            return record(.rejected(.full), at: place, sequence: turn.sequence - 1, into: &effects)
+            return record(.rejected(.full), at: sessionIndex, sequence: context.sequence - 1, into: &effects)
         }
         let mayRepeat = options.mayRepeat && !planted(.storesRepeatsOfLinks)
-        switch publishers.links.records[index].judge(id.number, mayRepeat: mayRepeat, from: turn.id, at: time) {
+        switch publishers.links.records[index].judge(id.number, mayRepeat: mayRepeat, from: context.id, at: time) {
         case .drop: break
-        case .refuse: record(.rejected(.full), at: place, sequence: turn.sequence - 1, into: &effects)
+        case .refuse: record(.rejected(.full), at: sessionIndex, sequence: context.sequence - 1, into: &effects)
         case .store:
             if store(&self, &effects) {
                 publishers.links.records[index].remember(id.number)
@@ -38,7 +39,7 @@ extension QueueMachine {
 
     /// Puts messages that a link holds back in their positions. No application has seen them, so the requeue is neither
     /// counted nor delayed.
-    mutating func takeBack(_ numbers: ClosedRange<UInt64>, fromLink slot: Int) {
+    mutating func requeue(_ numbers: ClosedRange<UInt64>, fromLink slot: Int) {
         var runs: [MessageRun] = []
         consumers[slot].unsettled.remove(numbers) { run in
             runs.append(run.messages)

@@ -12,8 +12,8 @@ extension QueueMachine {
                 live.append(first...last)
             }
         }
-        var entries: [ClosedRange<LogIndex>] = singleStretches.map { stretch in
-            let index = Position(rawValue: stretch.lowerBound).index
+        var entries: [ClosedRange<LogIndex>] = nonFreshRanges.map { span in
+            let index = Position(rawValue: span.lowerBound).index
             return index...index
         }
         let single = entries.count
@@ -30,10 +30,10 @@ extension QueueMachine {
 
     /// The positions of all returned, unsettled, delayed and dead-lettered messages, in ascending order. Each range
     /// lies within one entry.
-    var singleStretches: [Range<UInt64>] {
-        var stretches: [Range<UInt64>] = []
+    var nonFreshRanges: [Range<UInt64>] {
+        var ranges: [Range<UInt64>] = []
         func add(_ run: MessageRun) {
-            stretches.append(run.first.rawValue..<run.first.advanced(by: Int(run.count)).rawValue)
+            ranges.append(run.first.rawValue..<run.first.advanced(by: Int(run.count)).rawValue)
         }
         ready.returned.forEach(add)
         for waiting in delayed.unordered { add(waiting.run) }
@@ -41,7 +41,7 @@ extension QueueMachine {
         for session in sessions {
             for known in session.consumers { consumers[Int(known.slot)].unsettled.forEach { add($0.messages) } }
         }
-        stretches.sort { $0.lowerBound < $1.lowerBound }
-        return stretches
+        ranges.sort { $0.lowerBound < $1.lowerBound }
+        return ranges
     }
 }

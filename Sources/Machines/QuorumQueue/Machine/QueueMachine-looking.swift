@@ -3,7 +3,7 @@ import Primitives
 // Peeking at ready messages. They keep their order and remain available to consumers.
 extension QueueMachine {
     /// Returns up to `count` ready messages after the first `skipped`, in delivery order.
-    mutating func look(skipping skipped: Int, count: Int) -> [MessageRun] {
+    mutating func peek(skipping skipped: Int, count: Int) -> [MessageRun] {
         var seen: [MessageRun] = []
         var shown: [MessageRun] = []
         var passed = 0
@@ -22,9 +22,9 @@ extension QueueMachine {
     }
 
     /// Delivers copies of messages to the session's consumer 0. The messages stay in the queue.
-    mutating func show(_ messages: [MessageRun], at place: Int, into effects: inout [QueueEffect]) {
+    mutating func deliverPeeked(_ messages: [MessageRun], at index: Int, into effects: inout [QueueEffect]) {
         guard !messages.isEmpty else { return }
-        let slot = sessions[place].slot(of: 0) ?? addGetter(at: place)
+        let slot = sessions[index].slot(of: 0) ?? addGetter(at: index)
         for run in messages {
             let shown = UnsettledRun(number: consumers[slot].nextNumber, messages: run)
             consumers[slot].nextNumber += UInt64(run.count)

@@ -20,7 +20,7 @@ extension QueueMachine {
         else { return run }
         consumers[slot].suspect = consumers[slot].nextNumber
         consumers[slot].pausedUntil = time.milliseconds + QueueRules.isolationTime
-        service.notePause(until: consumers[slot].pausedUntil)
+        service.recordPause(until: consumers[slot].pausedUntil)
         guard run.count > 1 else { return run }
         var rest = [run]
         let first = rest[0].split(at: 1)
@@ -33,10 +33,10 @@ extension QueueMachine {
         service.nextResume = MessageState.never
         for slot in sessions.flatMap({ $0.consumers.map { Int($0.slot) } }) where consumers[slot].pausedUntil != 0 {
             if consumers[slot].pausedUntil > time.milliseconds {
-                service.notePause(until: consumers[slot].pausedUntil)
+                service.recordPause(until: consumers[slot].pausedUntil)
             } else {
                 consumers[slot].pausedUntil = 0
-                enlist(slot)
+                addToRotation(slot)
             }
         }
     }

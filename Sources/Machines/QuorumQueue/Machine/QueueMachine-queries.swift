@@ -41,7 +41,7 @@ extension QueueMachine {
     public var sessionCount: Int { sessions.count }
 
     /// The sessions of a node's gateways, ascending.
-    public func sessions(of node: NodeID) -> [SessionID] { places(of: node).map { sessions[$0].id } }
+    public func sessions(of node: NodeID) -> [SessionID] { sessionIndices(of: node).map { sessions[$0].id } }
 
     /// The nodes that have suspended sessions, ascending.
     public var suspendedNodes: [NodeID] {
@@ -55,7 +55,7 @@ extension QueueMachine {
     /// The nodes that have sessions, in ascending order, each with its newest known incarnation. A new leader compares
     /// them with the nodes that are reachable.
     public var gatewayNodes: [(node: NodeID, incarnation: Incarnation)] {
-        nodes.compactMap { places(of: $0.id).isEmpty ? nil : ($0.id, $0.incarnation) }
+        nodes.compactMap { sessionIndices(of: $0.id).isEmpty ? nil : ($0.id, $0.incarnation) }
     }
 
     /// The number of the session's last applied command; nil when there is no such session.
@@ -64,8 +64,8 @@ extension QueueMachine {
     /// The consumers that the session's gateway should know, in ascending order. Detached consumers and consumer 0 are
     /// included only if they have unsettled messages.
     public func consumers(of session: SessionID) -> [ConsumerID] {
-        guard let place = known(session) else { return [] }
-        return sessions[place].consumers.compactMap {
+        guard let index = known(session) else { return [] }
+        return sessions[index].consumers.compactMap {
             $0.number != 0 || consumers[Int($0.slot)].unsettled.count > 0
                 ? ConsumerID(session: session, number: $0.number) : nil
         }
@@ -73,16 +73,16 @@ extension QueueMachine {
 
     /// Returns the nonzero `numbers` whose consumers are not attached, possibly because `attach` is still in flight.
     public func replacedConsumers(of session: SessionID, among numbers: [UInt32]) -> [UInt32] {
-        guard version >= 2, let place = known(session) else { return [] }
+        guard version >= 2, let index = known(session) else { return [] }
         return numbers.filter { number in
             guard number != 0 else { return false }
-            return sessions[place].slot(of: number).map { !consumers[$0].isAttached } ?? true
+            return sessions[index].slot(of: number).map { !consumers[$0].isAttached } ?? true
         }
     }
 
     /// Returns the consumer's unsettled deliveries numbered above `number`, as they were first sent.
     public func deliveries(to consumer: ConsumerID, after number: UInt64) -> [Delivery] {
-        guard let place = known(consumer.session), let slot = sessions[place].slot(of: consumer.number) else {
+        guard let index = known(consumer.session), let slot = sessions[index].slot(of: consumer.number) else {
             return []
         }
         var found: [Delivery] = []
@@ -92,9 +92,9 @@ extension QueueMachine {
 
     /// The recorded outcomes of the session's commands above `sequence`, ascending.
     public func outcomes(of session: SessionID, after sequence: UInt64) -> [(sequence: UInt64, outcome: Outcome)] {
-        guard let place = known(session) else { return [] }
-        let first = sessions[place].firstOutcome(after: sequence)
-        return sessions[place].outcomes[first...].map { ($0.sequence, $0.outcome) }
+        guard let index = known(session) else { return [] }
+        let first = sessions[index].firstOutcome(after: sequence)
+        return sessions[index].outcomes[first...].map { ($0.sequence, $0.outcome) }
     }
 
     /// Attached consumers, ascending.
@@ -157,7 +157,7 @@ extension QueueMachine {
     }
 
     private func known(_ session: SessionID) -> Int? {
-        let place = place(of: session)
-        return place < sessions.count && sessions[place].id == session ? place : nil
+        let index = sessionIndex(of: session)
+        return index < sessions.count && sessions[index].id == session ? index : nil
     }
 }

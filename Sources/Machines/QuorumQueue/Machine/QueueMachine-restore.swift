@@ -129,7 +129,7 @@ extension QueueMachine {
             consumer.suspect = try reader.readVarint()
             consumer.pausedUntil = try reader.readVarint()
             guard consumer.suspect <= CommandLimits.number else { throw .invalid("suspect") }
-            service.notePause(until: consumer.pausedUntil)
+            service.recordPause(until: consumer.pausedUntil)
         }
         consumer.nextNumber = try reader.readVarint()
         guard consumer.nextNumber >= 1 && consumer.nextNumber <= 1 << 62 else { throw .invalid("delivery number") }
@@ -164,12 +164,12 @@ extension QueueMachine {
         consumers.append(consumer)
         if consumer.isAttached && consumer.options.takesDeadLetters {
             guard deadLetterSlot == nil else { throw .invalid("consumer of dead letters") }
-            noteAttached(consumers.count - 1)
+            recordAttached(consumers.count - 1)
         } else if consumer.isAttached {
             guard exclusiveSlot == nil && (!consumer.options.exclusive || attachedConsumers == 0) else {
                 throw .invalid("exclusive consumer")
             }
-            noteAttached(consumers.count - 1)
+            recordAttached(consumers.count - 1)
         }
         if consumer.id.number != 0 { knownConsumers += 1 }
         unsettledCount += consumer.unsettled.count
@@ -184,9 +184,9 @@ extension QueueMachine {
             let count = try reader.readCount(ofSize: 2)
             guard count >= 1 else { throw .invalid("empty priority") }
             for _ in 0..<count {
-                let place = try reader.readVarint()
+                let index = try reader.readVarint()
                 let number = try reader.readVarint32("consumer number")
-                guard place < UInt64(sessions.count), let slot = sessions[Int(place)].slot(of: number) else {
+                guard index < UInt64(sessions.count), let slot = sessions[Int(index)].slot(of: number) else {
                     throw .invalid("consumer in turn")
                 }
                 let consumer = consumers[slot]
@@ -336,10 +336,10 @@ extension QueueMachine {
     /// Checks that no returned, unsettled, delayed or dead-lettered message occurs twice or is also fresh.
     private func checkPositions() throws(DecodingFailure) {
         var end: UInt64 = 0
-        let stretches = singleStretches
-        for stretch in stretches {
-            guard stretch.lowerBound >= end else { throw .invalid("message in two places") }
-            end = stretch.upperBound
+        let ranges = nonFreshRanges
+        for span in ranges {
+            guard span.lowerBound >= end else { throw .invalid("message in two places") }
+            end = span.upperBound
         }
         var isTwice = false
         ready.forEachLevel { _, fresh in
@@ -347,10 +347,10 @@ extension QueueMachine {
             fresh.forEachRun { first, entries, count in
                 // Compare the run with each stretch between its first and last message. A stretch lies in one entry.
                 let last = first.advanced(entries: entries - 1).advanced(by: count).rawValue
-                while at < stretches.count && stretches[at].upperBound <= first.rawValue { at += 1 }
-                while at < stretches.count && stretches[at].lowerBound < last {
-                    let ordinal = Int(Position(rawValue: stretches[at].lowerBound).ordinal)
-                    let ordinals = ordinal..<ordinal + stretches[at].count
+                while at < ranges.count && ranges[at].upperBound <= first.rawValue { at += 1 }
+                while at < ranges.count && ranges[at].lowerBound < last {
+                    let ordinal = Int(Position(rawValue: ranges[at].lowerBound).ordinal)
+                    let ordinals = ordinal..<ordinal + ranges[at].count
                     if ordinals.overlaps(Int(first.ordinal)..<Int(first.ordinal) + count) { isTwice = true }
                     at += 1
                 }

@@ -9,7 +9,7 @@ extension QueueMachine {
         self.rules = rules
         guard !rules.singleActiveConsumer, let slot = activeSlot else { return }
         activeSlot = nil
-        enlist(slot)
+        addToRotation(slot)
     }
 
     // MARK: Enqueueing
@@ -19,7 +19,7 @@ extension QueueMachine {
     /// - Returns: whether all messages were accepted.
     @discardableResult
     mutating func enqueue(
-        _ run: EnqueueRun, _ first: Position, count: Int, in turn: Turn, at place: Int,
+        _ run: EnqueueRun, _ first: Position, count: Int, in context: CommandContext, at index: Int,
         into effects: inout [QueueEffect]
     ) -> Bool {
         traffic.published += UInt64(count)
@@ -36,7 +36,7 @@ extension QueueMachine {
             state.length = UInt32(clamping: run.countedLength)
         } else if version >= 5 {
             // A limit may be set later. With the entry's mean, messages of similar lengths still form one run.
-            state.length = turn.meanLength ?? UInt32(clamping: run.countedLength)
+            state.length = context.meanLength ?? UInt32(clamping: run.countedLength)
         }
         defer {
             if version >= 5 && rules.maxLengthBytes == nil {
@@ -55,21 +55,21 @@ extension QueueMachine {
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
         // The sender does not yet know that an earlier dead letter was rejected, and these must not overtake it.
-        if version >= 6, options.isDeadLetter, sessions[place].outcomes.last?.outcome == .rejected(.full) {
-            for sequence in turn.sequence - UInt64(count)..<turn.sequence {
-                record(.rejected(.full), at: place, sequence: sequence, into: &effects)
+        if version >= 6, options.isDeadLetter, sessions[index].outcomes.last?.outcome == .rejected(.full) {
+            for sequence in context.sequence - UInt64(count)..<context.sequence {
+                record(.rejected(.full), at: index, sequence: sequence, into: &effects)
             }
             return false
         }
         while rest.count > 0 {
-            var fitting = room(for: state, isDeadLetter: options.isDeadLetter)
+            var fitting = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
             if fitting == 0 {
                 // Deliver first: messages that consumers can take now do not count against the limit.
                 serve(into: &effects)
-                fitting = room(for: state, isDeadLetter: options.isDeadLetter)
+                fitting = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
                 guard fitting > 0 else {
                     rest.state.priority = priority
-                    refuse(rest, options, at: place, through: turn.sequence - 1, into: &effects)
+                    refuse(rest, options, at: index, through: context.sequence - 1, into: &effects)
                     return false
                 }
             }
@@ -89,27 +89,27 @@ extension QueueMachine {
     /// The queue's own dead letters count against the limits until they leave, unless there is no dead-letter exchange.
     /// They do not count for an incoming dead letter, because two full queues that dead-letter to each other would
     /// deadlock.
-    private func room(for state: MessageState, isDeadLetter: Bool) -> Int {
+    private func freeCapacity(for state: MessageState, isDeadLetter: Bool) -> Int {
         let areLeaving = (rules.hasDeadLetterExchange || version < 3) && !(isDeadLetter && version >= 5)
         let blocked = deadLetters.blocked.excess(over: deadLetterSlot.map { Int(consumers[$0].prefetch) } ?? 0)
         let letters = areLeaving ? deadLetters.count + blocked.count : 0
         let letterBytes = areLeaving ? deadLetters.bytes + blocked.bytes : 0
-        var room = Int.max
-        if let limit = rules.maxLength { room = max(0, Int(clamping: limit) - ready.count - letters) }
+        var capacity = Int.max
+        if let limit = rules.maxLength { capacity = max(0, Int(clamping: limit) - ready.count - letters) }
         if let limit = rules.maxLengthBytes, state.length > 0 {
-            room = min(room, max(0, Int(clamping: limit) - ready.bytes - letterBytes) / Int(state.length))
+            capacity = min(capacity, max(0, Int(clamping: limit) - ready.bytes - letterBytes) / Int(state.length))
         }
-        return room
+        return capacity
     }
 
     private mutating func refuse(
-        _ run: MessageRun, _ options: PublishOptions, at place: Int, through last: UInt64,
+        _ run: MessageRun, _ options: PublishOptions, at index: Int, through last: UInt64,
         into effects: inout [QueueEffect]
     ) {
         let isDeadLettered = rules.overflow == .rejectPublishDeadLetter && !options.isKept
         let reason: RejectReason = isDeadLettered && rules.hasDeadLetterExchange && version >= 4 ? .deadLettered : .full
         for sequence in last - UInt64(run.count) + 1...last {
-            record(.rejected(reason), at: place, sequence: sequence, into: &effects)
+            record(.rejected(reason), at: index, sequence: sequence, into: &effects)
         }
         if isDeadLettered { deadLetter(run, .maxlen) }
     }
@@ -163,7 +163,7 @@ extension QueueMachine {
     /// - Parameters:
     ///   - due: replaces the queue's delayed retry.
     ///   - getter: the slot of a session's gets. They have no prefetch, so they pause while the messages back off.
-    mutating func putBack(_ reason: ReturnReason, until due: WallTime? = nil, getter: Int? = nil) {
+    mutating func requeueReturning(_ reason: ReturnReason, until due: WallTime? = nil, getter: Int? = nil) {
         let asked = due.map { $0.milliseconds - min($0.milliseconds, time.milliseconds) }
         var kept: [MessageRun] = []
         swap(&kept, &scratch.returning)
@@ -178,7 +178,7 @@ extension QueueMachine {
                 delayed.insert(run, due: after(delay), isBackOff: isBackOff)
                 if isBackOff, let getter {
                     consumers[getter].pausedUntil = max(consumers[getter].pausedUntil, after(delay))
-                    service.notePause(until: consumers[getter].pausedUntil)
+                    service.recordPause(until: consumers[getter].pausedUntil)
                 }
             } else {
                 return false

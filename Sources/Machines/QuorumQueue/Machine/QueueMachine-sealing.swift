@@ -5,7 +5,7 @@ extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
         let isFull = conditions.contains(.ifEmpty)
-        let letters = conditions.contains(.ifDeadLettersForwarded) ? leavingLetters : 0
+        let letters = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedLetters : 0
         let unready = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
         let (waiting, others) = isFull ? (ready.count, unready) : (0, letters)
         let users = conditions.contains(.ifUnused) ? attachedConsumers : 0
@@ -17,7 +17,7 @@ extension QueueMachine {
     }
 
     /// The number of dead letters whose publication to the dead-letter exchange is not yet confirmed.
-    public var leavingLetters: Int { rules.hasDeadLetterExchange ? deadLetters.count + deadLettersInFlight : 0 }
+    public var unconfirmedLetters: Int { rules.hasDeadLetterExchange ? deadLetters.count + deadLettersInFlight : 0 }
 
     /// Delayed messages and dead letters.
     private var unheldCount: Int { delayed.count + deadLetters.count + deadLettersInFlight }

@@ -1,6 +1,6 @@
 import Primitives
 
-extension QueueMachine.Turn {
+extension QueueMachine.CommandContext {
     /// Applies or refuses a session command. For a duplicate, it repeats the recorded outcome.
     ///
     /// - Parameter messages: for an enqueue, the ordinal of its first message and the end of its last body.
@@ -9,10 +9,10 @@ extension QueueMachine.Turn {
         to machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) {
         if isRefused { return }
-        if place == nil, command != .open, machine.planted(.opensUnknownSessions) {
-            place = machine.revive(id, lastApplied: sequence - 1)
+        if sessionIndex == nil, command != .open, machine.planted(.opensUnknownSessions) {
+            sessionIndex = machine.revive(id, lastApplied: sequence - 1)
         }
-        guard let place else {
+        guard let sessionIndex else {
             // A sealed queue does not reply. The sender is notified when the queue is deleted.
             guard !machine.isSealed else {
                 isRefused = true
@@ -20,13 +20,13 @@ extension QueueMachine.Turn {
             }
             if command == .open && sequence == 1 {
                 sequence = 2
-                if let refusal = machine.open(id, turn: &self, into: &effects) { refuse(refusal, into: &effects) }
+                if let refusal = machine.open(id, context: &self, into: &effects) { refuse(refusal, into: &effects) }
             } else {
                 refuse(.unknown, into: &effects)
             }
             return
         }
-        let accepted = admit(command.count, at: place, of: &machine, into: &effects)
+        let accepted = admit(command.count, at: sessionIndex, of: &machine, into: &effects)
         if accepted == 0 { return }
         machine.prepare(for: command, into: &effects)
         switch command {
@@ -34,36 +34,36 @@ extension QueueMachine.Turn {
             let options = run.options
             run.options.publishingID = nil
             let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal)
-            machine.enqueue(fromLink: options, in: self, at: place, into: &effects) { [self] machine, effects in
+            machine.enqueue(fromLink: options, in: self, at: sessionIndex, into: &effects) { [self] machine, effects in
                 guard machine.isStream else {
-                    return machine.enqueue(run, first, count: 1, in: self, at: place, into: &effects)
+                    return machine.enqueue(run, first, count: 1, in: self, at: sessionIndex, into: &effects)
                 }
                 machine.appendToStream(run, last: 1, endingAt: messages.bodiesEnd, of: entry)
                 return true
             }
         case .enqueue(let run)
-        where machine.isStream || machine.stream != nil && entry.hasCopy(run, messages.bodiesEnd):
+        where machine.isStream || machine.stream != nil && entry.hasCopiedChunks(run, messages.bodiesEnd):
             machine.appendToStream(run, last: accepted, endingAt: messages.bodiesEnd, of: entry)
         case .stream(let embedded):
             guard !machine.apply(embedded, from: id, of: entry) else { break }
-            machine.record(.consumerRefused(.limit), at: place, sequence: sequence - 1, into: &effects)
+            machine.record(.consumerRefused(.limit), at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .enqueue(let run):
             let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal + run.count - accepted)
             guard let id = run.options.publishingID else {
-                machine.enqueue(run, first, count: accepted, in: self, at: place, into: &effects)
+                machine.enqueue(run, first, count: accepted, in: self, at: sessionIndex, into: &effects)
                 break
             }
-            guard !machine.publishers.know(id) else { break }
-            if machine.enqueue(run, first, count: accepted, in: self, at: place, into: &effects) {
-                machine.publishers.taken(id, at: machine.appliedIndex, version: machine.version)
+            guard !machine.publishers.isDuplicate(id) else { break }
+            if machine.enqueue(run, first, count: accepted, in: self, at: sessionIndex, into: &effects) {
+                machine.publishers.recordAccepted(id, at: machine.appliedIndex, version: machine.version)
             } else {
-                machine.publishers.refused(id, at: machine.appliedIndex, version: machine.version)
+                machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version)
             }
         case .close:
-            machine.close(at: place)
-            self.place = nil
+            machine.close(at: sessionIndex)
+            self.sessionIndex = nil
         default:
-            machine.apply(session: command, at: place, sequence: sequence - 1, into: &effects)
+            machine.apply(session: command, at: sessionIndex, sequence: sequence - 1, into: &effects)
         }
     }
 
@@ -75,9 +75,9 @@ extension QueueMachine.Turn {
     /// Checks the sequence numbers of `count` commands, and returns how many at the end are new. The earlier ones are
     /// duplicates, whose recorded outcomes are reported again.
     private mutating func admit(
-        _ count: Int, at place: Int, of machine: inout QueueMachine, into effects: inout [QueueEffect]
+        _ count: Int, at sessionIndex: Int, of machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) -> Int {
-        let expected = machine.sessions[place].lastApplied + 1
+        let expected = machine.sessions[sessionIndex].lastApplied + 1
         let first = sequence
         // A sealed queue replies only to duplicates. Senders of new commands are notified of the deletion instead.
         if machine.isSealed && first + UInt64(count) > expected {
@@ -91,51 +91,54 @@ extension QueueMachine.Turn {
         }
         sequence += UInt64(count)
         if first < expected {
-            machine.repeatOutcomes(at: place, from: first, before: min(sequence, expected), into: &effects)
+            machine.repeatOutcomes(at: sessionIndex, from: first, before: min(sequence, expected), into: &effects)
         }
         var accepted = 0
         if sequence > expected {
             accepted = Int(sequence - expected)
-            machine.sessions[place].lastApplied = sequence - 1
+            machine.sessions[sessionIndex].lastApplied = sequence - 1
         } else if machine.planted(.repeatsNewest) && sequence == expected {
             accepted = count
         }
-        machine.touch(place)
+        machine.touch(sessionIndex)
         return accepted
     }
 }
 
 extension QueueMachine {
     /// Notes that the session's progress is to be reported at the end of the entry.
-    mutating func touch(_ place: Int) {
-        if sessions[place].touchedBy == appliedIndex {
-            scratch.touched[sessions[place].touchedPlace].through = sessions[place].lastApplied
+    mutating func touch(_ sessionIndex: Int) {
+        if sessions[sessionIndex].touchedBy == appliedIndex {
+            scratch.touched[sessions[sessionIndex].touchedIndex].through = sessions[sessionIndex].lastApplied
         } else {
-            sessions[place].touchedBy = appliedIndex
-            sessions[place].touchedPlace = scratch.touched.count
-            scratch.touched.append((sessions[place].id, sessions[place].lastApplied))
+            sessions[sessionIndex].touchedBy = appliedIndex
+            sessions[sessionIndex].touchedIndex = scratch.touched.count
+            scratch.touched.append((sessions[sessionIndex].id, sessions[sessionIndex].lastApplied))
         }
     }
 
-    func repeatOutcomes(at place: Int, from first: UInt64, before end: UInt64, into effects: inout [QueueEffect]) {
-        let outcomes = sessions[place].outcomes
-        var at = sessions[place].firstOutcome(after: first - 1)
+    func repeatOutcomes(at sessionIndex: Int, from first: UInt64, before end: UInt64, into effects: inout [QueueEffect])
+    {
+        let outcomes = sessions[sessionIndex].outcomes
+        var at = sessions[sessionIndex].firstOutcome(after: first - 1)
         while at < outcomes.count && outcomes[at].sequence < end {
             effects.append(
-                .outcome(sessions[place].id, sequence: outcomes[at].sequence, outcomes[at].outcome))
+                .outcome(sessions[sessionIndex].id, sequence: outcomes[at].sequence, outcomes[at].outcome))
             at += 1
         }
     }
 
     /// Opens a session. A gateway's session IDs only increase, so a late duplicate cannot reopen a closed session.
-    mutating func open(_ id: SessionID, turn: inout Turn, into effects: inout [QueueEffect]) -> SessionRefusal? {
+    mutating func open(_ id: SessionID, context: inout CommandContext, into effects: inout [QueueEffect])
+        -> SessionRefusal?
+    {
         guard raiseIncarnation(of: id.gateway.node, to: id.incarnation, into: &effects) else { return .stale }
         guard raiseOpened(id) else { return .stale }
         guard sessions.count < settings.sessionLimit else { return .limit }
-        let place = place(of: id)
-        sessions.insert(Session(id: id, lastApplied: 1), at: place)
-        turn.place = place
-        touch(place)
+        let sessionIndex = sessionIndex(of: id)
+        sessions.insert(Session(id: id, lastApplied: 1), at: sessionIndex)
+        context.sessionIndex = sessionIndex
+        touch(sessionIndex)
         return nil
     }
 
@@ -155,26 +158,26 @@ extension QueueMachine {
         return true
     }
 
-    mutating func close(at place: Int) {
-        let hadConsumers = !sessions[place].consumers.isEmpty
-        release(at: place)
-        sessions.remove(at: place)
+    mutating func close(at sessionIndex: Int) {
+        let hadConsumers = !sessions[sessionIndex].consumers.isEmpty
+        release(at: sessionIndex)
+        sessions.remove(at: sessionIndex)
         if hadConsumers { sweep() }
     }
 
     /// Collects the unsettled messages of the session's consumers and frees their slots. `sweep` must follow.
-    mutating func release(at place: Int) {
-        for consumer in sessions[place].consumers {
-            takeLeft(from: Int(consumer.slot))
+    mutating func release(at sessionIndex: Int) {
+        for consumer in sessions[sessionIndex].consumers {
+            takeLost(from: Int(consumer.slot))
             free(Int(consumer.slot))
         }
-        sessions[place].consumers = []
-        endStreamSession(sessions[place].id)
+        sessions[sessionIndex].consumers = []
+        endStreamSession(sessions[sessionIndex].id)
     }
 
     /// Requeues the messages that calls of `release` have collected, and removes freed consumers from the rotation.
     mutating func sweep() {
-        putBackLeft()
+        requeueLost()
         let all = consumers
         service.remove { all[Int($0)].isGone }
         if freeSlots.count == consumers.count {
@@ -185,15 +188,15 @@ extension QueueMachine {
 
     /// Reopens a closed session. Only the planted bug `opensUnknownSessions` calls it.
     fileprivate mutating func revive(_ id: SessionID, lastApplied: UInt64) -> Int {
-        let place = place(of: id)
-        sessions.insert(Session(id: id, lastApplied: lastApplied), at: place)
-        return place
+        let sessionIndex = sessionIndex(of: id)
+        sessions.insert(Session(id: id, lastApplied: lastApplied), at: sessionIndex)
+        return sessionIndex
     }
 
     #if TEST_HOOKS
         /// A planted bug: closes every session, as a snapshot without sessions would.
         package mutating func forgetSessions() {
-            for place in sessions.indices.reversed() { close(at: place) }
+            for sessionIndex in sessions.indices.reversed() { close(at: sessionIndex) }
         }
     #endif
 }

@@ -104,7 +104,7 @@ extension QueueMachine {
             writer.writeVarint(UInt64(level.slots.count))
             for turn in 0..<level.slots.count {
                 let id = consumers[Int(level.slots[turn])].id
-                writer.writeVarint(UInt64(place(of: id.session)))
+                writer.writeVarint(UInt64(sessionIndex(of: id.session)))
                 writer.writeVarint(UInt64(id.number))
             }
         }

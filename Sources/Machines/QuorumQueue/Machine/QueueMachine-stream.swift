@@ -16,8 +16,8 @@ extension QueueMachine {
     /// Appends the last `count` messages of a run, whose bodies end at `end`.
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
         if let id = run.options.publishingID {
-            guard !publishers.know(id) else { return }
-            publishers.taken(id, at: appliedIndex, version: version)
+            guard !publishers.isDuplicate(id) else { return }
+            publishers.recordAccepted(id, at: appliedIndex, version: version)
         }
         let added = stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0
         if isStream { traffic.published += added }
@@ -69,7 +69,7 @@ extension QueueMachine {
 
 extension Entry {
     /// Whether a run, whose bodies end at `end`, holds chunks for a queue's history instead of messages.
-    func hasCopy(_ run: EnqueueRun, _ end: Int) -> Bool {
+    func hasCopiedChunks(_ run: EnqueueRun, _ end: Int) -> Bool {
         bodies.withUnsafeBytes {
             RestoredChunk.origin(of: UnsafeRawBufferPointer(rebasing: $0[end - run.length..<end]))
         } == .copy
@@ -78,6 +78,6 @@ extension Entry {
 
 extension StreamSessionID {
     package init(_ id: SessionID) {
-        self.init(node: id.gateway.node, loop: id.gateway.shard, incarnation: id.incarnation, number: id.number)
+        self.init(node: id.gateway.node, loop: id.gateway.loop, incarnation: id.incarnation, number: id.number)
     }
 }

@@ -85,10 +85,10 @@ public struct QueueMachine: Sendable {
     }
 
     /// The context for applying the commands that follow one session header.
-    struct Turn {
+    struct CommandContext {
         let id: SessionID
         /// The session's index in `sessions`; nil unless it is open.
-        var place: Int?
+        var sessionIndex: Int?
         /// The number of the next command.
         var sequence: UInt64
         /// Whether the remaining commands under this header are ignored.
@@ -123,23 +123,23 @@ public struct QueueMachine: Sendable {
         entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
         for touch in scratch.touched { effects.append(.applied(touch.session, through: touch.through)) }
         scratch.touched.removeAll(keepingCapacity: scratch.touched.capacity <= 64)
-        settleArrivals(into: &effects)
+        processArrivals(into: &effects)
         serveDeadLetters(into: &effects)
         reportActivity(formerly: formerlyActive, into: &effects)
     }
 
     /// Delivers ready messages, then enforces TTLs and length limits.
-    private mutating func settleArrivals(into effects: inout [QueueEffect]) {
+    private mutating func processArrivals(into effects: inout [QueueEffect]) {
         serve(into: &effects)
         expire()
         trim()
     }
 
-    /// Runs `settleArrivals` before a command that must see the consequences of earlier commands in the same entry.
+    /// Runs `processArrivals` before a command that must see the consequences of earlier commands in the same entry.
     mutating func prepare(for command: Command, into effects: inout [QueueEffect]) {
         guard version >= 2 else { return }
         switch command {
-        case .get, .look, .purge, .seal, .serve: settleArrivals(into: &effects)
+        case .get, .peek, .purge, .seal, .serve: processArrivals(into: &effects)
         default: break
         }
     }
@@ -149,7 +149,7 @@ public struct QueueMachine: Sendable {
     ) {
         let bodiesLength = entry.header.bodiesLength
         var reader = CommandReader(headers)
-        var turn: Turn?
+        var context: CommandContext?
         var ordinal = 0
         var bodies = 0
         let meanLength = bodiesLength == 0 ? nil : QueueMachine.meanLength(in: headers)
@@ -163,10 +163,10 @@ public struct QueueMachine: Sendable {
                 return
             }
             if case .session(let id, let first, let lowWater) = command {
-                turn = begin(id, first: first, lowWater: lowWater)
-                turn?.meanLength = meanLength
-            } else if command.isLeaders {
-                turn = nil
+                context = begin(id, first: first, lowWater: lowWater)
+                context?.meanLength = meanLength
+            } else if command.isLeaderOnly {
+                context = nil
                 apply(leaders: command, of: entry, into: &effects)
             } else {
                 let firstOrdinal = ordinal
@@ -178,8 +178,10 @@ public struct QueueMachine: Sendable {
                         return
                     }
                 }
-                let place = (ordinal: firstOrdinal, bodiesEnd: bodies)
-                if turn?.apply(command, at: place, of: entry, to: &self, into: &effects) == nil { ignoredCount += 1 }
+                let location = (ordinal: firstOrdinal, bodiesEnd: bodies)
+                if context?.apply(command, at: location, of: entry, to: &self, into: &effects) == nil {
+                    ignoredCount += 1
+                }
             }
         }
     }
@@ -198,15 +200,15 @@ public struct QueueMachine: Sendable {
         return count == 0 || longest > 2 * shortest ? nil : UInt32(clamping: (bytes + count / 2) / count)
     }
 
-    private mutating func begin(_ id: SessionID, first: UInt64, lowWater: UInt64) -> Turn {
-        let place = place(of: id)
-        let isKnown = place < sessions.count && sessions[place].id == id
-        if isKnown { sessions[place].raiseLowWater(to: lowWater) }
-        return Turn(id: id, place: isKnown ? place : nil, sequence: first)
+    private mutating func begin(_ id: SessionID, first: UInt64, lowWater: UInt64) -> CommandContext {
+        let sessionIndex = sessionIndex(of: id)
+        let isKnown = sessionIndex < sessions.count && sessions[sessionIndex].id == id
+        if isKnown { sessions[sessionIndex].raiseLowWater(to: lowWater) }
+        return CommandContext(id: id, sessionIndex: isKnown ? sessionIndex : nil, sequence: first)
     }
 
     /// Returns the session's index in `sessions`, or its insertion point.
-    func place(of id: SessionID) -> Int {
+    func sessionIndex(of id: SessionID) -> Int {
         sessions.indices.partitioningIndex { sessions[$0].id >= id }
     }
 
@@ -214,14 +216,14 @@ public struct QueueMachine: Sendable {
     /// consumers at the same priority get one message each, round-robin.
     mutating func serve(into effects: inout [QueueEffect]) {
         if rules.singleActiveConsumer { return serveActive(into: &effects) }
-        let mostUnsettled = delayed.backOffCount == 0 ? Int.max : unsettledCount + creditDuringBackOff
-        while hasMessage(), unsettledCount < mostUnsettled, let next = service.popFirst(planted) {
+        let maxUnsettled = delayed.backOffCount == 0 ? Int.max : unsettledCount + creditDuringBackOff
+        while hasMessage(), unsettledCount < maxUnsettled, let next = service.popFirst(planted) {
             let slot = Int(next.slot)
             guard consumers[slot].isEligible else {
                 consumers[slot].isQueued = false
                 continue
             }
-            let limit = next.isAlone ? min(consumers[slot].credit, mostUnsettled - unsettledCount) : 1
+            let limit = next.isAlone ? min(consumers[slot].credit, maxUnsettled - unsettledCount) : 1
             assign(to: slot, limit: limit, into: &effects)
             if consumers[slot].credit > 0 {
                 service.append(next.slot, priority: consumers[slot].options.priority)
@@ -233,7 +235,7 @@ public struct QueueMachine: Sendable {
 
     /// Removes the messages that expired before the current time, then returns whether any message is ready.
     mutating func hasMessage() -> Bool {
-        if ready.mortalCount > 0 { expire(before: time.milliseconds) }
+        if ready.expiringCount > 0 { expire(before: time.milliseconds) }
         return !ready.isEmpty
     }
 

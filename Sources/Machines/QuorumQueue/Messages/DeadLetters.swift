@@ -11,13 +11,13 @@ struct DeadLetters: Sendable {
     /// The last report of the attached dead-letter consumer. It holds these letters, so they are not in `count`.
     var blocked = BlockedLetters()
 
-    private mutating func note(_ run: MessageRun, _ change: Int) {
+    private mutating func adjustTotals(_ run: MessageRun, _ change: Int) {
         count += Int(run.count) * change
         bytes += run.bytes * change
     }
 
     mutating func append(_ run: MessageRun) {
-        note(run, 1)
+        adjustTotals(run, 1)
         if let last = runs.last, last.isContinued(by: run) {
             runs[runs.count - 1].count = last.count + run.count
         } else {
@@ -28,7 +28,7 @@ struct DeadLetters: Sendable {
     /// Puts returned runs back at the front, preserving their order.
     mutating func prepend(_ returned: [MessageRun]) {
         for var run in returned.reversed() {
-            note(run, 1)
+            adjustTotals(run, 1)
             if let first = runs.first, run.isContinued(by: first) {
                 run.count += first.count
                 runs[0] = run
@@ -46,14 +46,14 @@ struct DeadLetters: Sendable {
             runs.prepend(run)
             run = front
         }
-        note(run, -1)
+        adjustTotals(run, -1)
         return run
     }
 
     var runCount: Int { runs.count }
 
     func forEach(_ visit: (MessageRun) -> Void) {
-        for place in 0..<runs.count { visit(runs[place]) }
+        for index in 0..<runs.count { visit(runs[index]) }
     }
 }
 

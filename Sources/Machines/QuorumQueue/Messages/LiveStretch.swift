@@ -1,7 +1,7 @@
 public import Primitives
 
 /// Consecutive messages of one entry that a queue still needs.
-public struct LiveStretch: Hashable, Sendable {
+public struct LiveRange: Hashable, Sendable {
     /// The entry that enqueued them.
     public let index: LogIndex
     /// The first message's ordinal within the entry.
@@ -18,15 +18,15 @@ public struct LiveStretch: Hashable, Sendable {
 extension QueueMachine {
     /// All messages that the queue still needs, whoever holds them, in the order in which they were published. Costs
     /// time and memory in proportion to the entries that they came in.
-    public var liveStretches: [LiveStretch] {
+    public var liveRanges: [LiveRange] {
         let dues = Dictionary(
             delayed.unordered.map { ($0.run.first.messageID, $0.due) }, uniquingKeysWith: { first, _ in first })
-        var found: [LiveStretch] = []
+        var found: [LiveRange] = []
         forEachLive { index, ordinals in
             let first = UInt16(truncatingIfNeeded: ordinals.lowerBound)
             let due = dues.isEmpty ? nil : dues[MessageID(index: index, ordinal: first)]
             found.append(
-                LiveStretch(
+                LiveRange(
                     index: index, firstOrdinal: first, count: UInt16(truncatingIfNeeded: ordinals.count),
                     due: WallTime(milliseconds: due ?? 0)))
         }

@@ -24,7 +24,7 @@ struct MessageState: Hashable, Sendable {
     var acquiredCount: UInt32 = 0
     var redelivered = false
     /// Valid only outside `FreshRuns`. Fresh messages are grouped by priority, so they do not store it.
-    var priority = ReadySet.usualPriority
+    var priority = ReadySet.defaultPriority
     /// Set as soon as it is a dead letter.
     var death: DeathReason?
     /// How many consumers were lost while they held it; see `QueueRules.suspectThreshold`.
@@ -35,7 +35,7 @@ struct MessageState: Hashable, Sendable {
     static let plain = MessageState()
 
     /// Records that the message's consumer was lost. The losses that made a message a suspect now count as failures.
-    mutating func noteLoss(threshold: UInt8?) {
+    mutating func recordLoss(threshold: UInt8?) {
         if let threshold, losses >= threshold { deliveryCount = max(deliveryCount, UInt32(threshold)) }
         if losses < .max { losses += 1 }
     }
@@ -58,7 +58,7 @@ extension MessageState {
         if length != 0 { flags |= 4 }
         if hasCounts { flags |= 8 }
         if death != nil { flags |= 16 }
-        if priority != ReadySet.usualPriority { flags |= 32 }
+        if priority != ReadySet.defaultPriority { flags |= 32 }
         if losses != 0 { flags |= 64 }
         writer.write(flags)
         if expiry != MessageState.never { writer.writeVarint(expiry) }
@@ -68,7 +68,7 @@ extension MessageState {
             writer.writeVarint(UInt64(acquiredCount))
         }
         if let death { writer.write(death.rawValue) }
-        if priority != ReadySet.usualPriority { writer.write(priority) }
+        if priority != ReadySet.defaultPriority { writer.write(priority) }
         if losses != 0 { writer.write(losses) }
     }
 
@@ -194,6 +194,6 @@ struct StateRuns: Sendable {
     var runCount: Int { runs.count }
 
     func forEach(_ visit: (MessageState, Int) -> Void) {
-        for place in 0..<runs.count { visit(runs[place].state, runs[place].count) }
+        for index in 0..<runs.count { visit(runs[index].state, runs[index].count) }
     }
 }

@@ -62,12 +62,12 @@ public struct MessageTable: Sendable {
     public subscript(ordinal: Int) -> Location? {
         guard ordinal >= 0 && ordinal < count else { return nil }
         let run = runs[runs.partitioningIndex { $0.firstOrdinal > ordinal } - 1]
-        let place = ordinal - run.firstOrdinal
+        let index = ordinal - run.firstOrdinal
         let checksum = headers.withUnsafeBytes {
-            UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: run.run.checksumsOffset + place * 4, as: UInt32.self))
+            UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: run.run.checksumsOffset + index * 4, as: UInt32.self))
         }
         return Location(
-            offset: run.offset + place * run.run.length, length: run.run.length, checksum: checksum,
+            offset: run.offset + index * run.run.length, length: run.run.length, checksum: checksum,
             options: run.run.options)
     }
 }

@@ -12,7 +12,7 @@ struct ReadySet: Sendable {
     /// The highest priority in a quorum queue. Higher values are clamped to it.
     static let highestPriority: UInt8 = 31
     /// The default priority, for messages that are published without one.
-    static let usualPriority: UInt8 = 4
+    static let defaultPriority: UInt8 = 4
 
     private(set) var returned = ReturnedRuns()
     /// The fresh messages of the default priority.
@@ -23,7 +23,7 @@ struct ReadySet: Sendable {
     /// Bytes that count towards a limit.
     private(set) var bytes = 0
     /// The number of messages with an expiry time.
-    private(set) var mortalCount = 0
+    private(set) var expiringCount = 0
     /// Whether a delayed message that is due is delivered in log order within its priority. Before machine version 3,
     /// it precedes all fresh messages of that priority.
     var delayedWait = false
@@ -32,27 +32,27 @@ struct ReadySet: Sendable {
     var count: Int { returned.count + usual.count + otherCount }
     var isEmpty: Bool { count == 0 }
 
-    private mutating func note(_ state: MessageState, _ change: Int) {
+    private mutating func adjustTotals(_ state: MessageState, _ change: Int) {
         bytes &+= Int(state.length) &* change
-        if state.expiry != MessageState.never { mortalCount += change }
+        if state.expiry != MessageState.never { expiringCount += change }
     }
 
     /// Appends fresh messages of one entry. They must follow all previously added messages in log order.
     mutating func append(
-        _ first: Position, count: Int, state: MessageState = .plain, priority: UInt8 = usualPriority
+        _ first: Position, count: Int, state: MessageState = .plain, priority: UInt8 = defaultPriority
     ) {
-        if state != .plain { note(state, count) }
-        guard priority != ReadySet.usualPriority else { return usual.append(first, count: count, state: state) }
+        if state != .plain { adjustTotals(state, count) }
+        guard priority != ReadySet.defaultPriority else { return usual.append(first, count: count, state: state) }
         otherCount += count
         others[level(of: priority)].fresh.append(first, count: count, state: state)
     }
 
     /// Bounds the memory that the lengths of a priority's newest messages take; see `StateRuns.averageLengths`.
     mutating func averageLengths(of priority: UInt8) {
-        if priority == ReadySet.usualPriority {
+        if priority == ReadySet.defaultPriority {
             bytes &+= usual.averageLengths()
-        } else if let place = others.firstIndex(where: { $0.priority == priority }) {
-            bytes &+= others[place].fresh.averageLengths()
+        } else if let index = others.firstIndex(where: { $0.priority == priority }) {
+            bytes &+= others[index].fresh.averageLengths()
         }
     }
 
@@ -66,21 +66,21 @@ struct ReadySet: Sendable {
 
     /// Requeues messages at their original positions. Leaves `runs` empty.
     mutating func insert(_ runs: inout [MessageRun]) {
-        for run in runs where run.state != .plain { note(run.state, Int(run.count)) }
+        for run in runs where run.state != .plain { adjustTotals(run.state, Int(run.count)) }
         returned.insert(&runs)
     }
 
     /// Takes up to `limit` (at least 1) messages of one entry and one state from the front.
     mutating func popFirst(limit: Int) -> MessageRun? {
         guard let run = isReturnedDue ? returned.popFirst(limit: limit) : popFresh(limit: limit) else { return nil }
-        if run.state != .plain { note(run.state, -Int(run.count)) }
+        if run.state != .plain { adjustTotals(run.state, -Int(run.count)) }
         return run
     }
 
     /// Whether the next message to deliver is in `returned`, which includes delayed messages that are due.
     private var isReturnedDue: Bool {
         guard let run = returned.first else { return false }
-        return precedes(run, usual, ReadySet.usualPriority)
+        return precedes(run, usual, ReadySet.defaultPriority)
             && others.first.map { precedes(run, $0.fresh, $0.priority) } ?? true
     }
 
@@ -90,38 +90,38 @@ struct ReadySet: Sendable {
     }
 
     private mutating func popFresh(limit: Int) -> MessageRun? {
-        guard let highest = others.first, usual.count == 0 || highest.priority > ReadySet.usualPriority else {
+        guard let highest = others.first, usual.count == 0 || highest.priority > ReadySet.defaultPriority else {
             return usual.popFirst(limit: limit)
         }
         return popOther(at: 0, limit: limit)
     }
 
-    private mutating func popOther(at place: Int, limit: Int) -> MessageRun? {
-        guard var run = others[place].fresh.popFirst(limit: limit) else { return nil }
-        run.state.priority = others[place].priority
+    private mutating func popOther(at index: Int, limit: Int) -> MessageRun? {
+        guard var run = others[index].fresh.popFirst(limit: limit) else { return nil }
+        run.state.priority = others[index].priority
         otherCount -= Int(run.count)
-        if others[place].fresh.count == 0 { others.remove(at: place) }
+        if others[index].fresh.count == 0 { others.remove(at: index) }
         return run
     }
 
     /// Removes an expired run from the head of `returned` or of a priority. As in RabbitMQ, only heads are checked.
     mutating func popExpired(before time: UInt64) -> MessageRun? {
-        guard mortalCount > 0 else { return nil }
+        guard expiringCount > 0 else { return nil }
         var run: MessageRun?
         if let first = returned.first, first.state.expiry < time {
             run = returned.popFirst(limit: .max)
         } else if usual.count > 0, usual.firstState.expiry < time {
             run = usual.popFirst(limit: .max)
-        } else if let place = others.firstIndex(where: { $0.fresh.firstState.expiry < time }) {
-            run = popOther(at: place, limit: .max)
+        } else if let index = others.firstIndex(where: { $0.fresh.firstState.expiry < time }) {
+            run = popOther(at: index, limit: .max)
         }
-        if let run { note(run.state, -Int(run.count)) }
+        if let run { adjustTotals(run.state, -Int(run.count)) }
         return run
     }
 
     /// The earliest expiry time among the heads that `popExpired` checks.
     var nextExpiry: UInt64 {
-        guard mortalCount > 0 else { return MessageState.never }
+        guard expiringCount > 0 else { return MessageState.never }
         var next = returned.first?.state.expiry ?? MessageState.never
         if usual.count > 0 { next = min(next, usual.firstState.expiry) }
         for level in others { next = min(next, level.fresh.firstState.expiry) }
@@ -131,15 +131,15 @@ struct ReadySet: Sendable {
     /// Restores the returned messages from a snapshot.
     mutating func restore(returned runs: [MessageRun]) {
         for run in runs {
-            note(run.state, Int(run.count))
+            adjustTotals(run.state, Int(run.count))
             returned.insert(run)
         }
     }
 
     /// Restores one priority's fresh messages from a snapshot. Call it in descending order of priority.
     mutating func restore(_ fresh: FreshRuns, priority: UInt8) {
-        fresh.states.forEach { note($0, $1) }
-        if priority == ReadySet.usualPriority {
+        fresh.states.forEach { adjustTotals($0, $1) }
+        if priority == ReadySet.defaultPriority {
             usual = fresh
         } else {
             otherCount += fresh.count
@@ -149,15 +149,15 @@ struct ReadySet: Sendable {
 
     /// Visits the messages that were never delivered by priority, highest first.
     func forEachLevel(_ visit: (UInt8, FreshRuns) -> Void) {
-        var isUsualDue = usual.count > 0
+        var isDefaultDue = usual.count > 0
         for level in others {
-            if isUsualDue && level.priority < ReadySet.usualPriority {
-                visit(ReadySet.usualPriority, usual)
-                isUsualDue = false
+            if isDefaultDue && level.priority < ReadySet.defaultPriority {
+                visit(ReadySet.defaultPriority, usual)
+                isDefaultDue = false
             }
             visit(level.priority, level.fresh)
         }
-        if isUsualDue { visit(ReadySet.usualPriority, usual) }
+        if isDefaultDue { visit(ReadySet.defaultPriority, usual) }
     }
 
     /// Removes all messages, but keeps `delayedWait`.

@@ -49,21 +49,21 @@ struct RunTree: Sendable {
         return change
     }
 
-    /// `runs[place]` may end where `run` begins, and `runs[place - 1]` may begin where it ends.
-    private mutating func insertInLeaf(_ run: MessageRun, at place: Int) -> Int {
-        if place < runs.count && runs[place].isContinued(by: run) {
-            runs[place].count += run.count
-            guard place > 0 && runs[place].isContinued(by: runs[place - 1]) else { return 0 }
-            runs[place].count += runs[place - 1].count
-            runs.remove(at: place - 1)
+    /// `runs[index]` may end where `run` begins, and `runs[index - 1]` may begin where it ends.
+    private mutating func insertInLeaf(_ run: MessageRun, at index: Int) -> Int {
+        if index < runs.count && runs[index].isContinued(by: run) {
+            runs[index].count += run.count
+            guard index > 0 && runs[index].isContinued(by: runs[index - 1]) else { return 0 }
+            runs[index].count += runs[index - 1].count
+            runs.remove(at: index - 1)
             return -1
         }
-        if place > 0 && run.isContinued(by: runs[place - 1]) {
-            runs[place - 1].first = run.first
-            runs[place - 1].count += run.count
+        if index > 0 && run.isContinued(by: runs[index - 1]) {
+            runs[index - 1].first = run.first
+            runs[index - 1].count += run.count
             return 0
         }
-        runs.insert(run, at: place)
+        runs.insert(run, at: index)
         return 1
     }
 

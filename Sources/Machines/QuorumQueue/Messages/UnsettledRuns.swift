@@ -67,7 +67,7 @@ struct UnsettledRuns: Sendable {
             count -= Int(taken.count)
             at = cut(taken, from: at)
         }
-        tidy()
+        rejoinOrFree()
     }
 
     /// Returns the messages with these delivery numbers. Ignores unknown numbers.
@@ -103,7 +103,7 @@ struct UnsettledRuns: Sendable {
     }
 
     /// Advances `head` past leading holes, and compacts the array when more than half of it is unused.
-    private mutating func tidy() {
+    private mutating func rejoinOrFree() {
         while head < runs.count && runs[head].count == 0 {
             head += 1
             holes -= 1

@@ -39,9 +39,9 @@ struct Consumer: Sendable {
     /// - Parameter exempt: how many of its messages do not count against the prefetch.
     @inline(__always)
     func credit(exempting exempt: Int) -> Int {
-        let room = max(0, Int(prefetch) &+ exempt - unsettled.count)
-        guard options.usesCredit else { return room }
-        return min(room, Int(creditLimit + 1 - min(creditLimit + 1, nextNumber)))
+        let available = max(0, Int(prefetch) &+ exempt - unsettled.count)
+        guard options.usesCredit else { return available }
+        return min(available, Int(creditLimit + 1 - min(creditLimit + 1, nextNumber)))
     }
 
     /// Whether it can be served now.

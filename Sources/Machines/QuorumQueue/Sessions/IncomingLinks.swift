@@ -103,11 +103,11 @@ struct IncomingLinks: Sendable {
     /// Ascending by link.
     var records: [IncomingLink] = []
 
-    private func place(of link: UInt64) -> Int { records.partitioningIndex { $0.round.link >= link } }
+    private func insertionIndex(of link: UInt64) -> Int { records.partitioningIndex { $0.round.link >= link } }
 
     func index(of link: UInt64) -> Int? {
-        let place = place(of: link)
-        return place < records.count && records[place].round.link == link ? place : nil
+        let position = insertionIndex(of: link)
+        return position < records.count && records[position].round.link == link ? position : nil
     }
 
     mutating func begin(_ round: LinkRound, by session: SessionID, at time: WallTime) {
@@ -116,7 +116,7 @@ struct IncomingLinks: Sendable {
         } else {
             var first = IncomingLink(round: round, session: session, began: time)
             first.round.forgets = false
-            records.insert(first, at: place(of: round.link))
+            records.insert(first, at: insertionIndex(of: round.link))
         }
         var capacity = records.reduce(0) { $0 + $1.capacity }
         while records.count > IncomingLinks.linkLimit || capacity > IncomingLinks.fingerprintLimit {

@@ -15,15 +15,15 @@ struct Publishers: Sendable {
         var used: LogIndex
 
         func isMissing(_ number: UInt64) -> Bool {
-            let at = place(of: number)
+            let at = missingIndex(of: number)
             return at < missing.count && missing[at].contains(number)
         }
 
         /// Returns the index of the first missing range that ends at or above `number`.
-        private func place(of number: UInt64) -> Int { missing.partitioningIndex { $0.upperBound >= number } }
+        private func missingIndex(of number: UInt64) -> Int { missing.partitioningIndex { $0.upperBound >= number } }
 
         /// Lowers `first` to `number`, and marks the numbers in between as missing.
-        mutating func reachBack(to number: UInt64) {
+        mutating func lowerFirst(to number: UInt64) {
             guard number < first else { return }
             if first - number > 1 {
                 var gap = number + 1...first - 1
@@ -43,7 +43,7 @@ struct Publishers: Sendable {
         }
 
         mutating func refuse(_ number: UInt64) {
-            let at = place(of: number)
+            let at = missingIndex(of: number)
             let joinsNext = at < missing.count && missing[at].lowerBound == number &+ 1
             if at > 0, missing[at - 1].upperBound &+ 1 == number {
                 let end = joinsNext ? missing.remove(at: at).upperBound : number
@@ -64,8 +64,8 @@ struct Publishers: Sendable {
         }
 
         /// Removes an accepted number from `missing`.
-        mutating func take(_ number: UInt64) {
-            let at = place(of: number)
+        mutating func removeMissing(_ number: UInt64) {
+            let at = missingIndex(of: number)
             guard at < missing.count, missing[at].contains(number) else { return }
             let range = missing.remove(at: at)
             if number < range.upperBound { missing.insert(number + 1...range.upperBound, at: at) }
@@ -102,55 +102,55 @@ struct Publishers: Sendable {
     private(set) var records: [Record] = []
 
     /// Returns the publisher's index in `records`, or its insertion point.
-    private func place(of publisher: UInt64) -> Int { records.partitioningIndex { $0.publisher >= publisher } }
+    private func insertionIndex(of publisher: UInt64) -> Int { records.partitioningIndex { $0.publisher >= publisher } }
 
     private func find(_ publisher: UInt64) -> Int? {
-        let place = place(of: publisher)
-        return place < records.count && records[place].publisher == publisher ? place : nil
+        let position = insertionIndex(of: publisher)
+        return position < records.count && records[position].publisher == publisher ? position : nil
     }
 
     /// Whether the message is a known duplicate of one that the queue has accepted.
-    func know(_ message: PublishingID) -> Bool {
-        guard let place = find(message.publisher) else { return false }
-        return (records[place].first...records[place].last).contains(message.number)
-            && !records[place].isMissing(message.number)
+    func isDuplicate(_ message: PublishingID) -> Bool {
+        guard let position = find(message.publisher) else { return false }
+        return (records[position].first...records[position].last).contains(message.number)
+            && !records[position].isMissing(message.number)
     }
 
     /// Records that the queue accepted a new message. `version` is the machine version.
-    mutating func taken(_ message: PublishingID, at index: LogIndex, version: UInt32) {
-        let place = makePlace(for: message)
-        if version >= 3 { records[place].skip(to: message.number) }
-        if version >= 4 { records[place].reachBack(to: message.number) }
-        records[place].take(message.number)
-        records[place].forgetLowest(version: version)
-        records[place].last = max(records[place].last, message.number)
-        records[place].used = index
+    mutating func recordAccepted(_ message: PublishingID, at index: LogIndex, version: UInt32) {
+        let position = findOrInsert(for: message)
+        if version >= 3 { records[position].skip(to: message.number) }
+        if version >= 4 { records[position].lowerFirst(to: message.number) }
+        records[position].removeMissing(message.number)
+        records[position].forgetLowest(version: version)
+        records[position].last = max(records[position].last, message.number)
+        records[position].used = index
     }
 
     /// Records that the queue was full and rejected a new message. `version` is the machine version.
-    mutating func refused(_ message: PublishingID, at index: LogIndex, version: UInt32) {
-        let place = makePlace(for: message)
-        if version >= 3 { records[place].skip(to: message.number) }
-        if version >= 4 { records[place].reachBack(to: message.number) }
-        records[place].used = index
-        guard !records[place].isMissing(message.number) else { return }
-        records[place].last = max(records[place].last, message.number)
-        guard message.number >= records[place].first else { return }
-        records[place].refuse(message.number)
-        records[place].forgetLowest(version: version)
+    mutating func recordRefused(_ message: PublishingID, at index: LogIndex, version: UInt32) {
+        let position = findOrInsert(for: message)
+        if version >= 3 { records[position].skip(to: message.number) }
+        if version >= 4 { records[position].lowerFirst(to: message.number) }
+        records[position].used = index
+        guard !records[position].isMissing(message.number) else { return }
+        records[position].last = max(records[position].last, message.number)
+        guard message.number >= records[position].first else { return }
+        records[position].refuse(message.number)
+        records[position].forgetLowest(version: version)
     }
 
-    private mutating func makePlace(for message: PublishingID) -> Int {
+    private mutating func findOrInsert(for message: PublishingID) -> Int {
         if let known = find(message.publisher) { return known }
         if records.count == Publishers.limit,
             let silent = records.indices.min(by: { records[$0].used < records[$1].used })
         {
             records.remove(at: silent)
         }
-        let place = place(of: message.publisher)
+        let position = insertionIndex(of: message.publisher)
         let record = Record(publisher: message.publisher, first: message.number, last: message.number, used: .zero)
-        records.insert(record, at: place)
-        return place
+        records.insert(record, at: position)
+        return position
     }
 
     /// Adds the next record of a snapshot.

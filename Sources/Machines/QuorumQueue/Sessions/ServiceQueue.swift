@@ -16,7 +16,7 @@ struct ServiceQueue: Sendable {
     var nextResume = MessageState.never
 
     /// - Parameter time: 0 for no pause.
-    mutating func notePause(until time: UInt64) {
+    mutating func recordPause(until time: UInt64) {
         if time != 0 { nextResume = min(nextResume, time) }
     }
 
@@ -63,8 +63,8 @@ struct ServiceQueue: Sendable {
     mutating func remove(where isGone: (UInt32) -> Bool) {
         for at in levels.indices {
             var kept = Ring<UInt32>()
-            for place in 0..<levels[at].slots.count {
-                let slot = levels[at].slots[place]
+            for index in 0..<levels[at].slots.count {
+                let slot = levels[at].slots[index]
                 if !isGone(slot) { kept.append(slot) }
             }
             levels[at].slots = kept

@@ -20,32 +20,32 @@ struct Session: Sendable {
     var lowWater: UInt64 = 0
     /// Ascending by sequence, all above `lowWater`.
     var outcomes: [RecordedOutcome] = []
-    /// Sorted by number. Consumer 0 is added by the first `get` or `look` that finds a message.
+    /// Sorted by number. Consumer 0 is added by the first `get` or `peek` that finds a message.
     var consumers: [Consumer] = []
     /// Whether the gateway's node is unreachable.
     var isSuspended = false
-    /// The last entry with a command of this session. `touchedPlace` is the session's index in `scratch.touched`.
+    /// The last entry with a command of this session. `touchedIndex` is the session's index in `scratch.touched`.
     var touchedBy = LogIndex.zero
-    var touchedPlace = 0
+    var touchedIndex = 0
 
     /// Returns the consumer's index in `consumers`, or its insertion point.
-    private func place(of number: UInt32) -> Int {
+    private func consumerIndex(of number: UInt32) -> Int {
         consumers.indices.partitioningIndex { consumers[$0].number >= number }
     }
 
     func slot(of number: UInt32) -> Int? {
-        let place = place(of: number)
-        guard place < consumers.count && consumers[place].number == number else { return nil }
-        return Int(consumers[place].slot)
+        let index = consumerIndex(of: number)
+        guard index < consumers.count && consumers[index].number == number else { return nil }
+        return Int(consumers[index].slot)
     }
 
     mutating func add(consumer number: UInt32, slot: Int) {
-        consumers.insert(Consumer(number: number, slot: UInt32(slot)), at: place(of: number))
+        consumers.insert(Consumer(number: number, slot: UInt32(slot)), at: consumerIndex(of: number))
     }
 
     mutating func remove(consumer number: UInt32) {
-        let place = place(of: number)
-        if place < consumers.count && consumers[place].number == number { consumers.remove(at: place) }
+        let index = consumerIndex(of: number)
+        if index < consumers.count && consumers[index].number == number { consumers.remove(at: index) }
     }
 
     /// Records an outcome. If there are already `limit` outcomes, the oldest eighth is discarded.

@@ -1,5 +1,5 @@
 /// Counts the messages that left a queue without an acknowledgement, as applied on this node since it started.
-public struct QueueEndings: Hashable, Sendable {
+public struct RemovalCounts: Hashable, Sendable {
     /// A counter for each dead-letter reason.
     public struct Deaths: Hashable, Sendable {
         private var rejected: UInt64 = 0
@@ -41,7 +41,7 @@ public struct QueueEndings: Hashable, Sendable {
     public init() {}
 
     /// Adds each counter's increase from `earlier` to `later`.
-    public mutating func add(_ later: QueueEndings, since earlier: QueueEndings) {
+    public mutating func add(_ later: RemovalCounts, since earlier: RemovalCounts) {
         // Counters restart at 0 when a queue is restored from a snapshot.
         func more(_ later: UInt64, _ earlier: UInt64) -> UInt64 { later - min(later, earlier) }
         for reason in DeathReason.allCases {

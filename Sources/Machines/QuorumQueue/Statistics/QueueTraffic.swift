@@ -21,7 +21,7 @@ public struct QueueTraffic: Hashable, Sendable {
     /// Messages that were dropped, dead-lettered or purged.
     public var ended: UInt64 = 0
     /// The breakdown of `ended` by cause.
-    public var endings = QueueEndings()
+    public var removals = RemovalCounts()
 
     /// Messages delivered to consumers with manual acknowledgement.
     public var toConsumers: UInt64 { delivered &- toAutoAckConsumers &- gets &- autoAckGets }

@@ -79,11 +79,11 @@ final class SegmentWriter<D: Disk> {
             if segment.length == 0 { try? delete(from: stream) { $0 === segment } }
             throw error
         }
-        stream.noteGrowth(by: span.endPosition - segment.fileSize)
+        stream.recordGrowth(by: span.endPosition - segment.fileSize)
         (segment.length, segment.fileSize) = (span.endPosition, span.endPosition)
         segment.spans?.add(span, mergingUpTo: BlockSpan.mergeLimit)
         segment.runs.add(span, mergingUpTo: .max)
-        stream.noteBlock(span, in: segment)
+        stream.recordBlock(span, in: segment)
     }
 
     // MARK: Syncing
@@ -167,7 +167,7 @@ final class SegmentWriter<D: Disk> {
             try disk.sync(file)
             try disk.syncDirectory()
         }
-        segment.stream.noteGrowth(by: max(0, bytes.count - segment.indexFileSize))
+        segment.stream.recordGrowth(by: max(0, bytes.count - segment.indexFileSize))
         (segment.indexedLength, segment.indexFileSize) = (segment.length, max(bytes.count, segment.indexFileSize))
     }
 

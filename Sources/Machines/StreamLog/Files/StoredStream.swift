@@ -106,10 +106,10 @@ final class StoredStream {
         upperBound = max(upperBound, segment.upperBound)
     }
 
-    func noteGrowth(by bytes: Int) { inventory.diskBytes += UInt64(bytes) }
+    func recordGrowth(by bytes: Int) { inventory.diskBytes += UInt64(bytes) }
 
     /// Accounts for a new block, in constant time if the block is the stream's new end.
-    func noteBlock(_ span: BlockSpan, in segment: StoredSegment) {
+    func recordBlock(_ span: BlockSpan, in segment: StoredSegment) {
         guard !isStale, span.firstOffset >= extents.last?.span.endOffset ?? trimOffset else {
             isStale = true
             return

@@ -137,11 +137,11 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     package func offset(in group: GroupID, keepingBytes limit: UInt64) throws(DiskFailure) -> UInt64? {
         try search(group) { stream throws(DiskFailure) in
-            var room = limit
+            var budget = limit
             var lowest: UInt64?
             func keep(_ bytes: UInt64, from offset: UInt64) -> Bool {
-                guard bytes <= room else { return false }
-                (room, lowest) = (room - bytes, offset)
+                guard bytes <= budget else { return false }
+                (budget, lowest) = (budget - bytes, offset)
                 return true
             }
             for extent in stream.extents.reversed() where !keep(extent.span.dataBytes, from: extent.span.firstOffset) {
@@ -175,9 +175,9 @@ package final class StreamStore<D: Disk>: StreamStorage {
         var (next, budget) = (offset, byteLimit)
         while budget > 0 {
             let stream = try open(group)
-            let place = stream.extents.partitioningIndex { $0.span.endOffset > next }
-            guard place < stream.extents.count else { return nil }
-            let extent = stream.extents[place]
+            let extentIndex = stream.extents.partitioningIndex { $0.span.endOffset > next }
+            guard extentIndex < stream.extents.count else { return nil }
+            let extent = stream.extents[extentIndex]
             next = max(next, extent.span.firstOffset)
             try reader.checkPresence(of: extent.segment)
             let span = try reader.spans(of: extent, from: next, limit: 1).first

@@ -193,7 +193,7 @@ package struct StreamState: Sendable {
     /// Ignores a chunk that does not continue the restore, so that a repeated request stores nothing twice.
     private mutating func appendRestored(_ chunk: StreamChunk, _ index: LogIndex, _ source: StreamAppend.Source) {
         guard chunk.firstOffset == nextOffset, restoredOffset == nextOffset else { return }
-        place(chunk, at: chunk.time, index, source)
+        appendChunk(chunk, at: chunk.time, index, source)
         restoredOffset = nextOffset
     }
 
@@ -209,11 +209,11 @@ package struct StreamState: Sendable {
             reserveOffsets(at: time, index)
             copying?.isMixed = true
         }
-        place(chunk, at: time, index, source)
+        appendChunk(chunk, at: time, index, source)
     }
 
     /// Gives a chunk the next offsets.
-    private mutating func place(
+    private mutating func appendChunk(
         _ chunk: StreamChunk, at time: WallTime, _ index: LogIndex, _ source: StreamAppend.Source
     ) {
         guard UInt64(chunk.recordCount) <= StreamChunk.offsetLimit - nextOffset else { return }
@@ -288,7 +288,7 @@ package struct StreamState: Sendable {
             return
         }
         if chunk.firstOffset != nextOffset { reserveOffsets(at: chunkTime, index) }
-        place(chunk, at: chunkTime, index, source)
+        appendChunk(chunk, at: chunkTime, index, source)
     }
 
     /// Leaves the offsets unused that the source of an open copy may still give to its records.
@@ -304,7 +304,7 @@ package struct StreamState: Sendable {
         guard offset > nextOffset else { return }
         // A replica can move its start only before the first chunk of an entry.
         guard firstOffset == nextOffset, appended.isEmpty else {
-            return place(StreamChunk(gap: nextOffset..<offset, time: time), at: time, index, .bodies(0..<0))
+            return appendChunk(StreamChunk(gap: nextOffset..<offset, time: time), at: time, index, .bodies(0..<0))
         }
         skippedCount += offset - nextOffset
         (firstOffset, nextOffset, lastChunkOffset) = (offset, offset, offset)

@@ -13,8 +13,8 @@ package struct OffsetRanges: Hashable, Sendable {
 
     /// Returns the range that holds `offset`, or else the next one.
     package func range(from offset: UInt64) -> Range<UInt64>? {
-        let place = ranges.partitioningIndex { $0.upperBound > offset }
-        return place < ranges.count ? ranges[place] : nil
+        let index = ranges.partitioningIndex { $0.upperBound > offset }
+        return index < ranges.count ? ranges[index] : nil
     }
 
     package func contains(_ offsets: Range<UInt64>) -> Bool {

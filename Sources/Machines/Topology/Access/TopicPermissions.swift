@@ -63,7 +63,7 @@ extension Topology {
 
     package func topicPermissions(user: String, vhost: String, exchange: String) -> TopicPermissions? {
         guard let user = box.state.users[Bytes(user)], !user.topics.isEmpty else { return nil }
-        return user.topics[TopicPlace(vhost: vhost, exchange: exchange)]
+        return user.topics[ExchangeKey(vhost: vhost, exchange: exchange)]
     }
 
     /// All topic permissions, sorted by user, virtual host and exchange.
@@ -71,7 +71,7 @@ extension Topology {
 }
 
 /// Identifies an exchange by virtual host and name.
-struct TopicPlace: Hashable, Sendable {
+struct ExchangeKey: Hashable, Sendable {
     let vhost: Bytes
     let exchange: Bytes
 

@@ -54,7 +54,7 @@ package struct UsageLimits: Hashable, Sendable {
     }
 
     /// The effective maximum; nil (unlimited) if the limit is unset or negative.
-    package func most(_ limit: UsageLimit) -> Int64? { values[limit].flatMap { $0 < 0 ? nil : $0 } }
+    package func maximum(_ limit: UsageLimit) -> Int64? { values[limit].flatMap { $0 < 0 ? nil : $0 } }
 
     /// The limits that are set, in the order of `UsageLimit.allCases`.
     package var all: [(limit: UsageLimit, value: Int64)] {

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// A replica of a queue on a node.
-package struct QueueCopy: Hashable, Sendable {
+package struct QueueReplica: Hashable, Sendable {
     package var node: NodeID
     /// The membership revision at which the node joined; 0 for the initial members. A node that left and rejoined has
     /// lost the Raft state of its first replica, so the two replicas are different members of the group.
@@ -23,12 +23,12 @@ package struct QueueMembership: Hashable, Sendable {
     /// The member that leads whenever possible.
     package var preferredLeader: NodeID
     /// Sorted by node, each once; 1 to 7 of them are not leaving: the members.
-    package var copies: [QueueCopy]
+    package var replicas: [QueueReplica]
 
     /// The nodes that should have the queue, sorted.
-    package var members: [NodeID] { copies.filter { !$0.isLeaving }.map(\.node) }
+    package var members: [NodeID] { replicas.filter { !$0.isLeaving }.map(\.node) }
     /// The nodes whose replicas are being removed, sorted.
-    package var leaving: [NodeID] { copies.filter(\.isLeaving).map(\.node) }
+    package var leaving: [NodeID] { replicas.filter(\.isLeaving).map(\.node) }
 }
 
 extension QueueRecord {
@@ -54,34 +54,35 @@ extension QueueRecord {
     }
 
     /// All replicas, including those being removed, sorted by node.
-    package var copies: [QueueCopy] { membership?.copies ?? members.map { QueueCopy(node: $0, since: 0) } }
+    package var replicas: [QueueReplica] { membership?.replicas ?? members.map { QueueReplica(node: $0, since: 0) } }
 
     /// The replica on a node, if any.
-    package func copy(on node: NodeID) -> QueueCopy? { copies.first { $0.node == node } }
+    package func replica(on node: NodeID) -> QueueReplica? { replicas.first { $0.node == node } }
 }
 
 extension QueueMembership {
     func encode(into writer: inout ByteWriter) {
         writer.write(revision)
         writer.write(preferredLeader.rawValue)
-        writer.writeVarint(UInt64(copies.count))
-        for copy in copies {
-            writer.write(copy.node.rawValue)
-            writer.write(copy.since)
-            writer.write(flag: copy.isLeaving)
+        writer.writeVarint(UInt64(replicas.count))
+        for replica in replicas {
+            writer.write(replica.node.rawValue)
+            writer.write(replica.since)
+            writer.write(flag: replica.isLeaving)
         }
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         revision = try reader.read()
         preferredLeader = NodeID(try reader.read())
-        copies = []
+        replicas = []
         for _ in 0..<(try reader.readCount(limit: TopologyLimit.members)) {
-            copies.append(
-                QueueCopy(node: NodeID(try reader.read()), since: try reader.read(), isLeaving: try reader.readFlag()))
+            replicas.append(
+                QueueReplica(
+                    node: NodeID(try reader.read()), since: try reader.read(), isLeaving: try reader.readFlag()))
         }
-        guard revision <= CounterBound.stored, copies.allSatisfy({ $0.since <= revision }),
-            zip(copies, copies.dropFirst()).allSatisfy({ $0.node < $1.node }), members.contains(preferredLeader)
+        guard revision <= CounterBound.stored, replicas.allSatisfy({ $0.since <= revision }),
+            zip(replicas, replicas.dropFirst()).allSatisfy({ $0.node < $1.node }), members.contains(preferredLeader)
         else { throw .invalid("membership") }
     }
 }

@@ -7,7 +7,7 @@ package import Primitives
 // queues drop the old directory one by one. Until the last has done so, a majority may depend on that directory.
 
 /// The high-water mark of a node's log, as reported to its peers.
-package struct StoreReach: Hashable, Sendable {
+package struct StoreHighWaterMark: Hashable, Sendable {
     package var node: NodeID
     /// The data directory that the log is in.
     package var store: StoreID
@@ -48,10 +48,10 @@ extension Topology {
 
     /// Whether a queue still depends on a replaced data directory and can report when it no longer does. A queue
     /// without a majority elsewhere is not counted: it lets the directory rejoin, but must not make callers wait.
-    package func isCountedOn(_ store: StoreID) -> Bool {
+    package func isDependedOn(_ store: StoreID) -> Bool {
         box.state.replaced[store]?.contains { id in
-            guard let copies = box.state.queue(id: id)?.copies else { return false }
-            return copies.count { !isReplicaLost(ofQueue: id, on: $0.node) } > copies.count / 2
+            guard let replicas = box.state.queue(id: id)?.replicas else { return false }
+            return replicas.count { !isReplicaLost(ofQueue: id, on: $0.node) } > replicas.count / 2
         } ?? false
     }
 
@@ -59,7 +59,7 @@ extension Topology {
     package func owner(of store: StoreID) -> NodeID? { box.state.owner(of: store) }
 
     /// The last recorded high-water mark of a node's log.
-    package func reach(of node: NodeID) -> StoreReach? { box.state.reaches[node] }
+    package func highWaterMark(of node: NodeID) -> StoreHighWaterMark? { box.state.highWaterMarks[node] }
 }
 
 extension TopologyState {
@@ -68,23 +68,23 @@ extension TopologyState {
     }
 
     /// The queues that may depend on a node's current data directory.
-    func queuesThatCount(on node: NodeID) -> Set<UInt64> {
+    func dependentQueues(on node: NodeID) -> Set<UInt64> {
         var found: Set<UInt64> = []
-        for id in places.keys {
-            if let queue = queue(id: id), !queue.isTransient, queue.copy(on: node) != nil { found.insert(id) }
+        for id in queueKeys.keys {
+            if let queue = queue(id: id), !queue.isTransient, queue.replica(on: node) != nil { found.insert(id) }
         }
         return found
     }
 
     /// Records that `new` replaced `old`, and which queues still depend on `old`.
-    mutating func noteReplacement(of old: StoreID, by new: StoreID, at node: NodeID) {
+    mutating func recordReplacement(of old: StoreID, by new: StoreID, at node: NodeID) {
         guard featureLevel >= ClusterFeature.returningStores.level else { return }
         replaced[new] = nil
         if new.isAwaited {
             // An operator declared all of the node's data permanently lost.
-            for tenure in stores[node] ?? [] { replaced[tenure.store] = nil }
+            for storeRecord in stores[node] ?? [] { replaced[storeRecord.store] = nil }
         } else if !old.isAwaited {
-            let queues = queuesThatCount(on: node)
+            let queues = dependentQueues(on: node)
             if !queues.isEmpty { replaced[old] = queues }
         }
     }
@@ -107,18 +107,18 @@ extension TopologyState {
         }
     }
 
-    mutating func noteReaches(_ new: [StoreReach]) -> TopologyOutcome {
-        for reach in new where stores[reach.node]?.last?.store == reach.store {
-            if let known = reaches[reach.node], known.store == reach.store, known.incarnation > reach.incarnation {
+    mutating func recordHighWaterMarks(_ new: [StoreHighWaterMark]) -> TopologyOutcome {
+        for mark in new where stores[mark.node]?.last?.store == mark.store {
+            if let known = highWaterMarks[mark.node], known.store == mark.store, known.incarnation > mark.incarnation {
                 continue
             }
-            reaches[reach.node] = reach
+            highWaterMarks[mark.node] = mark
         }
         return .done
     }
 }
 
-extension StoreReach {
+extension StoreHighWaterMark {
     func encode(into writer: inout ByteWriter) {
         writer.write(node.rawValue)
         writer.write(store: store)

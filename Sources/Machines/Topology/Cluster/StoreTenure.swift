@@ -1,7 +1,7 @@
 package import Primitives
 
 /// A data directory that a node has, or had.
-package struct StoreTenure: Hashable, Sendable {
+package struct StoreRecord: Hashable, Sendable {
     package let store: StoreID
     /// A value of the queue ID counter. The directory applies to all queues with higher IDs, until it is replaced. 0
     /// for the first directory of a founding node.
@@ -24,7 +24,7 @@ extension StoreID {
 extension Topology {
     /// A node's data directories, oldest first; one that rejoined is listed again. The last is the current one, and the
     /// others were lost or replaced (`isRetired`).
-    package func stores(of node: NodeID) -> [StoreTenure] { box.state.stores[node] ?? [] }
+    package func stores(of node: NodeID) -> [StoreRecord] { box.state.stores[node] ?? [] }
 
     /// The data directory of a node; nil for one that was never registered nor replaced, or was forgotten.
     package func store(of node: NodeID) -> StoreID? {
@@ -40,7 +40,9 @@ extension Topology {
     /// The data directory that a node had when a queue was created. Every replica builds the queue's initial Raft
     /// configuration from these, no matter when it learns of the queue.
     package func store(of node: NodeID, at group: GroupID) -> StoreID? {
-        let tenures = stores(of: node)
-        return (tenures.last { $0.since < group.rawValue } ?? tenures.first).flatMap { $0.isGone ? nil : $0.store }
+        let storeRecords = stores(of: node)
+        return (storeRecords.last { $0.since < group.rawValue } ?? storeRecords.first).flatMap {
+            $0.isGone ? nil : $0.store
+        }
     }
 }

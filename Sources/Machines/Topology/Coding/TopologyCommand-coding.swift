@@ -81,9 +81,9 @@ extension TopologyCommand {
             writer.write(store: store)
             writer.writeVarint(UInt64(queues.count))
             for queue in queues { writer.write(queue) }
-        case .storesReached(let reaches):
-            writer.writeVarint(UInt64(reaches.count))
-            for reach in reaches { reach.encode(into: &writer) }
+        case .storesReached(let marks):
+            writer.writeVarint(UInt64(marks.count))
+            for mark in marks { mark.encode(into: &writer) }
         case .ifUnchanged(let basis, let command):
             basis.encode(into: &writer)
             command.encode(into: &writer)
@@ -209,11 +209,11 @@ extension TopologyCommand {
             for _ in 0..<(try reader.readCount(limit: TopologyLimit.queues)) { queues.append(try reader.read()) }
             self = .storeLeft(store, queues: queues)
         case 31:
-            var reaches: [StoreReach] = []
+            var marks: [StoreHighWaterMark] = []
             for _ in 0..<(try reader.readCount(limit: TopologyLimit.members)) {
-                reaches.append(try StoreReach(decoding: &reader))
+                marks.append(try StoreHighWaterMark(decoding: &reader))
             }
-            self = .storesReached(reaches)
+            self = .storesReached(marks)
         case 32 where !isWithin:
             let basis = try TopologyBasis(decoding: &reader)
             self = .ifUnchanged(basis, try TopologyCommand(decoding: &reader, isWithin: true))

@@ -19,7 +19,7 @@ extension Topology {
                 continue
             }
             guard known.membership != queue.membership else { continue }
-            let left = known.copies.filter { queue.copy(on: $0.node)?.since != $0.since }
+            let left = known.replicas.filter { queue.replica(on: $0.node)?.since != $0.since }
             if !left.isEmpty { changes.append(.queueLeft(queue, by: left.map(\.node))) }
             changes.append(.queueMembersChanged(queue))
         }
@@ -30,7 +30,7 @@ extension Topology {
     /// exchanges and users.
     package var approximateSnapshotSize: Int {
         var size = 64 + state.nodes.count * 96 + state.incarnations.count * 8
-        for tenures in state.stores.values { size += 4 + tenures.count * 24 }
+        for storeRecords in state.stores.values { size += 4 + storeRecords.count * 24 }
         size += state.requests.count * 526
         for queues in state.replaced.values { size += 18 + queues.count * 8 }
         for host in state.hosts.values {

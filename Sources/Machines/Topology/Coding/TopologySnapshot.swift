@@ -9,7 +9,7 @@ package import Primitives
 // declared exchanges, its queues (u64 id, u64 created, declaration, from version 5 on a flag and membership, in version
 // 8 the flag `followsType`), its bindings, policies and limits. Version 5 has memberships but no level. From version 7
 // on, a snapshot ends with the applied requests of nodes (u16 node, `AppliedRequests`), their log high-water marks
-// (`StoreReach`), and the replaced stores that may rejoin (store, varint count, u64 queue ids).
+// (`StoreHighWaterMark`), and the replaced stores that may rejoin (store, varint count, u64 queue ids).
 
 extension Topology {
     /// Appends the state in its canonical bytes.
@@ -72,12 +72,12 @@ extension TopologyState {
             writer.write(flag: false)
         }
         writer.writeVarint(UInt64(stores.count))
-        for (node, tenures) in stores.sorted(by: { $0.key < $1.key }) {
+        for (node, storeRecords) in stores.sorted(by: { $0.key < $1.key }) {
             writer.write(node.rawValue)
-            writer.writeVarint(UInt64(tenures.count))
-            for tenure in tenures {
-                writer.write(store: tenure.store)
-                writer.write(tenure.since)
+            writer.writeVarint(UInt64(storeRecords.count))
+            for storeRecord in storeRecords {
+                writer.write(store: storeRecord.store)
+                writer.write(storeRecord.since)
             }
         }
         writer.writeVarint(UInt64(parameters.count))
@@ -94,8 +94,8 @@ extension TopologyState {
             writer.write(node.rawValue)
             applied.encode(into: &writer)
         }
-        writer.writeVarint(UInt64(reaches.count))
-        for (_, reach) in reaches.sorted(by: { $0.key < $1.key }) { reach.encode(into: &writer) }
+        writer.writeVarint(UInt64(highWaterMarks.count))
+        for (_, mark) in highWaterMarks.sorted(by: { $0.key < $1.key }) { mark.encode(into: &writer) }
         writer.writeVarint(UInt64(replaced.count))
         for (store, queues) in replaced.sorted(by: { $0.key < $1.key }) {
             writer.write(store: store)
@@ -110,8 +110,8 @@ extension TopologyState {
             requests[node] = try AppliedRequests(decoding: &reader)
         }
         for _ in 0..<(try reader.readCount(limit: .max)) {
-            let reach = try StoreReach(decoding: &reader)
-            reaches[reach.node] = reach
+            let mark = try StoreHighWaterMark(decoding: &reader)
+            highWaterMarks[mark.node] = mark
         }
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let store = try reader.readStore()
@@ -151,7 +151,7 @@ extension TopologyState {
             _ = try reader.readFlag()
         }
         guard version > 1 else {
-            stores = nodes.mapValues { [StoreTenure(store: $0.store, since: 0)] }
+            stores = nodes.mapValues { [StoreRecord(store: $0.store, since: 0)] }
             return
         }
         for _ in 0..<(try reader.readCount(limit: .max)) { try decodeStores(&reader) }
@@ -165,12 +165,12 @@ extension TopologyState {
 
     private mutating func decodeStores(_ reader: inout ByteReader) throws(DecodingFailure) {
         let node = NodeID(try reader.read())
-        var tenures: [StoreTenure] = []
+        var storeRecords: [StoreRecord] = []
         for _ in 0..<(try reader.readCount(limit: .max)) {
-            tenures.append(StoreTenure(store: try reader.readStore(), since: try reader.read()))
+            storeRecords.append(StoreRecord(store: try reader.readStore(), since: try reader.read()))
         }
-        guard !tenures.isEmpty, stores[node] == nil else { throw .invalid("stores") }
-        stores[node] = tenures
+        guard !storeRecords.isEmpty, stores[node] == nil else { throw .invalid("stores") }
+        stores[node] = storeRecords
     }
 
     /// FNV-1a over the canonical bytes.
@@ -199,7 +199,7 @@ extension TopologyState {
             var queue = QueueRecord(id: id, declaration: try QueueDeclaration(decoding: &reader), createdAt: createdAt)
             if version > 4, try reader.readFlag() { queue.membership = try QueueMembership(decoding: &reader) }
             if version > 7 { queue.followsType = try reader.readFlag() }
-            guard host.queues[Bytes(queue.name)] == nil, places[id] == nil, id <= lastID else {
+            guard host.queues[Bytes(queue.name)] == nil, queueKeys[id] == nil, id <= lastID else {
                 throw .invalid("queue twice")
             }
             host.add(queue)
@@ -231,7 +231,7 @@ extension TopologyState {
             for _ in 0..<(try reader.readCount(limit: .max)) {
                 let vhost = try reader.readText()
                 let (exchange, write, read) = try reader.readPatterns()
-                user.topics[TopicPlace(vhost: vhost, exchange: exchange)] = TopicPermissions(
+                user.topics[ExchangeKey(vhost: vhost, exchange: exchange)] = TopicPermissions(
                     user: user.record.name, vhost: vhost, exchange: exchange, write: write, read: read)
             }
             user.limits = try UsageLimits(decoding: &reader)

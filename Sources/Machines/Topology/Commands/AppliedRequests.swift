@@ -60,7 +60,7 @@ extension AppliedRequests {
         incarnation = Incarnation(try reader.read())
         newest = try reader.read()
         guard newest <= CounterBound.stored else { throw .invalid("request counter") }
-        for place in words.indices { words[place] = try reader.read() }
+        for index in words.indices { words[index] = try reader.read() }
     }
 }
 
@@ -84,7 +84,7 @@ extension Topology {
     package static let requestWindow = AppliedRequests.window
 
     /// The latest known incarnation of a node. Requests from earlier incarnations are rejected.
-    package func newestProcess(of node: NodeID) -> Incarnation? {
+    package func newestIncarnation(of node: NodeID) -> Incarnation? {
         [incarnation(of: node), box.state.requests[node]?.incarnation].compactMap { $0 }.max()
     }
 
@@ -97,7 +97,7 @@ extension Topology {
     /// Reconstructs outcomes for commands that were already applied but whose answers were lost. The state is not
     /// changed.
     package func answers(to commands: [TopologyCommand]) -> [TopologyOutcome] {
-        zip(commands, rehearse(commands)).map { command, outcome in
+        zip(commands, dryRun(commands)).map { command, outcome in
             // If the dry run creates the resource, it was deleted after the original command.
             switch (command, outcome) {
             case (.declareQueue(let queue), .queue(_, created: true)):

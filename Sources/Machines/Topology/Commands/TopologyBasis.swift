@@ -11,7 +11,7 @@ package enum TopologyBasis: Hashable, Sendable {
 }
 
 extension TopologyState {
-    func isStill(_ basis: TopologyBasis) -> Bool {
+    func holds(_ basis: TopologyBasis) -> Bool {
         switch basis {
         case .queueMembers(let id, let revision): queue(id: id)?.membershipRevision == revision
         case .parameter(let name, let value): parameters[Bytes(name)]?.value == value

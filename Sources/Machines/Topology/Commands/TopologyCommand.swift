@@ -76,7 +76,7 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Reports that the Raft groups of these queues no longer include a replaced data directory.
     case storeLeft(StoreID, queues: [UInt64])
     /// Records the nodes' log high-water marks. A data directory that returns with a shorter log was rolled back.
-    case storesReached([StoreReach])
+    case storesReached([StoreHighWaterMark])
     /// Applies the command if the precondition holds; otherwise the outcome is `stale`. It cannot be nested.
     indirect case ifUnchanged(TopologyBasis, TopologyCommand)
 }

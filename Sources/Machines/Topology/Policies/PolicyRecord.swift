@@ -51,10 +51,10 @@ package struct PolicyRecord: Hashable, Sendable {
 extension PolicyRecord {
     /// RabbitMQ's error text for an invalid policy; nil if it is valid. The state machine does not check this, so that
     /// releases that support different settings reach the same state.
-    package var problem: String? { problemOfWords ?? (definition.isEmpty ? "no policy provided" : nil) }
+    package var problem: String? { problemAllowingEmpty ?? (definition.isEmpty ? "no policy provided" : nil) }
 
     /// Like `problem`, but allows an empty definition, which serves to mask policies of lower priority.
-    package var problemOfWords: String? {
+    package var problemAllowingEmpty: String? {
         if name.isEmpty || name.utf8.count > TopologyLimit.name { return "a policy name must be 1 to 255 bytes long" }
         if pattern.utf8.count > TopologyLimit.text { return "pattern must not exceed \(TopologyLimit.text) bytes" }
         if !PermissionPattern.isValid(pattern) { return "pattern should be regular expression but is invalid" }
@@ -74,7 +74,7 @@ extension PolicyRecord {
     }
 
     /// The keys that an import keeps without validating them: unknown ones, and those of federation.
-    package var strangeSettings: [String] {
+    package var unvalidatedSettings: [String] {
         definition.fields.map(\.name).filter { PolicySetting.named($0) == nil }
     }
 

@@ -28,7 +28,7 @@ package struct BytesTable<Value: Sendable>: Sendable {
 
     /// Gives the value of `key`, made by `initial` if absent, to `body`; removes it when `body` returns false.
     package mutating func update(_ key: Bytes, initial: () -> Value, _ body: (inout Value) -> Bool) {
-        let storage = makeRoom()
+        let storage = reserveSlot()
         let hash = key.withUnsafeBytes { TableHash.hash($0) }
         let index: Int
         if let found = key.withUnsafeBytes({ storage.find($0, hash: hash) }) {
@@ -56,7 +56,7 @@ package struct BytesTable<Value: Sendable>: Sendable {
     }
 
     /// Returns uniquely referenced storage with room for one more entry.
-    private mutating func makeRoom() -> Storage {
+    private mutating func reserveSlot() -> Storage {
         // Check uniqueness before a local variable retains the storage.
         let isUnique = isKnownUniquelyReferenced(&storage)
         if isUnique, let current = storage, (count + 1) * 4 <= current.capacity * 3 { return current }
@@ -65,7 +65,7 @@ package struct BytesTable<Value: Sendable>: Sendable {
         let larger = Storage(capacity: capacity)
         if let storage {
             if isUnique {
-                larger.take(all: storage)
+                larger.move(all: storage)
             } else {
                 larger.copy(all: storage)
             }
@@ -129,7 +129,7 @@ extension BytesTable {
         }
 
         /// Moves all entries out of `other`. The keys are not dereferenced, because each would be a cache miss.
-        func take(all other: Storage) {
+        func move(all other: Storage) {
             for index in 0..<other.capacity where other.hashes[index] != 0 {
                 _ = insert((other.slots + index).move(), hash: other.hashes[index])
                 other.hashes[index] = 0

@@ -12,7 +12,7 @@ enum RecentHistory {
     /// The default history length, as in RabbitMQ.
     fileprivate static let length: Int64 = 20
     /// The number of replicas: RabbitMQ's default initial size of a quorum queue.
-    fileprivate static let copies = 3
+    fileprivate static let replicaCount = 3
 }
 
 extension ExchangeRecord {
@@ -55,7 +55,7 @@ extension TopologyState {
         let candidates = nodes.keys.filter { isMember($0) }.sorted()
         guard !candidates.isEmpty else { return }
         let start = Int(lastID % UInt64(candidates.count))
-        let members = (candidates[start...] + candidates[..<start]).prefix(RecentHistory.copies)
+        let members = (candidates[start...] + candidates[..<start]).prefix(RecentHistory.replicaCount)
         let declaration = QueueDeclaration(
             vhost: exchange.vhost, name: name, durable: true, autoDelete: false,
             arguments: ["x-max-length": .int(Int64(length)), "x-queue-type": .string(QueueType.quorum.rawValue)],

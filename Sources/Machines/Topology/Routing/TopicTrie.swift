@@ -73,9 +73,9 @@ package struct TopicTrie: Sendable {
         buffer.step += 1
         buffer.work &+= buffer.active.count
         buffer.next.removeAll(keepingCapacity: true)
-        for place in buffer.active.indices {
+        for position in buffer.active.indices {
             // Field by field: a copy of the node would retain all it refers to.
-            let index = buffer.active[place]
+            let index = buffer.active[position]
             if nodes[Int(index)].isHash { activate(index, &buffer) }
             if nodes[Int(index)].star >= 0 { activate(nodes[Int(index)].star, &buffer) }
             if let child = nodes[Int(index)].children[word] { activate(child, &buffer) }

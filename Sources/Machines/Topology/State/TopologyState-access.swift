@@ -101,9 +101,9 @@ extension TopologyState {
         let user = Bytes(permissions.user)
         guard users[user] != nil else { return .notFound(.user(permissions.user)) }
         guard hosts[Bytes(permissions.vhost)] != nil else { return .notFound(.virtualHost(permissions.vhost)) }
-        let place = TopicPlace(vhost: permissions.vhost, exchange: permissions.exchange)
-        if users[user]?.topics[place] == permissions { return .done }
-        users[user]?.topics[place] = permissions
+        let key = ExchangeKey(vhost: permissions.vhost, exchange: permissions.exchange)
+        if users[user]?.topics[key] == permissions { return .done }
+        users[user]?.topics[key] = permissions
         changes.append(.topicPermissionsSet(permissions))
         return .done
     }

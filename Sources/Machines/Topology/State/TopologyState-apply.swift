@@ -21,7 +21,7 @@ extension TopologyState {
     }
 
     /// Applies a command without a request ID, for a dry run on a copy of the state.
-    mutating func rehearse(_ command: TopologyCommand) -> TopologyOutcome {
+    mutating func dryRun(_ command: TopologyCommand) -> TopologyOutcome {
         apply(.known(TopologyRequest(id: .none, command: command)), at: .zero).outcome
     }
 
@@ -86,8 +86,8 @@ extension TopologyState {
         case .nodeLost(let node, let incarnation): nodeLost(node, incarnation, &changes)
         case .raiseFeatureLevel(let level): raiseFeatureLevel(to: level, &changes)
         case .storeLeft(let store, let queues): storeLeft(store, queues, &changes)
-        case .storesReached(let reaches): noteReaches(reaches)
-        case .ifUnchanged(let basis, let command): isStill(basis) ? perform(command, at: time, &changes) : .stale
+        case .storesReached(let marks): recordHighWaterMarks(marks)
+        case .ifUnchanged(let basis, let command): holds(basis) ? perform(command, at: time, &changes) : .stale
         }
     }
 }

@@ -18,8 +18,8 @@ extension TopologyState {
     func isMember(_ node: NodeID) -> Bool { stores[node].map { $0.last?.isGone == false } ?? true }
 
     mutating func admitNode(_ record: NodeRecord, _ changes: inout [TopologyChange]) -> TopologyOutcome {
-        let tenures = stores[record.id] ?? []
-        if let current = tenures.last, !current.isGone {
+        let storeRecords = stores[record.id] ?? []
+        if let current = storeRecords.last, !current.isGone {
             guard current.store == record.store else {
                 return .invalid(
                     "node \(record.id.rawValue) is already a member with data directory \(current.store), not "
@@ -27,7 +27,7 @@ extension TopologyState {
             }
             return .done
         }
-        guard !tenures.contains(where: { $0.store == record.store }) else {
+        guard !storeRecords.contains(where: { $0.store == record.store }) else {
             return .invalid(
                 "data directory \(record.store) of node \(record.id.rawValue) was removed from the cluster and "
                     + "cannot rejoin")
@@ -36,7 +36,7 @@ extension TopologyState {
             return .invalid("a cluster has at most \(TopologyLimit.nodes) nodes")
         }
         lastID = max(lastApplied.rawValue, lastID + 1)
-        stores[record.id] = tenures + [StoreTenure(store: record.store, since: lastID)]
+        stores[record.id] = storeRecords + [StoreRecord(store: record.store, since: lastID)]
         nodes[record.id] = record
         changes.append(.nodeRegistered(record))
         return .done
@@ -45,17 +45,17 @@ extension TopologyState {
     mutating func forgetNode(
         _ node: NodeID, _ store: StoreID, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
-        let tenures = stores[node] ?? [StoreTenure(store: store, since: 0)]
-        guard let current = tenures.last, !current.isGone else { return .done }
+        let storeRecords = stores[node] ?? [StoreRecord(store: store, since: 0)]
+        guard let current = storeRecords.last, !current.isGone else { return .done }
         guard current.store == store else { return .stale }
         guard nodes.keys.contains(where: { $0 != node }) else {
             return .invalid("node \(node.rawValue) is the last node of the cluster")
         }
-        let held = queueIDs.count { queue(id: $0).map { !$0.isTransient && $0.copy(on: node) != nil } ?? false }
+        let held = queueIDs.count { queue(id: $0).map { !$0.isTransient && $0.replica(on: node) != nil } ?? false }
         guard held == 0 else { return .invalid("node \(node.rawValue) still has replicas of \(held) queues") }
         removeTransients(of: node, &changes)
         lastID = max(lastApplied.rawValue, lastID + 1)
-        stores[node] = tenures + [StoreTenure(store: .gone, since: lastID)]
+        stores[node] = storeRecords + [StoreRecord(store: .gone, since: lastID)]
         nodes[node] = nil
         changes.append(.nodeForgotten(node))
         return .done
@@ -68,20 +68,20 @@ extension TopologyState {
         guard (1...TopologyLimit.nodes).contains(members.count), members.contains(preferredLeader),
             zip(members, members.dropFirst()).allSatisfy({ $0 < $1 })
         else { return .invalid("a queue must have 1 to \(TopologyLimit.nodes) replicas, including its leader") }
-        if let stranger = members.first(where: { !isMember($0) }) {
-            return .invalid("node \(stranger.rawValue) is not in the cluster")
+        if let nonMember = members.first(where: { !isMember($0) }) {
+            return .invalid("node \(nonMember.rawValue) is not in the cluster")
         }
         guard record.members != members || record.preferredLeader != preferredLeader else {
             return .queue(record, created: false)
         }
         lastID = max(lastApplied.rawValue, lastID + 1)
-        let known = record.copies
-        let kept = known.map { QueueCopy(node: $0.node, since: $0.since, isLeaving: !members.contains($0.node)) }
-        let new = members.filter { record.copy(on: $0) == nil }.map { QueueCopy(node: $0, since: lastID) }
+        let known = record.replicas
+        let kept = known.map { QueueReplica(node: $0.node, since: $0.since, isLeaving: !members.contains($0.node)) }
+        let new = members.filter { record.replica(on: $0) == nil }.map { QueueReplica(node: $0, since: lastID) }
         preferredLeaders[record.preferredLeader, default: 0] -= 1
         preferredLeaders[preferredLeader, default: 0] += 1
         record.membership = QueueMembership(
-            revision: lastID, preferredLeader: preferredLeader, copies: (kept + new).sorted { $0.node < $1.node })
+            revision: lastID, preferredLeader: preferredLeader, replicas: (kept + new).sorted { $0.node < $1.node })
         hosts[Bytes(record.vhost)]?.update(record)
         changes.append(.queueMembersChanged(record))
         return .queue(record, created: false)
@@ -95,7 +95,7 @@ extension TopologyState {
             return .stale
         }
         guard !membership.leaving.isEmpty else { return .done }
-        record.membership?.copies.removeAll(where: \.isLeaving)
+        record.membership?.replicas.removeAll(where: \.isLeaving)
         hosts[Bytes(record.vhost)]?.update(record)
         changes.append(.queueLeft(record, by: membership.leaving))
         return .done

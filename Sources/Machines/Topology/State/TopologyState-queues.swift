@@ -21,7 +21,7 @@ extension TopologyState {
             if let difference = current.difference(from: declaration) { return .inequivalent(difference) }
             return .queue(redeclare(current, as: declaration, &changes), created: false)
         }
-        if let most = hosts[vhost]?.limits.most(.queues), Int64(hosts[vhost]?.queues.count ?? 0) >= most {
+        if let most = hosts[vhost]?.limits.maximum(.queues), Int64(hosts[vhost]?.queues.count ?? 0) >= most {
             return .invalid(
                 "cannot declare queue '\(declaration.name)': queue limit in vhost '\(declaration.vhost)' "
                     + "(\(most)) is reached")
@@ -82,7 +82,7 @@ extension TopologyState {
         }
         guard nodes[record.id] != record else { return .done }
         nodes[record.id] = record
-        if stores[record.id] == nil { stores[record.id] = [StoreTenure(store: record.store, since: 0)] }
+        if stores[record.id] == nil { stores[record.id] = [StoreRecord(store: record.store, since: 0)] }
         changes.append(.nodeRegistered(record))
         return .done
     }
@@ -92,10 +92,11 @@ extension TopologyState {
     mutating func replaceStore(
         of node: NodeID, _ old: StoreID, by new: StoreID, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
-        let tenures = stores[node] ?? [StoreTenure(store: old, since: 0)]
-        guard let current = tenures.last?.store, current != new else { return .done }
+        let storeRecords = stores[node] ?? [StoreRecord(store: old, since: 0)]
+        guard let current = storeRecords.last?.store, current != new else { return .done }
         guard current != .gone else { return .stale }
-        guard replaced[new] != nil || !tenures.contains(where: { $0.store == new }) || mayReturn(new, tenures) else {
+        guard replaced[new] != nil || !storeRecords.contains(where: { $0.store == new }) || mayReturn(new, storeRecords)
+        else {
             return .invalid("data directory \(new) of node \(node) was replaced by \(current)")
         }
         if featureLevel >= ClusterFeature.returningStores.level, let owner = owner(of: new), owner != node {
@@ -103,20 +104,20 @@ extension TopologyState {
         }
         guard current == old else { return .stale }
         lastID = max(lastApplied.rawValue, lastID + 1)
-        stores[node] = tenures + [StoreTenure(store: new, since: lastID)]
+        stores[node] = storeRecords + [StoreRecord(store: new, since: lastID)]
         nodes[node]?.store = new
-        noteReplacement(of: old, by: new, at: node)
+        recordReplacement(of: old, by: new, at: node)
         changes.append(.storeReplaced(node, by: new))
         return .done
     }
 
     /// Whether a directory that no queue needs may rejoin. This happens only while the metadata group depends on it,
     /// when its node has no other directory to use. A directory declared permanently lost never rejoins.
-    private func mayReturn(_ store: StoreID, _ tenures: [StoreTenure]) -> Bool {
+    private func mayReturn(_ store: StoreID, _ storeRecords: [StoreRecord]) -> Bool {
         guard featureLevel >= ClusterFeature.returningStores.level,
-            let last = tenures.lastIndex(where: { $0.store == store })
+            let last = storeRecords.lastIndex(where: { $0.store == store })
         else { return false }
-        return !tenures[last...].contains { $0.isGone || $0.store.isAwaited }
+        return !storeRecords[last...].contains { $0.isGone || $0.store.isAwaited }
     }
 
     /// Records a node's current `incarnation`; `stale` if a newer one is known.
@@ -142,14 +143,14 @@ extension TopologyState {
     // MARK: The index of queues
 
     mutating func remember(_ record: QueueRecord) {
-        places[record.id] = Place(vhost: Bytes(record.vhost), name: Bytes(record.name))
+        queueKeys[record.id] = QueueKey(vhost: Bytes(record.vhost), name: Bytes(record.name))
         if case .transient(let owner, _, _) = record.placement { transients[owner, default: []].insert(record.id) }
         if let owner = record.exclusiveOwner { exclusives[owner, default: []].insert(record.id) }
         if !record.isTransient { preferredLeaders[record.preferredLeader, default: 0] += 1 }
     }
 
     mutating func forget(_ record: QueueRecord) {
-        places[record.id] = nil
+        queueKeys[record.id] = nil
         forgetReplacements(of: record.id)
         if case .transient(let owner, _, _) = record.placement {
             transients[owner]?.remove(record.id)

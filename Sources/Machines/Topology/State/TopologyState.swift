@@ -7,12 +7,12 @@ struct TopologyState: Sendable {
         var record: UserRecord
         /// By virtual host.
         var permissions: [Bytes: Permissions] = [:]
-        var topics: [TopicPlace: TopicPermissions] = [:]
+        var topics: [ExchangeKey: TopicPermissions] = [:]
         var limits = UsageLimits()
     }
 
     /// The virtual host and name of a queue, for lookups by ID.
-    struct Place: Sendable {
+    struct QueueKey: Sendable {
         var vhost: Bytes
         var name: Bytes
     }
@@ -36,14 +36,14 @@ struct TopologyState: Sendable {
     /// The latest incarnation of each node.
     var incarnations: [NodeID: Incarnation] = [:]
     /// The data directories of each node, oldest first; `gone` marks a removal from the cluster. No list is empty.
-    var stores: [NodeID: [StoreTenure]] = [:]
+    var stores: [NodeID: [StoreRecord]] = [:]
     /// The applied requests of each node's latest incarnation.
     var requests: [NodeID: AppliedRequests] = [:]
     /// The high-water mark of each node's log.
-    var reaches: [NodeID: StoreReach] = [:]
+    var highWaterMarks: [NodeID: StoreHighWaterMark] = [:]
     /// Replaced data directories that may rejoin, with the queues that may depend on them. No set is empty.
     var replaced: [StoreID: Set<UInt64>] = [:]
-    var places: TreeDictionary<UInt64, Place> = [:]
+    var queueKeys: TreeDictionary<UInt64, QueueKey> = [:]
     /// The IDs of each node's transient queues, which are deleted when the node restarts, is lost or is removed.
     var transients: [NodeID: Set<UInt64>] = [:]
     /// The ids of each connection's exclusive queues; no set is empty. Derived from the queues, and not stored.
@@ -56,11 +56,11 @@ struct TopologyState: Sendable {
 
 extension TopologyState {
     func queue(id: UInt64) -> QueueRecord? {
-        guard let place = places[id] else { return nil }
-        return hosts[place.vhost]?.queues[place.name]?.record
+        guard let key = queueKeys[id] else { return nil }
+        return hosts[key.vhost]?.queues[key.name]?.record
     }
 
-    var queueIDs: [UInt64] { places.keys.sorted() }
+    var queueIDs: [UInt64] { queueKeys.keys.sorted() }
     var sortedHosts: [VirtualHost] { sorted(hosts) }
     var sortedUsers: [UserRecord] { sorted(users).map(\.record) }
     var sortedPermissions: [Permissions] { sorted(users).flatMap { sorted($0.permissions) } }

@@ -17,7 +17,7 @@ final class Checker {
     /// A copy of a group in a data directory. What it promised binds no other, on its node or in its place.
     struct Copy: Hashable {
         var store: StoreID
-        /// See `QueueCopy.since`.
+        /// See `QueueReplica.since`.
         var since: UInt64
     }
 
@@ -89,7 +89,7 @@ final class Checker {
     /// Entries that nobody was seen to apply: who does may have no copy any more by then that can be read.
     var unapplied: [EntryName: Entry] = [:]
     var promises: [StoredReplica: Promise] = [:]
-    /// Which of a node's copies of a group a data directory has; see `QueueCopy.since`.
+    /// Which of a node's copies of a group a data directory has; see `QueueReplica.since`.
     var copies: [StoredReplica: UInt64] = [:]
     var lastWords = LastWords()
     /// Data directories that were put back to an older copy.

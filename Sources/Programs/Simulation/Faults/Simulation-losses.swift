@@ -94,9 +94,9 @@ extension Simulation {
 
     /// Whether a queue goes on. Its copies must be those that the metadata, as they are left, know.
     private func isLeft(_ queue: QueueRecord, of remains: Remains) -> Bool {
-        let nodes = queue.copies.map(\.node)
+        let nodes = queue.replicas.map(\.node)
         if nodes.allSatisfy({ remains.survivors.contains($0) }) { return true }
-        guard let longest = remains.longest(of: queue.group), let copy = queue.copy(on: longest.node) else {
+        guard let longest = remains.longest(of: queue.group), let copy = queue.replica(on: longest.node) else {
             return false
         }
         let since = longest.found.created.flatMap { try? GroupDescriptor(decoding: $0) }?.revision

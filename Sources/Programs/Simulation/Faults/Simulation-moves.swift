@@ -80,7 +80,7 @@ extension Simulation {
         }
         _ = process.propose(.setQueueMembers(queue.id, others, preferredLeader: leader))
         wait(for: .seconds(3)) { [unowned self] in
-            checker.topology.queue(group: queue.group)?.copy(on: node) == nil
+            checker.topology.queue(group: queue.group)?.replica(on: node) == nil
         } then: { [unowned self] isGone in
             guard isGone, process.isAlive else { return heal() }
             _ = process.propose(.setQueueMembers(queue.id, queue.members, preferredLeader: leader))
@@ -90,8 +90,8 @@ extension Simulation {
     }
 
     private func isReadmittable(_ queue: QueueRecord) -> Bool {
-        queue.name != "passing" && !queue.isTransient && queue.copies.count == 3
-            && queue.copies.allSatisfy { !$0.isLeaving }
+        queue.name != "passing" && !queue.isTransient && queue.replicas.count == 3
+            && queue.replicas.allSatisfy { !$0.isLeaving }
     }
 
     /// Who leads a group, as far as anybody serves it.

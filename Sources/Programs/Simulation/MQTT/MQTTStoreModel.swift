@@ -7,7 +7,7 @@ import Topology
 /// Applies the committed entries of each MQTT store without interruption, and compares the replicas with the result.
 final class MQTTStoreModel {
     private unowned let simulation: Simulation
-    private var machines: [GroupID: StoreMachine] = [:]
+    private var machines: [GroupID: MQTTStoreMachine] = [:]
     private(set) var expiry = SessionExpiryModel(SleepingDevice.name)
     private(set) var commuterExpiry = SessionExpiryModel(MQTTWorkload.commuter)
 
@@ -19,8 +19,8 @@ final class MQTTStoreModel {
         guard machines[group] != nil || simulation.checker.topology.queue(group: group)?.isMQTTStore == true else {
             return false
         }
-        var machine = machines.removeValue(forKey: group) ?? StoreMachine()
-        var effects: [StoreEffect] = []
+        var machine = machines.removeValue(forKey: group) ?? MQTTStoreMachine()
+        var effects: [MQTTStoreEffect] = []
         machine.planted.activeBug = simulation.plant?.mqttBug
         machine.apply(entry, into: &effects)
         if machine.faults > 0 { simulation.fail("MQTT store", "\(entry.index) of \(group) is malformed") }
@@ -36,7 +36,7 @@ final class MQTTStoreModel {
     }
 
     /// The group's entries are applied again from the first.
-    func forget(_ group: GroupID) { machines[group] = machines[group].map { _ in StoreMachine() } }
+    func forget(_ group: GroupID) { machines[group] = machines[group].map { _ in MQTTStoreMachine() } }
 
     /// The group has never existed, and a queue may get its number.
     func remove(_ group: GroupID) { machines[group] = nil }
@@ -60,7 +60,7 @@ final class MQTTStoreModel {
     var leftovers: String? {
         for (group, machine) in machines.sorted(by: { $0.key < $1.key })
         where simulation.checker.topology.queue(group: group) != nil {
-            let summary = StoreSummary(machine, listsShared: false)
+            let summary = MQTTStoreSummary(machine, listsShared: false)
             let wills = machine.queues.sessions.sortedNumbers.count { machine.queues.sessions[$0]?.will != nil }
             guard summary.queued > 0 || machine.queues.messages.count != summary.retained + wills else { continue }
             return "\(group) holds \(machine.queues.messages.count) messages: \(summary)"
@@ -69,7 +69,7 @@ final class MQTTStoreModel {
     }
 
     /// The snapshot, and the totals that it does not contain but on which later entries depend.
-    private static func digest(_ machine: StoreMachine) -> [Int] {
+    private static func digest(_ machine: MQTTStoreMachine) -> [Int] {
         var writer = ByteWriter()
         machine.encodeSnapshot(into: &writer)
         return [

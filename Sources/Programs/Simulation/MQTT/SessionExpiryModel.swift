@@ -17,7 +17,7 @@ struct SessionExpiryModel {
     init(_ clientID: String) { self.clientID = clientID }
 
     /// Follows an entry that `machine` has just applied, and describes the rule that it broke, if any.
-    mutating func follow(_ entry: Entry, _ machine: StoreMachine) -> String? {
+    mutating func follow(_ entry: Entry, _ machine: MQTTStoreMachine) -> String? {
         time = max(time, entry.header.timestamp)
         let number = machine.queues.sessions.clients[Bytes(clientID)]
         if session != nil {

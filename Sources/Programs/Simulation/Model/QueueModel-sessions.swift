@@ -5,7 +5,7 @@ import QuorumQueue
 extension QueueModel {
     /// How many of the command's numbers are new; the last ones of them.
     mutating func accept(_ command: Command, _ turn: inout Turn, _ closed: inout [SessionID]) -> Int {
-        guard let session = turn.session, !turn.isRefused, !command.isLeaders else { return 0 }
+        guard let session = turn.session, !turn.isRefused, !command.isLeaderOnly else { return 0 }
         if isSealed && turn.sequence + UInt64(command.count) > (sessions[session] ?? 0) + 1 {
             turn.isRefused = true
             return 0

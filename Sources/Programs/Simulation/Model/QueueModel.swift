@@ -210,7 +210,7 @@ struct QueueModel {
                         deliverEarly(&news)
                         isStepwise = true
                     }
-                    if command.isLeaders { perform(leaders: command, &news.closed) }
+                    if command.isLeaderOnly { perform(leaders: command, &news.closed) }
                     guard accept(command, &turn, &news.closed) > 0, let session = turn.session else { continue }
                     let name = CommandName(session: session, sequence: turn.sequence - 1)
                     if news.gets[name] != nil { news.answersDone += 1 }
@@ -410,7 +410,7 @@ extension Command {
     /// Whether it finds delivered what came before it in its entry.
     fileprivate var isOrdered: Bool {
         switch self {
-        case .get, .look, .purge, .seal, .serve: true
+        case .get, .peek, .purge, .seal, .serve: true
         default: false
         }
     }

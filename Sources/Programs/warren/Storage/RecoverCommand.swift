@@ -257,7 +257,7 @@ struct LossReport {
 
     /// Queues of which there is no copy left.
     private var orphans: [String] {
-        topology.groups.filter { !$0.isTransient && lost.isSuperset(of: $0.copies.map(\.node)) }.map {
+        topology.groups.filter { !$0.isTransient && lost.isSuperset(of: $0.replicas.map(\.node)) }.map {
             "\(topology.name(of: $0.group)): all replicas were on lost nodes; "
                 + ($0.isMQTTStore ? "run 'warren mqtt delete-store'" : "delete the queue")
                 + " when the cluster is running"

@@ -64,7 +64,7 @@ enum StoreListing {
 
     private static func mqttStore(_ state: Bytes) -> String {
         do throws(DecodingFailure) {
-            let store = StoreSummary(try StoreMachine(snapshot: state), listsShared: false)
+            let store = MQTTStoreSummary(try MQTTStoreMachine(snapshot: state), listsShared: false)
             return "\(store.sessions) MQTT sessions, \(store.queued) queued messages, \(store.retained) retained"
         } catch {
             return "not a valid MQTT store: \(error)"

@@ -64,7 +64,7 @@ struct MQTTBackupRoutes {
                     .badRequest, message: "an MQTT message is larger than max_message_size (\(limit) bytes)")
             }
         }
-        let outcomes = try await store.submit(records.map(StoreCommand.restore))
+        let outcomes = try await store.submit(records.map(MQTTStoreCommand.restore))
         guard !outcomes.contains(.gone) else { throw HTTPError(.notFound, message: "the MQTT store was deleted") }
         let existing = zip(records, outcomes).count { if case .session = $0 { $1 == .notFound } else { false } }
         return Restored(

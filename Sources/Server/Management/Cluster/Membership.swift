@@ -64,7 +64,7 @@ struct Membership {
         try await view.amend { broker in
             let queue = try Membership.group(name, vhost: vhost, broker)
             let (nodes, leader) = try members(broker, queue)
-            return Amendment(QueueSpread.Move(of: queue, to: nodes, preferredLeader: leader))
+            return Amendment(QueueRebalancer.Move(of: queue, to: nodes, preferredLeader: leader))
         }.check()
         return Response(status: .noContent)
     }
@@ -144,7 +144,7 @@ struct Membership {
         let (group, members) = try await view.look { broker in
             _ = try VirtualHosts.find(vhost, principal, broker)
             let queue = try Membership.group(name, vhost: vhost, broker)
-            return (queue.group, queue.copies.map { Nodes.name(of: $0.node, in: broker.topology) })
+            return (queue.group, queue.replicas.map { Nodes.name(of: $0.node, in: broker.topology) })
         }
         let states = try await view.askAll(MembersQuestion(group: group.rawValue)).compactMap { $0 }
         return members.map { name in states.first { $0.node == name } ?? MemberView(node: name, state: "noproc") }
@@ -159,7 +159,7 @@ struct Membership {
     private static let plans = 10
 
     private struct Plan {
-        var moves: [QueueSpread.Move]
+        var moves: [QueueRebalancer.Move]
         /// See `Count.short`.
         var short: Int?
         /// The nodes that are to have no replicas.
@@ -208,7 +208,7 @@ struct Membership {
     }
 
     /// - Returns: how many were made; the others were built on members that their queue has no more.
-    private func make(_ moves: [QueueSpread.Move]) async throws -> Int {
+    private func make(_ moves: [QueueRebalancer.Move]) async throws -> Int {
         var made = 0
         var rest = moves[...]
         while !rest.isEmpty {
@@ -250,8 +250,8 @@ struct Membership {
             guard down.count < nodes.count else { throw HTTPError(.badRequest, message: "no other node is up") }
             let intended = try await view.inSlices(records) { $1.loop?.intendedCopies(of: $0) ?? 0 }
             let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
-            var spread = QueueSpread(records, over: nodes, down: Set(down)) { copies[$0.id] ?? 0 }
-            return Plan(moves: spread.moves(), short: spread.shortQueues, vacated: left)
+            var spread = QueueRebalancer(records, over: nodes, down: Set(down)) { copies[$0.id] ?? 0 }
+            return Plan(moves: spread.moves(), short: spread.underReplicatedCount, vacated: left)
         }
     }
 
@@ -266,11 +266,11 @@ struct Membership {
         let vhosts = try Membership.pattern("vhost_pattern", of: body)
         return try await perform(nil) { records in
             let node = try await view.look { try Membership.node(named: name, $0) }
-            let moves = records.compactMap { queue -> QueueSpread.Move? in
+            let moves = records.compactMap { queue -> QueueRebalancer.Move? in
                 guard !queue.isTransient, !queue.members.contains(node), queues.matches(queue.name),
                     vhosts.matches(queue.vhost), strategy == "all" || queue.members.count.isMultiple(of: 2)
                 else { return nil }
-                return QueueSpread.Move(
+                return QueueRebalancer.Move(
                     of: queue, to: (queue.members + [node]).uniqueSorted, preferredLeader: queue.preferredLeader)
             }
             return Plan(moves: moves)
@@ -287,11 +287,11 @@ struct Membership {
         try principal.checkAdministrator()
         return try await perform(check) { records in
             let node = try await view.look { try Membership.node(named: name, $0) }
-            let moves = records.compactMap { queue -> QueueSpread.Move? in
+            let moves = records.compactMap { queue -> QueueRebalancer.Move? in
                 guard !queue.isTransient, queue.members.contains(node),
                     let (members, leader) = try? Membership.members(of: queue, without: node)
                 else { return nil }
-                return QueueSpread.Move(of: queue, to: members, preferredLeader: leader)
+                return QueueRebalancer.Move(of: queue, to: members, preferredLeader: leader)
             }
             return Plan(moves: moves, vacated: [node])
         }
@@ -299,7 +299,7 @@ struct Membership {
 }
 
 extension Amendment {
-    init(_ move: QueueSpread.Move) { self.init(basis: move.basis, command: move.command) }
+    init(_ move: QueueRebalancer.Move) { self.init(basis: move.basis, command: move.command) }
 }
 
 extension [NodeID] {

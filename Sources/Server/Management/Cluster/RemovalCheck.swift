@@ -16,7 +16,7 @@ struct RemovalCheck {
         let record: QueueRecord
         let members: [NodeID]
 
-        var leaving: [NodeID] { record.copies.map(\.node).filter { !members.contains($0) } }
+        var leaving: [NodeID] { record.replicas.map(\.node).filter { !members.contains($0) } }
     }
 
     let view: NodeView
@@ -62,7 +62,7 @@ struct RemovalCheck {
         for removal in removals {
             let record = try await view.look { $0.topology.queue(group: removal.record.group) }
             guard let record, record.members == removal.members,
-                record.copies.allSatisfy({ removal.record.copy(on: $0.node) != nil || !$0.isLeaving })
+                record.replicas.allSatisfy({ removal.record.replica(on: $0.node) != nil || !$0.isLeaving })
             else { continue }
             let settled = TopologyCommand.queueMembersSettled(record.id, revision: record.membershipRevision)
             try await view.propose { _ -> TopologyCommand in settled }.check()

@@ -73,7 +73,7 @@ struct DefinitionsImport {
         let topology = try await view.look { $0.topology }
         rehearsal.portions = portions.map { _ in [] }
         var missing = Set(rehearsal.refusals.map(\.item))
-        for (change, outcome) in zip(changes, topology.rehearse(changes.map(\.command))) {
+        for (change, outcome) in zip(changes, topology.dryRun(changes.map(\.command))) {
             do {
                 try outcome.checkImported()
                 rehearsal.portions[change.portion].append(change.step)

@@ -22,9 +22,9 @@ extension DefinitionsReader {
         func isGood(_ name: String, _ value: TopologyValue) -> Bool {
             var single = record
             single.definition = TopologyArguments([(name, value)])
-            return single.problemOfWords == nil
+            return single.problemAllowingEmpty == nil
         }
-        let strange = record.strangeSettings
+        let strange = record.unvalidatedSettings
         var settings: [(name: String, value: TopologyValue)] = []
         for field in record.definition.fields where !DefinitionsReader.mirroring.contains(field.name) {
             if !strange.contains(field.name), !isGood(field.name, field.value), case .string(let text) = field.value,
@@ -36,10 +36,10 @@ extension DefinitionsReader {
             }
         }
         record.definition = TopologyArguments(settings.filter { !strange.contains($0.name) })
-        if let problem = record.problemOfWords {
+        if let problem = record.problemAllowingEmpty {
             record.definition = TopologyArguments(
                 settings.filter { !strange.contains($0.name) && isGood($0.name, $0.value) })
-            guard record.problemOfWords == nil else { throw Refusals.validationFailed(problem) }
+            guard record.problemAllowingEmpty == nil else { throw Refusals.validationFailed(problem) }
             refuse(Refusals.validationFailed(problem))
         }
         let effective = record.definition.fields.map { ($0.name, $0.value) }

@@ -71,7 +71,7 @@ struct StopObstacles {
             leader = broker.shard.topologyLeader
         } else {
             guard let queue = broker.topology.queue(group: group) else { return nil }
-            members = queue.copies.filter { !$0.isLeaving }.map(\.node)
+            members = queue.replicas.filter { !$0.isLeaving }.map(\.node)
             leader = broker.leader(of: group).node
         }
         let others = members.filter { $0 != broker.nodeID }

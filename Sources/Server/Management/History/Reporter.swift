@@ -109,13 +109,13 @@ struct Reporter: Sendable {
         guard queue.role != .follower else { return nil }
         func more(_ count: (QueueTraffic) -> UInt64) -> UInt64 { count(queue.traffic).beyond(count(before)) }
         func ended(_ reason: DeathReason) -> UInt64 {
-            more { $0.endings.dropped[reason] + $0.endings.deadLettered[reason] }
+            more { $0.removals.dropped[reason] + $0.removals.deadLettered[reason] }
         }
         var readings = Readings([
             .ready: UInt64(clamping: queue.ready), .unacknowledged: UInt64(clamping: queue.unacknowledged),
             .consumers: UInt64(clamping: queue.consumers), .acknowledged: more(\.acknowledged),
             .expired: ended(.expired), .rejected: ended(.rejected), .beyondLimit: ended(.maxlen),
-            .failedTooOften: ended(.deliveryLimit), .purged: more(\.endings.purged), .elections: elections,
+            .failedTooOften: ended(.deliveryLimit), .purged: more(\.removals.purged), .elections: elections,
         ])
         for statistic in MessageStatistic.ofQueues { readings[statistic.measure] = more(statistic.count) }
         return Report.Entry(.queue(queue.group), readings)

@@ -55,7 +55,8 @@ struct MQTTRoutes {
             return session
         }
         host.delete("sessions/:client") { _, context in
-            let command = StoreCommand.discard(clientID: try MQTTRoutes.name(try context.part("client")), stamp: nil)
+            let command = MQTTStoreCommand.discard(
+                clientID: try MQTTRoutes.name(try context.part("client")), stamp: nil)
             guard try await change(try await administered(context), command) == .done else {
                 throw HTTPError(.notFound)
             }
@@ -84,7 +85,7 @@ struct MQTTRoutes {
     }
 
     /// Returns nil instead of creating a store.
-    private func change(_ store: MQTTStorePath, _ command: StoreCommand) async throws -> StoreOutcome? {
+    private func change(_ store: MQTTStorePath, _ command: MQTTStoreCommand) async throws -> MQTTStoreOutcome? {
         try await store.record() == nil ? nil : try await store.submit([command]).first
     }
 
@@ -114,7 +115,7 @@ struct MQTTRoutes {
             return (described, record.group)
         }
         guard let group else {
-            described.add(StoreSummary())
+            described.add(MQTTStoreSummary())
             return described
         }
         guard case .summary(let summary) = answer else {
@@ -167,7 +168,7 @@ struct MQTTRoutes {
     /// Returns the number of removed messages. Each command removes only as many as take a few milliseconds.
     private func clearRetained(in store: MQTTStorePath, _ filter: Bytes) async throws -> Int {
         let hasParts = try await view.look { $0.topology.isEnabled(.mqttStore2) }
-        var command: StoreCommand =
+        var command: MQTTStoreCommand =
             hasParts ? .clearRetainedPart(filter: filter, below: nil) : .clearRetained(filter: filter)
         var total = 0
         while true {

@@ -18,19 +18,19 @@ struct MQTTStorePath: Sendable {
         self.init(view, vhost: try await view.virtualHost(context).name)
     }
 
-    func ask(_ query: StoreQuery) async throws -> StoreAnswer {
+    func ask(_ query: MQTTStoreQuery) async throws -> MQTTStoreAnswer {
         let answer = try await askAtOnce(query, within: NodeView.changeLimit)
         guard answer == .noStore, try await record() != nil else { return answer }
         return try await askAtOnce(query, within: NodeView.changeLimit)
     }
 
     /// Does not check whether this node has merely not heard of the store yet.
-    func askAtOnce(_ query: StoreQuery, within limit: TimeAmount) async throws -> StoreAnswer {
+    func askAtOnce(_ query: MQTTStoreQuery, within limit: TimeAmount) async throws -> MQTTStoreAnswer {
         try await use(within: limit) { router, done in router.ask(query, in: vhost, done) }
     }
 
     /// Creates the store if there is none.
-    func submit(_ commands: [StoreCommand]) async throws -> [StoreOutcome] {
+    func submit(_ commands: [MQTTStoreCommand]) async throws -> [MQTTStoreOutcome] {
         try await use(within: NodeView.changeLimit) { router, done in router.submit(commands, in: vhost, done) }
     }
 

@@ -38,12 +38,12 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
 
     init(vhost: String) { self.vhost = vhost }
 
-    mutating func add(_ summary: StoreSummary) {
+    mutating func add(_ summary: MQTTStoreSummary) {
         (sessions, connected_sessions, subscriptions) = (summary.sessions, summary.connected, summary.subscriptions)
         (shared_subscriptions, queued_messages) = (summary.sharedSubscriptions, summary.queued)
         (retained_messages, retained_bytes) = (summary.retained, summary.retainedBytes)
         (message_bytes, dropped_messages) = (summary.messageBytes, summary.losses.byReason)
-        free_bytes = summary.room
+        free_bytes = summary.freeBytes
         shared = summary.shared.map {
             Shared(
                 filter: String(decoding: $0.filter), members: $0.members, waiting_messages: $0.waiting,
@@ -135,7 +135,7 @@ package struct MQTTClientView: Codable, Sendable {
     }
 }
 
-extension StoreLosses {
+extension MQTTStoreLosses {
     /// The counts under the names that the API and the metrics use.
     var byReason: [String: UInt64] { ["expired": expired, "limit": overflowed, "session_ended": abandoned] }
 }

@@ -7,7 +7,7 @@ import Topology
 
 /// The metrics of MQTT stores. Only a store's leader reports it, so that a sum over the nodes counts it once.
 struct MQTTMetrics: Sendable {
-    private let stores: [(vhost: String, summary: StoreSummary, room: Int)]
+    private let stores: [(vhost: String, summary: MQTTStoreSummary, room: Int)]
 
     init(_ view: NodeView) async throws {
         stores = try await view.look { broker in
@@ -17,7 +17,7 @@ struct MQTTMetrics: Sendable {
                 else { return nil }
                 return broker.withShard(of: group) { shard in
                     shard.mqttStores?.machine(of: group).map {
-                        (host.name, StoreSummary($0, listsShared: false), max(0, $0.room))
+                        (host.name, MQTTStoreSummary($0, listsShared: false), max(0, $0.freeBytes))
                     }
                 }
             }
@@ -25,13 +25,13 @@ struct MQTTMetrics: Sendable {
     }
 
     func add(to metrics: inout Exposition, perVirtualHost: Bool) {
-        func series(_ labels: Exposition.Labels = [], _ value: (StoreSummary) -> Double)
+        func series(_ labels: Exposition.Labels = [], _ value: (MQTTStoreSummary) -> Double)
             -> [(labels: Exposition.Labels, value: Double)]
         {
             guard perVirtualHost else { return [(labels, stores.reduce(0) { $0 + value($1.summary) })] }
             return stores.map { ([("vhost", $0.vhost)] + labels, value($0.summary)) }
         }
-        let gauges: [(String, String, KeyPath<StoreSummary, Int>)] = [
+        let gauges: [(String, String, KeyPath<MQTTStoreSummary, Int>)] = [
             ("sessions", "MQTT sessions in the replicated store, connected or not", \.sessions),
             ("connected_sessions", "Stored MQTT sessions whose client is connected", \.connected),
             ("subscriptions", "Subscriptions of stored MQTT sessions", \.subscriptions),
@@ -43,13 +43,13 @@ struct MQTTMetrics: Sendable {
         for (name, help, count) in gauges {
             metrics.family(.gauge, "warren_mqtt_" + name, help, series { Double($0[keyPath: count]) })
         }
-        let least = stores.map(\.room).min() ?? StoreRules.maxCapacity
+        let least = stores.map(\.room).min() ?? MQTTStoreRules.maxCapacity
         metrics.family(
             .gauge, "warren_mqtt_store_free_bytes", "Room that is left in the fullest MQTT store",
             perVirtualHost ? stores.map { ([("vhost", $0.vhost)], Double($0.room)) } : [([], Double(least))])
         metrics.family(
             .counter, "warren_mqtt_store_dropped_messages_total", "Messages that an MQTT store has refused or dropped",
-            StoreLosses().byReason.keys.sorted().flatMap { reason in
+            MQTTStoreLosses().byReason.keys.sorted().flatMap { reason in
                 series([("reason", reason)]) { Double($0.losses.byReason[reason] ?? 0) }
             })
     }

@@ -27,7 +27,7 @@ struct NodeFigures: Sendable {
     /// Where the log is.
     private var directory: String
     var repairs: RepairTotals
-    var endings: [(queueType: String, counts: QueueEndings)]
+    var endings: [(queueType: String, counts: RemovalCounts)]
     /// Milliseconds that its clock is ahead of most nodes' clocks.
     var clockError: Int64
     var leaderlessGroups: Int
@@ -76,10 +76,10 @@ struct NodeFigures: Sendable {
         writtenBytes = log.bytes
         directory = replication.configuration.directory
         repairs = shard.repair.nodeTotals
-        var (quorum, classic) = (QueueEndings(), QueueEndings())
+        var (quorum, classic) = (RemovalCounts(), RemovalCounts())
         for departures in shard.workers.fromAll(\.queues.departures) {
-            quorum.add(departures.quorum, since: QueueEndings())
-            classic.add(departures.classic, since: QueueEndings())
+            quorum.add(departures.quorum, since: RemovalCounts())
+            classic.add(departures.classic, since: RemovalCounts())
         }
         endings = [
             (QueueType.quorum.metricLabel, quorum),

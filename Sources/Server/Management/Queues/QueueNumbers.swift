@@ -34,7 +34,7 @@ struct QueueNumbers: Codable, Sendable {
     /// Messages a second by which they grow.
     var ready_rate: Double?
     var unacknowledged_rate: Double?
-    /// See `JSON.init(_: QueueEndings)`.
+    /// See `JSON.init(_: RemovalCounts)`.
     var messages_ended: JSON?
     /// One of them is set for a stream, or for a queue that keeps a history.
     var stream: StreamNumbers?
@@ -81,7 +81,7 @@ struct QueueNumbers: Codable, Sendable {
         let (traffic, rates) = (status.traffic, status.rates)
         ready_rate = rates.ready
         unacknowledged_rate = rates.unacknowledged
-        messages_ended = JSON(traffic.endings)
+        messages_ended = JSON(traffic.removals)
         message_stats = JSON(
             statistics: MessageStatistic.ofQueues.map { ($0.name, $0.count(traffic), rates.of($0.count)) }
                 + [("settle", traffic.acknowledged, rates.of(\.acknowledged))])
@@ -101,7 +101,7 @@ extension ConsumerID {
 extension JSON {
     /// What left a queue other than by an acknowledgement: how many expired, were rejected, were beyond the limit or
     /// failed too often, how many of these are gone for good as nobody takes dead letters, and how many were purged.
-    fileprivate init(_ endings: QueueEndings) {
+    fileprivate init(_ endings: RemovalCounts) {
         func count(_ reason: DeathReason) -> JSON {
             .integer(Int64(clamping: endings.dropped[reason] + endings.deadLettered[reason]))
         }

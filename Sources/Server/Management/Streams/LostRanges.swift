@@ -37,7 +37,7 @@ struct LostRanges {
             throw HTTPError(.conflict, message: "messages can be given up only after all nodes have been upgraded")
         }
         let parts = try await view.streamHoldings(of: [record.group])[record.group] ?? []
-        if let silent = record.copies.first(where: { copy in !parts.contains { $0.node == copy.node.rawValue } }) {
+        if let silent = record.replicas.first(where: { copy in !parts.contains { $0.node == copy.node.rawValue } }) {
             throw HTTPError(
                 .conflict,
                 message: "\(Nodes.name(of: silent.node, in: topology)) did not answer and may have the messages; start "

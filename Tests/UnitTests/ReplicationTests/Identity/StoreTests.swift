@@ -101,7 +101,7 @@ import Topology
         let stranger = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(9))
         nodes[1].rollbacks.heard(stranger, frame: 5)
         nodes.advance(milliseconds: 61_000)
-        #expect(nodes[1].topology.reach(of: NodeID(2))?.incarnation != Incarnation(9))
+        #expect(nodes[1].topology.highWaterMark(of: NodeID(2))?.incarnation != Incarnation(9))
     }
 
     /// A start without a majority has no metadata, and must not forget for the next one.
