@@ -92,7 +92,7 @@ package final class BrokerLoop {
     // MARK: Events from the node
 
     /// Handles an event from the node. Ticks must arrive every 10 to 100 ms.
-    package func take(_ news: NodeNews) {
+    package func take(_ news: GatewayEvent) {
         switch news {
         case .tick(let now): tick(now: now)
         case .leaderChanged(let group, let leader, let term): leaderChanged(group, node: leader, term: term)
@@ -106,13 +106,13 @@ package final class BrokerLoop {
         case .nodeDown(let node):
             if mail.silentSince[node] == nil { mail.silentSince[node] = now }
             linkReset(node)
-        case .linkReset(let node): linkReset(node)
-        case .linkDrained: linkDrained()
+        case .peerLinkReset(let node): linkReset(node)
+        case .peerLinkDrained: linkDrained()
         case .logSpaceChanged(let space): observe(logSpace: space)
-        case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataInquiry: break
+        case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataSyncRequest: break
         }
         switch news {
-        case .tick, .leaderChanged, .nodeUp, .nodeDown, .linkReset: bridge?.take(news)
+        case .tick, .leaderChanged, .nodeUp, .nodeDown, .peerLinkReset: bridge?.take(news)
         default: break
         }
     }

@@ -25,12 +25,12 @@ package protocol BrokerNode: AnyObject {
     /// The local metadata replica, with its router.
     var topology: Topology { get }
     /// Returns the last known leader of a queue's Raft group, and its term. If the leader must be looked up first,
-    /// `node` is nil and the result arrives as `NodeNews.leaderChanged`.
+    /// `node` is nil and the result arrives as `GatewayEvent.leaderChanged`.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term)
     /// Gives the election of a leaderless queue priority over those of idle queues, because a client is waiting.
     func expediteElection(of group: GroupID)
     /// Returns how many bytes of queue commands may be sent to a node in this tick. The local node has no limit.
-    /// Returns nil while the peer link is congested, until `NodeNews.linkDrained`.
+    /// Returns nil while the peer link is congested, until `GatewayEvent.linkDrained`.
     func commandRoom(to node: NodeID) -> Int?
     /// Sends a message to a queue's local or remote leader. If it is lost, the queue client resends it.
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID)
@@ -48,7 +48,7 @@ package protocol BrokerNode: AnyObject {
     func isUp(_ node: NodeID) -> Bool
     /// Whether the process of another node is known to have ended.
     func hasEnded(_ node: NodeID) -> Bool
-    /// Whether the peer link to a node is established, so that `NodeNews.linkReset` will report its loss.
+    /// Whether the peer link to a node is established, so that `GatewayEvent.linkReset` will report its loss.
     func isLinked(_ node: NodeID) -> Bool
     /// Asks for `BrokerLoop.flush()` at the end of this tick of the event loop.
     func setNeedsFlush()

@@ -31,7 +31,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         guard isInside(file, location) else { throw .damaged(location) }
         // A persistent read error is treated like corruption.
         guard
-            let bytes = disk.readPatiently(file, at: Int(location.offset), count: Int(location.length))
+            let bytes = disk.readWithRetries(file, at: Int(location.offset), count: Int(location.length))
         else { throw .damaged(location) }
         return try location.verify(bytes)
     }

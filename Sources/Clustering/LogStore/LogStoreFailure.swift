@@ -13,7 +13,7 @@ package enum LogStoreFailure: Error, Hashable, Sendable {
     /// Written by a newer version of the product.
     case unsupportedVersion(file: String, version: Int)
     /// The disk cannot hold both the data to be set aside and a new copy from the peers. Sizes are in bytes.
-    case noRoomToSetAside(needed: Int, free: Int)
+    case noSpaceToSetAside(needed: Int, free: Int)
     /// The data directory cannot be used as it is, because part of it was already moved to this subdirectory.
     case partlyAside(String)
 
@@ -34,7 +34,7 @@ extension LogStoreFailure: CustomStringConvertible {
         case .foreignSegment(let name): "'\(name)' belongs to another data directory"
         case .unsupportedVersion(let file, let version):
             "'\(file)' was written by another version of warren, in a format (\(version)) that this version cannot read"
-        case .noRoomToSetAside(let needed, let free):
+        case .noSpaceToSetAside(let needed, let free):
             "it was rolled back to an older copy and must be set aside while the node copies all data from the "
                 + "other nodes. That needs \(needed >> 20) MiB, but only \(free >> 20) MiB are free: free some "
                 + "space, or move the whole directory to another disk and start the node with an empty one"
@@ -45,6 +45,6 @@ extension LogStoreFailure: CustomStringConvertible {
 }
 
 /// Runs a disk operation and wraps its failure.
-@inline(__always) func disking<T>(_ body: () throws(DiskFailure) -> T) throws(LogStoreFailure) -> T {
+@inline(__always) func withDiskFailure<T>(_ body: () throws(DiskFailure) -> T) throws(LogStoreFailure) -> T {
     do { return try body() } catch { throw .disk(error) }
 }

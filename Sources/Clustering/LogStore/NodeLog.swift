@@ -145,7 +145,7 @@ package struct NodeLog<D: Disk>: Sendable {
         // An attestation starts a new page, so that one lost or stale page cannot erase both it and the last frame.
         let gap = draft.onlyAttests ? active.pageRest : 0
         let frameLength = gap + align(head + draft.recordsLength, to: SegmentHeader.alignment)
-        if !active.hasRoom(for: frameLength, directoryLength: draft.directory.count) {
+        if !active.hasSpace(for: frameLength, directoryLength: draft.directory.count) {
             if ready.isEmpty && active.position >= configuration.growthLimit {
                 if isPreparing { return nil }
                 try prepareSegments(atLeast: 1)
@@ -154,8 +154,8 @@ package struct NodeLog<D: Disk>: Sendable {
         }
         try extend(to: active.lengthNeeded(for: frameLength, directoryLength: draft.directory.count))
         self.draft = nil
-        if gap > 0 { active.leavePage() }
-        return place(draft)
+        if gap > 0 { active.skipToNextPage() }
+        return makeWrite(draft)
     }
 
     /// Records that a write was synced. Returns the completed submissions in staging order.
@@ -225,7 +225,7 @@ package struct NodeLog<D: Disk>: Sendable {
         return FrameDraft(batch, copies: copies, flags: flags, sequence: &nextSequence)
     }
 
-    private mutating func place(_ draft: FrameDraft) -> FrameWrite<D.File> {
+    private mutating func makeWrite(_ draft: FrameDraft) -> FrameWrite<D.File> {
         var draft = draft
         let header = FrameHeader(
             flags: draft.flags, segment: active.header.segment, generation: active.header.generation,

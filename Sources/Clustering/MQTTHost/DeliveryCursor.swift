@@ -31,7 +31,7 @@ final class DeliveryCursor {
     }
 
     /// Sessions that do not read can fill a gateway, but must not slow down those that do.
-    var hasRoom: Bool {
+    var hasCapacity: Bool {
         bytes < DeliveryCursor.fullWindow
             && (!attachment.isFull || bytes < max(DeliveryCursor.leastWindow, progress.bytes))
     }

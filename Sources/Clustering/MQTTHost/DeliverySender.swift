@@ -8,8 +8,8 @@ final class DeliverySender {
     /// How long unacknowledged deliveries may hold up a client that has room for more.
     private static let blockLimit = Interval.seconds(30)
 
-    private unowned let store: HostedStore
-    private let entries: StoreEntryCache
+    private unowned let store: HostedMQTTStore
+    private let entries: MQTTStoreEntryCache
     /// By session.
     private var cursors: [UInt64: DeliveryCursor] = [:]
     /// The sessions that can be sent nothing until the delivery `number` is finished, although later ones are.
@@ -17,7 +17,7 @@ final class DeliverySender {
     /// The work that the leader has not taken into account yet.
     var work = 0
 
-    init(_ store: HostedStore, _ entries: StoreEntryCache) { (self.store, self.entries) = (store, entries) }
+    init(_ store: HostedMQTTStore, _ entries: MQTTStoreEntryCache) { (self.store, self.entries) = (store, entries) }
 
     /// Whether `closeBlocked` will have something to do.
     var needsTimer: Bool { !blocked.isEmpty }
@@ -65,7 +65,7 @@ final class DeliverySender {
                 hasSkipped = true
                 continue
             }
-            guard cursor.hasRoom else { break }
+            guard cursor.hasCapacity else { break }
             let message = item.state == .waiting ? store.machine.queues.messages[item.message] : nil
             let isKept = message.map(isLarge) ?? false
             let position = message.map { message in

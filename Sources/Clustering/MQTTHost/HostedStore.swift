@@ -4,12 +4,12 @@ import Primitives
 import Replication
 
 /// One replica of an MQTT store.
-final class HostedStore: HostedMachine {
+final class HostedMQTTStore: HostedMachine {
     let replica: ReplicaHandle
     unowned let service: MQTTStoreService
     private(set) var machine = MQTTStoreMachine()
     /// Exists while the replica leads.
-    private(set) var leader: StoreLeader?
+    private(set) var leader: MQTTStoreLeader?
     private var effects: [MQTTStoreEffect] = []
     private var pause = WorkPause()
 
@@ -17,7 +17,7 @@ final class HostedStore: HostedMachine {
         self.replica = replica
         self.service = service
         // A replica without a readable snapshot can be elected before it has a machine.
-        if replica.leaderSince != nil { leader = StoreLeader(self) }
+        if replica.leaderSince != nil { leader = MQTTStoreLeader(self) }
     }
 
     var state: any GroupState { machine }
@@ -52,7 +52,7 @@ final class HostedStore: HostedMachine {
         service.stores[replica.group] = nil
     }
 
-    func didBecomeLeader() { leader = StoreLeader(self) }
+    func didBecomeLeader() { leader = MQTTStoreLeader(self) }
 
     func startServing() {
         replica.announceLeadership()

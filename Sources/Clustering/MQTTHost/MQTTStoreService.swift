@@ -8,7 +8,7 @@ package final class MQTTStoreService: MachineService {
     package static var stateType: any GroupState.Type { MQTTStoreMachine.self }
 
     let host: MachineHost
-    var stores: [GroupID: HostedStore] = [:]
+    var stores: [GroupID: HostedMQTTStore] = [:]
     var timers = DeadlineQueue<GroupID>()
     /// The work at which proposals are cut, jobs are interrupted and replicas pause. The simulator lowers it.
     package var workLimit = MQTTStoreWork.limit
@@ -18,7 +18,7 @@ package final class MQTTStoreService: MachineService {
     package init(host: MachineHost) { self.host = host }
 
     package func makeMachine(for replica: ReplicaHandle) -> any HostedMachine {
-        let store = HostedStore(replica, service: self)
+        let store = HostedMQTTStore(replica, service: self)
         stores[replica.group] = store
         return store
     }

@@ -7,7 +7,7 @@ import Replication
 /// Reads entries back for a leader, whose sessions may wait for messages anywhere in the log.
 ///
 /// Readers wait by entry, so that thousands of sessions that need the same entry cause one read.
-final class StoreEntryCache {
+final class MQTTStoreEntryCache {
     /// The bytes of one read, and of the entries that are kept afterwards.
     private static let limit = 4 << 20
     /// How long entries are kept, and how long a failed one is not tried again.
@@ -39,7 +39,7 @@ final class StoreEntryCache {
         var size = 0
         for (position, index) in indices.enumerated() where position == 0 || entry(at: index) == nil {
             size += Int(replica.location(of: index)?.length ?? 0)
-            guard position == 0 || size <= StoreEntryCache.limit / 2 else { break }
+            guard position == 0 || size <= MQTTStoreEntryCache.limit / 2 else { break }
             if waiters[index] == nil {
                 waiters[index] = []
                 wanted.append(index)
@@ -52,7 +52,7 @@ final class StoreEntryCache {
     func start() {
         guard reading == nil else { return }
         var (locations, size) = ([EntryLocation](), 0)
-        while size < StoreEntryCache.limit, let index = wanted.popFirst() {
+        while size < MQTTStoreEntryCache.limit, let index = wanted.popFirst() {
             guard let location = replica.location(of: index) else {
                 failed.append(index)
                 continue
@@ -69,7 +69,7 @@ final class StoreEntryCache {
         reading = nil
         switch result {
         case .success(let entries):
-            while cachedBytes > StoreEntryCache.limit, let oldest = cached.popFirst() {
+            while cachedBytes > MQTTStoreEntryCache.limit, let oldest = cached.popFirst() {
                 cachedBytes -= cache.removeValue(forKey: oldest)?.bytes.count ?? 0
             }
             for entry in entries where cache.updateValue(entry, forKey: entry.index) == nil {

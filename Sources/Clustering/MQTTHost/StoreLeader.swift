@@ -7,7 +7,7 @@ import Topology
 
 /// What a store's replica does while it leads: it proposes the gateways' commands, and sends them outcomes, deliveries
 /// and answers. Nothing in it outlives the leadership, because all of it follows from the state.
-final class StoreLeader {
+final class MQTTStoreLeader {
     /// The least time between two log lines about messages that were not retained.
     private static let reportInterval = Interval.seconds(60)
     /// The steps of one gateway's queries in one tick. A search for retained messages takes at least three.
@@ -15,10 +15,10 @@ final class StoreLeader {
 
     private typealias Query = (attachment: GatewayAttachment, id: UInt64, query: MQTTStoreQuery)
 
-    private unowned let store: HostedStore
+    private unowned let store: HostedMQTTStore
     private let replica: ReplicaHandle
     private let host: MachineHost
-    private let entries: StoreEntryCache
+    private let entries: MQTTStoreEntryCache
     private var compactor = LogCompactor()
     private var pacer = ProposalPacer()
     private let sender: DeliverySender
@@ -36,11 +36,11 @@ final class StoreLeader {
     private var hasProposedUpgrade = false
     private var nextReport = Instant.zero
 
-    init(_ store: HostedStore) {
+    init(_ store: HostedMQTTStore) {
         self.store = store
         replica = store.replica
         host = store.service.host
-        entries = StoreEntryCache(replica)
+        entries = MQTTStoreEntryCache(replica)
         sender = DeliverySender(store, entries)
     }
 
@@ -200,7 +200,7 @@ final class StoreLeader {
 
     private func reportNotRetained(_ topic: Bytes) {
         guard host.now >= nextReport else { return }
-        nextReport = host.now + StoreLeader.reportInterval
+        nextReport = host.now + MQTTStoreLeader.reportInterval
         let name = String(decoding: topic[0..<min(topic.count, 200)])
         let vhost = host.topology.queue(group: replica.group)?.vhost ?? ""
         host.report(
@@ -225,8 +225,8 @@ final class StoreLeader {
     /// Answers a gateway's queries until their work reaches `share`.
     private func answerQueries(of attachment: GatewayAttachment, share: Int) {
         let limit = queryWork + share
-        for _ in 0..<StoreLeader.queryStepsPerTick {
-            guard queryWork < limit, hasRoom(attachment) else { return }
+        for _ in 0..<MQTTStoreLeader.queryStepsPerTick {
+            guard queryWork < limit, hasCapacity(attachment) else { return }
             if attachment.search?.search.isFinished == false {
                 let work = attachment.search?.search.proceed(limit: limit - queryWork)
                 queryWork += work ?? 0
@@ -261,7 +261,7 @@ final class StoreLeader {
 
     // MARK: Ticks
 
-    private func hasRoom(_ attachment: GatewayAttachment) -> Bool {
+    private func hasCapacity(_ attachment: GatewayAttachment) -> Bool {
         attachment.sentBytes < host.configuration.tickBytesLimit
     }
 
@@ -281,7 +281,7 @@ final class StoreLeader {
             if !pause.isPaused && (node == host.node || !host.isBackedUp(node)) {
                 answerQueries(of: attachment, share: share)
                 let limit = sender.work + share
-                while sender.work < limit, hasRoom(attachment), let cursor = attachment.ready.popFirst() {
+                while sender.work < limit, hasCapacity(attachment), let cursor = attachment.ready.popFirst() {
                     sender.deliver(cursor)
                 }
                 if attachment.hasWork { isWorkLeft = true }
@@ -295,7 +295,7 @@ final class StoreLeader {
         (queryWork, sender.work) = (0, 0)
         entries.start()
         if needsTimer || sender.needsTimer || entries.needsTimer || needsCompaction {
-            setTimer(host.now + StoreEntryCache.pause)
+            setTimer(host.now + MQTTStoreEntryCache.pause)
         }
         return isWorkLeft && !pause.isPaused
     }
@@ -337,7 +337,7 @@ final class StoreLeader {
 
     func peerChanged(_ peer: NodeID, _ change: PeerChange) {
         for attachment in attachments where attachment.gateway.node == peer {
-            if change == .linkLost { close(attachment) }
+            if change == .peerLinkLost { close(attachment) }
             if change == .returned && attachment.isBroken { detach(attachment) }
         }
         reviewNodes()

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Why an established link is gone.
-package enum LinkDownReason: Hashable, Sendable {
+package enum PeerLinkDownReason: Hashable, Sendable {
     /// The far side's kernel closed or reset the connection without a farewell, as it does for a killed process.
     case reset(String)
     /// The peer's process stops.
@@ -30,7 +30,7 @@ package enum LinkDownReason: Hashable, Sendable {
     case shutdown
 }
 
-extension LinkDownReason: CustomStringConvertible {
+extension PeerLinkDownReason: CustomStringConvertible {
     /// The reason as it appears in the log.
     package var description: String {
         switch self {
@@ -71,10 +71,10 @@ package protocol PeerLinksDelegate: AnyObject {
     func outrun(by known: Incarnation)
 
     /// Messages can be sent to the node from now on. `bootstrap` is what the peer's `PeerLinks.bootstrap` was.
-    func linkUp(_ peer: PeerIdentity, bootstrap: Bytes)
+    func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes)
 
-    /// The link is gone, with everything sent and not received; exactly once for each `linkUp`.
-    func linkDown(_ node: NodeID, reason: LinkDownReason)
+    /// The link is gone, with everything sent and not received; exactly once for each `peerLinkUp`.
+    func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason)
 
     /// One message, in the order in which the peer sent them. Nothing comes behind one for which the delegate calls
     /// `PeerLinks.reset`.
@@ -85,9 +85,9 @@ package protocol PeerLinksDelegate: AnyObject {
 
     /// No more than half of `PeerLinkLimits.backedUpBytes` waits for the node's socket, after it was more than all of
     /// it.
-    func linkDrained(_ node: NodeID)
+    func peerLinkDrained(_ node: NodeID)
 
-    /// What the detector believes changed. A killed node is suspected right after its `linkDown`, or before it.
+    /// What the detector believes changed. A killed node is suspected right after its `peerLinkDown`, or before it.
     func livenessChanged(_ verdicts: [LivenessVerdict])
 
     /// The node's name for log messages, or nil if it is not known yet.
@@ -102,6 +102,6 @@ extension PeerLinksDelegate {
     package func notAdmitted(_ refusal: PeerRefusal) {}
     package func outrun(by known: Incarnation) {}
     package func receivedAll(from node: NodeID) {}
-    package func linkDrained(_ node: NodeID) {}
+    package func peerLinkDrained(_ node: NodeID) {}
     package func name(of node: NodeID) -> String? { nil }
 }

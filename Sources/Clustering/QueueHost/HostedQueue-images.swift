@@ -16,22 +16,22 @@ extension QueueService {
 
     /// Reads a part of an image.
     ///
-    /// - Parameter place: 0, or `next` of the previous part.
+    /// - Parameter position: 0, or `next` of the previous part.
     /// - Returns: the number of the answer in `QueueOutput.images`.
-    package func readImage(_ id: UInt64, of group: GroupID, from place: Int, now: Instant) -> UInt64 {
+    package func readImage(_ id: UInt64, of group: GroupID, from position: Int, now: Instant) -> UInt64 {
         host.now = now
-        let question = host.nextRequestID()
-        guard let queue = queues[group], let image = queue.image, image.id == id, 0...image.stretches.count ~= place
-        else { return refuseImage(question) }
-        queue.read(image, from: place, question: question)
-        return question
+        let requestID = host.nextRequestID()
+        guard let queue = queues[group], let image = queue.image, image.id == id, 0...image.ranges.count ~= position
+        else { return refuseImage(requestID) }
+        queue.read(image, from: position, requestID: requestID)
+        return requestID
     }
 
     /// Answers that the image does not exist, and returns the number of the request.
     @discardableResult
-    func refuseImage(_ question: UInt64) -> UInt64 {
-        output.images.append((question, .gone))
-        return question
+    func refuseImage(_ requestID: UInt64) -> UInt64 {
+        output.images.append((requestID, .gone))
+        return requestID
     }
 }
 
@@ -39,22 +39,22 @@ extension HostedQueue {
     /// Takes an image. Every message that was confirmed before the request has been applied.
     func takeImage(id: UInt64) {
         dropImage()
-        let stretches = machine.liveRanges
-        image = QueueImage(id: id, stretches: stretches, logSize: replica.logByteCount, lastUse: host.now)
+        let ranges = machine.liveRanges
+        image = QueueImage(id: id, ranges: ranges, logSize: replica.logByteCount, lastUse: host.now)
         service.timers.images.insert(replica.group, at: host.now + QueueImage.idleTimeout)
-        service.output.images.append((id, .opened(id, messages: stretches.reduce(0) { $0 + Int($1.count) })))
+        service.output.images.append((id, .opened(id, messages: ranges.reduce(0) { $0 + Int($1.count) })))
     }
 
-    fileprivate func read(_ image: QueueImage, from place: Int, question: UInt64) {
-        guard image.reading == nil else { return service.output.images.append((question, .unreadable)) }
-        var reading = QueueImage.Reading(question: question, stretches: place..<place, entries: [:])
+    fileprivate func read(_ image: QueueImage, from position: Int, requestID: UInt64) {
+        guard image.reading == nil else { return service.output.images.append((requestID, .unreadable)) }
+        var reading = QueueImage.Reading(requestID: requestID, ranges: position..<position, entries: [:])
         var locations: [EntryLocation] = []
         var last = LogIndex.zero
         var size = 0
-        for stretch in image.stretches[place...] {
-            if stretch.index != last {
+        for range in image.ranges[position...] {
+            if range.index != last {
                 guard size < QueueImage.partSize else { break }
-                last = stretch.index
+                last = range.index
                 if let entry = replica.cachedEntry(at: last) {
                     reading.entries[last] = entry
                     size += entry.bytes.count
@@ -63,7 +63,7 @@ extension HostedQueue {
                     size += Int(location.length)
                 }
             }
-            reading.stretches = place..<reading.stretches.upperBound + 1
+            reading.ranges = position..<reading.ranges.upperBound + 1
         }
         self.image?.lastUse = host.now
         self.image?.reading = reading
@@ -88,19 +88,19 @@ extension HostedQueue {
         case .failure: break
         }
         var part = QueueImagePart()
-        var place = reading.stretches.lowerBound
-        for stretch in image.stretches[reading.stretches] {
-            guard let entry = reading.entries[stretch.index] else { break }
+        var position = reading.ranges.lowerBound
+        for range in image.ranges[reading.ranges] {
+            guard let entry = reading.entries[range.index] else { break }
             let table = table(of: entry)
-            for ordinal in stretch.ordinals {
+            for ordinal in range.ordinals {
                 guard let location = table[ordinal] else { continue }
-                part.messages.append(QueueImagePart.Message(body: entry.bodies[location.range], due: stretch.due))
+                part.messages.append(QueueImagePart.Message(body: entry.bodies[location.range], due: range.due))
             }
-            place += 1
+            position += 1
         }
-        let isStuck = place == reading.stretches.lowerBound && place < image.stretches.count
-        if place < image.stretches.count { part.next = place }
-        service.output.images.append((reading.question, isStuck ? .unreadable : .part(part)))
+        let isStuck = position == reading.ranges.lowerBound && position < image.ranges.count
+        if position < image.ranges.count { part.next = position }
+        service.output.images.append((reading.requestID, isStuck ? .unreadable : .part(part)))
     }
 
     /// The entries of an image have to stay in the log while the image is being read.
@@ -118,7 +118,7 @@ extension HostedQueue {
     }
 
     func dropImage() {
-        if let reading = image?.reading { service.refuseImage(reading.question) }
+        if let reading = image?.reading { service.refuseImage(reading.requestID) }
         image = nil
     }
 }

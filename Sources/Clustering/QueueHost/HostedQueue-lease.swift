@@ -37,7 +37,7 @@ extension HostedQueue {
         guard let lease = leadership.lease else { return }
         let hasConsumers = machine.consumerCount > 0
         leadership.lease?.hadConsumers = hasConsumers
-        if hasConsumers { leadership.lease?.lettersSince = nil }
+        if hasConsumers { leadership.lease?.deadLettersSince = nil }
         if lease.expiry != nil, hasConsumers || lease.hadConsumers || effects.contains(where: \.isAnswerToGet) {
             leadership.lease?.lastUse = host.now
         }
@@ -61,7 +61,7 @@ extension HostedQueue {
             let end = (machine.consumerCount > 0 ? now : lease.lastUse) + expiry
             if end > now { return setLeaseTimer(at: end) }
         }
-        if awaitsDeadLetters() { return setLeaseTimer(at: now + QueueLease.letterPause) }
+        if awaitsDeadLetters() { return setLeaseTimer(at: now + QueueLease.deadLetterCheckInterval) }
         defer {
             if self.leadership?.lease?.end != .open { setLeaseTimer(at: retryTime) }
         }
@@ -78,8 +78,8 @@ extension HostedQueue {
     private func awaitsDeadLetters() -> Bool {
         guard !machine.isSealed, machine.unconfirmedLetters > 0 else { return false }
         guard isAbandoned else { return true }
-        let since = leadership?.lease?.lettersSince ?? host.now
-        leadership?.lease?.lettersSince = since
+        let since = leadership?.lease?.deadLettersSince ?? host.now
+        leadership?.lease?.deadLettersSince = since
         return host.now - since < QueueLease.deadLetterTimeout
     }
 
@@ -110,15 +110,15 @@ extension HostedQueue {
     }
 
     private func setLeaseTimer(at time: Instant) {
-        if let next = leadership?.lease?.nextLook, next <= time { return }
-        leadership?.lease?.nextLook = time
+        if let next = leadership?.lease?.nextCheck, next <= time { return }
+        leadership?.lease?.nextCheck = time
         service.timers.leases.insert(replica.group, at: time)
     }
 
     func leaseTimerFired() {
         // The timer may have been superseded by a later one.
-        guard let due = leadership?.lease?.nextLook, due <= host.now else { return }
-        leadership?.lease?.nextLook = nil
+        guard let due = leadership?.lease?.nextCheck, due <= host.now else { return }
+        leadership?.lease?.nextCheck = nil
         leadership?.lease?.end = .open
         if replica.isServing { considerDeletion() }
         // A declaration may have been waiting for the outcome.

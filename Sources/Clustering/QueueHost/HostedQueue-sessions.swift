@@ -11,13 +11,13 @@ import Topology
 extension HostedQueue {
     func peerChanged(_ peer: NodeID, _ change: PeerChange) {
         guard replica.isServing else {
-            if change == .linkLost { leadership?.port.peerLinkReset(peer) }
+            if change == .peerLinkLost { leadership?.port.peerLinkReset(peer) }
             return
         }
         switch change {
         case .returned: reconcileSessions(of: peer)
         case .suspected: suspendSessions(of: peer)
-        case .linkLost:
+        case .peerLinkLost:
             // The sessions of a suspected node continue for as long as its link delivers commands.
             if !host.isUp(peer) && leadership?.port.isAttached(to: peer) ?? false {
                 suspendSessions(of: peer)
@@ -39,8 +39,8 @@ extension HostedQueue {
         service.deliver(calls, group: replica.group)
         guard let current = host.incarnation(of: gateway) else { return }
         let known = machine.gatewayNodes.first { $0.node == gateway }?.incarnation
-        let isNews = known.map { current > $0 || machine.suspendedNodes.contains(gateway) } ?? mayBeOpening(gateway)
-        if isNews { propose { $0.gatewayUp(gateway, current) } }
+        let hasChanged = known.map { current > $0 || machine.suspendedNodes.contains(gateway) } ?? mayBeOpening(gateway)
+        if hasChanged { propose { $0.gatewayUp(gateway, current) } }
     }
 
     /// Stops deliveries to a node that is not heard, and sets the timers that replace its consumers and close its

@@ -313,7 +313,7 @@ final class HostedQueue: HostedMachine {
         case .counts(let gateway, let requestID):
             service.refuse(.status(gateway: gateway, requestID: requestID), group: replica.group)
         case .image: service.refuseImage(id)
-        case .stream(let question): service.streams.refuse(question, group: replica.group)
+        case .stream(let request): service.streams.refuse(request, group: replica.group)
         }
     }
 
@@ -324,11 +324,11 @@ final class HostedQueue: HostedMachine {
             guard !isAbandoned, leadership?.lease?.end ?? .open == .open else { return false }
             service.deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
         case .image?: takeImage(id: id)
-        case .stream(let question)?:
+        case .stream(let request)?:
             if let stream {
-                stream.server.answer(question)
+                stream.server.answer(request)
             } else {
-                service.streams.refuse(question, group: replica.group)
+                service.streams.refuse(request, group: replica.group)
             }
         case nil: break
         }

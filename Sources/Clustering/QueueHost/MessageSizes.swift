@@ -15,9 +15,9 @@ extension LeaderMessage {
     /// About what the encoding takes, so that a buffer is made once.
     var sizeHint: Int {
         if case .stream(let answer) = self { return answer.reply.sizeHint }
-        guard case .events(let stretch) = self else { return 256 }
+        guard case .events(let batch) = self else { return 256 }
         var size = 64
-        for event in stretch.events {
+        for event in batch.events {
             if case .deliver(_, _, _, _, let bodies) = event {
                 size += bodies.bytes.count + 5 * bodies.count + 48
             } else {

@@ -5,7 +5,7 @@ package import Replication
 package import Topology
 
 /// What a node tells its event loops, in the order in which it learned it.
-package enum NodeNews: Sendable {
+package enum GatewayEvent: Sendable {
     /// Some time has passed.
     case tick(Instant)
     /// A group has another leader, or none that is known.
@@ -18,9 +18,9 @@ package enum NodeNews: Sendable {
     /// The change that this node proposed under this counter found no leader in time.
     case topologyExpired(UInt64)
     /// What `MetadataQueries` was asked is so, or was not known in time.
-    case metadataAnswer(question: UInt64, isSo: Bool)
+    case metadataAnswer(requestID: UInt64, isConfirmed: Bool)
     /// Another node waits for `MetadataQueries.answer`, which says that all event loops have applied the topology.
-    case metadataInquiry(MetadataInquiry)
+    case metadataSyncRequest(MetadataSyncRequest)
     /// From the broker of an event loop, here or on another node.
     case gatewayMessage(Bytes, from: NodeID, loop: UInt16)
     /// A queue led here has dead letters that nobody takes.
@@ -29,9 +29,9 @@ package enum NodeNews: Sendable {
     case nodeDown(NodeID)
     /// The link to a node is gone, with what was on its way. Nothing of the next link comes before this, but what the
     /// lost one brought in the same tick comes behind it.
-    case linkReset(NodeID)
+    case peerLinkReset(NodeID)
     /// The link to a node can take more again.
-    case linkDrained(NodeID)
+    case peerLinkDrained(NodeID)
     /// The node log begins or ceases to lack space.
     case logSpaceChanged(LogSpace)
 
@@ -40,8 +40,8 @@ package enum NodeNews: Sendable {
         case .tick(let now): self = .tick(now)
         case .nodeUp(let node): self = .nodeUp(node)
         case .nodeDown(let node): self = .nodeDown(node)
-        case .linkReset(let node): self = .linkReset(node)
-        case .linkDrained(let node): self = .linkDrained(node)
+        case .peerLinkReset(let node): self = .peerLinkReset(node)
+        case .peerLinkDrained(let node): self = .peerLinkDrained(node)
         case .logSpaceChanged(let space): self = .logSpaceChanged(space)
         }
     }
@@ -49,17 +49,19 @@ package enum NodeNews: Sendable {
 
 extension ShardOutput {
     /// Passes what a tick of the shard and its queues has produced to the event loops.
-    package func forEachNews(with queues: QueueOutput, _ take: (NodeNews) -> Void) {
-        for (group, leader, term) in leaderChanges { take(.leaderChanged(group, leader, term)) }
-        if !topologySteps.isEmpty { take(.topologyStepped(topologySteps)) }
-        if !topologyApplied.isEmpty { take(.topologyApplied(topologyApplied)) }
-        for counter in topologyExpired { take(.topologyExpired(counter)) }
-        for (question, isSo) in metadataAnswers { take(.metadataAnswer(question: question, isSo: isSo)) }
-        for inquiry in metadataInquiries { take(.metadataInquiry(inquiry)) }
-        for (group, node, loop, message) in queues.leaderMessages {
-            take(.leaderMessage(message, group: group, from: node, loop: loop))
+    package func forEachEvent(with queues: QueueOutput, _ emit: (GatewayEvent) -> Void) {
+        for (group, leader, term) in leaderChanges { emit(.leaderChanged(group, leader, term)) }
+        if !topologySteps.isEmpty { emit(.topologyStepped(topologySteps)) }
+        if !topologyApplied.isEmpty { emit(.topologyApplied(topologyApplied)) }
+        for counter in topologyExpired { emit(.topologyExpired(counter)) }
+        for (requestID, isConfirmed) in metadataAnswers {
+            emit(.metadataAnswer(requestID: requestID, isConfirmed: isConfirmed))
         }
-        for (node, loop, payload) in gatewayMessages { take(.gatewayMessage(payload, from: node, loop: loop)) }
-        for group in queues.deadLettersWaiting { take(.deadLettersWait(group)) }
+        for request in metadataSyncRequests { emit(.metadataSyncRequest(request)) }
+        for (group, node, loop, message) in queues.leaderMessages {
+            emit(.leaderMessage(message, group: group, from: node, loop: loop))
+        }
+        for (node, loop, payload) in gatewayMessages { emit(.gatewayMessage(payload, from: node, loop: loop)) }
+        for group in queues.deadLettersWaiting { emit(.deadLettersWait(group)) }
     }
 }

@@ -27,7 +27,7 @@ struct QueueHead {
     /// The message that is being read from the disk.
     fileprivate var awaited: MessageID?
 
-    fileprivate mutating func take(_ id: MessageID, from entry: Entry) {
+    fileprivate mutating func load(_ id: MessageID, from entry: Entry) {
         message = id
         bytes = MessageTable(entry)[Int(id.ordinal)].map { location in
             let end = location.offset + min(location.length, Int(location.options.headLength))
@@ -37,7 +37,7 @@ struct QueueHead {
 
     /// - Parameter entry: nil if the read failed.
     mutating func finishReading(_ entry: Entry?) {
-        if let awaited, let entry, entry.index == awaited.index { take(awaited, from: entry) }
+        if let awaited, let entry, entry.index == awaited.index { load(awaited, from: entry) }
         awaited = nil
     }
 }
@@ -70,7 +70,7 @@ extension QueueService {
         guard let id else { return queue.head = QueueHead() }
         guard id != queue.head.message, queue.head.awaited == nil else { return }
         if let entry = queue.replica.entry(at: id.index) {
-            queue.head.take(id, from: entry)
+            queue.head.load(id, from: entry)
         } else if let location = queue.replica.location(of: id.index) {
             queue.head.awaited = id
             queue.headReads.insert(queue.replica.read([location]))

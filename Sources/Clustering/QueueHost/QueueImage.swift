@@ -33,7 +33,7 @@ package struct QueueImagePart: Sendable {
 struct QueueImage {
     /// The number of the question that it answers.
     let id: UInt64
-    let stretches: [LiveRange]
+    let ranges: [LiveRange]
     /// Bytes of the replica's log when it was taken.
     let logSize: Int
     var lastUse: Instant
@@ -41,10 +41,10 @@ struct QueueImage {
     var reading: Reading?
 
     struct Reading {
-        var question: UInt64
+        var requestID: UInt64
         /// The number of the read; nil before it begins.
         var read: UInt64?
-        var stretches: Range<Int>
+        var ranges: Range<Int>
         /// The entries that were in memory.
         var entries: [LogIndex: Entry]
     }

@@ -12,9 +12,9 @@ struct QueueLease {
     /// It had consumers when it was last looked at.
     var hadConsumers = false
     /// Since when only its dead letters keep a queue that its last consumer has left.
-    var lettersSince: Instant?
+    var deadLettersSince: Instant?
     /// When it is looked at next; `QueueTimers.leases` has it.
-    var nextLook: Instant?
+    var nextCheck: Instant?
     var end = End.open
     /// Whether the queue is still this node's to end.
     var claim = Claim.assumed
@@ -52,14 +52,14 @@ struct QueueLease {
     /// A change of policies is no use of the queue. Only a new expiry starts from now.
     mutating func continueUse(of former: QueueLease) {
         if expiry == former.expiry { lastUse = former.lastUse }
-        (hadConsumers, lettersSince) = (former.hadConsumers, former.lettersSince)
+        (hadConsumers, deadLettersSince) = (former.hadConsumers, former.deadLettersSince)
     }
 
     /// Whoever declares an auto-delete queue again waits for its end, and takes it for there after two seconds: dead
     /// letters may keep it for less.
     static let deadLetterTimeout = Interval.seconds(1)
     /// How often a queue is looked at whose dead letters are on their way.
-    static let letterPause = Interval.milliseconds(50)
+    static let deadLetterCheckInterval = Interval.milliseconds(50)
 
     /// Milliseconds: what is longer is for ever.
     private static let longestExpiry: Int64 = 1 << 42

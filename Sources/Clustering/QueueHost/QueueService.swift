@@ -91,8 +91,8 @@ package final class QueueService: MachineService {
         case .leaderToLoop:
             let inner = try LoopContent(decoding: content)
             let message = try LeaderMessage(decoding: inner.content)
-            if inner.shard != StreamRepair.loop {
-                output.leaderMessages.append((group, node, inner.shard, message))
+            if inner.loop != StreamRepair.loop {
+                output.leaderMessages.append((group, node, inner.loop, message))
             } else if case .stream(let answer) = message {
                 streams.replicas[group]?.repair.receive(answer, from: node)
                 streams.replicas[group]?.lag.receive(answer)
@@ -102,7 +102,7 @@ package final class QueueService: MachineService {
     }
 
     private func receive(_ message: ClientMessage, group: GroupID) {
-        if case .stream(let question) = message { return streams.receive(question, group: group) }
+        if case .stream(let request) = message { return streams.receive(request, group: group) }
         guard let queue = queues[group], let leadership = queue.leadership else { return refuse(message, group: group) }
         queue.receive(message, leadership)
     }

@@ -177,7 +177,7 @@ extension Simulation {
     }
 
     private var reading: String? {
-        processes.flatMap(\.shards).first { $0.inspector.memoryUse.windows + $0.inspector.memoryUse.reading > 0 }
+        processes.flatMap(\.shards).first { $0.inspector.memoryUse.readBuffers + $0.inspector.memoryUse.reading > 0 }
             .map { "\($0.node) has \($0.inspector.memoryUse)" }
     }
 

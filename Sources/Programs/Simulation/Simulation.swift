@@ -205,7 +205,7 @@ package final class Simulation {
         running[Int(node.rawValue) - 1] = process
         trace.note(node, "start", UInt64(recovered.incarnation.rawValue), UInt64(recovered.report.records))
         checker.restored(process)
-        if let owner = process.shard.stores.ownerOfLocalStore, owner != node {
+        if let owner = process.shard.stores.nodeOfLocalStore, owner != node {
             fail("store owner", "\(node) is refused its own disk, which is recorded as belonging to \(owner)")
         }
         process.start()

@@ -140,12 +140,12 @@ extension NodeBroker: ReplicationNodeDelegate {
                 self?.setNeedsFlush()
             }
         }
-        output.forEachNews(with: queueOutput) { wiring.take($0) }
+        output.forEachEvent(with: queueOutput) { wiring.take($0) }
     }
 
     package func observe(_ event: NodeEvent) {
         if case .tick = event { noteReadiness() }
-        wiring.take(NodeNews(event))
+        wiring.take(GatewayEvent(event))
     }
 
     /// Ends the process through `onFailure`.

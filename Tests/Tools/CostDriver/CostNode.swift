@@ -69,7 +69,7 @@ final class CostNode {
         for member in members where member.node != nodeID {
             let identity = PeerIdentity(node: member.node, store: member.store, incarnation: Incarnation(1))
             links[member.node] = Link()
-            shard.linkUp(identity, now: cluster.now)
+            shard.peerLinkUp(identity, now: cluster.now)
             shard.nodeUp(member.node, identity.incarnation, now: cluster.now)
             broker.take(.nodeUp(member.node))
         }
@@ -146,7 +146,7 @@ final class CostNode {
             default: break
             }
         }
-        output.forEachNews(with: shard.queues.takeOutput()) { news in
+        output.forEachEvent(with: shard.queues.takeOutput()) { news in
             broker.take(news)
             guard case .topologyApplied(let applied) = news else { return }
             for one in applied where one.request.node == nodeID {
@@ -191,7 +191,7 @@ extension CostNode: BrokerNode {
     var topology: Topology { shard.topology }
 
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
-    func commandRoom(to node: NodeID) -> Int? { shard.commandRoom(to: node) }
+    func commandRoom(to node: NodeID) -> Int? { shard.commandBudget(to: node) }
 
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
         shard.queues.send(message, group: group, to: node, now: cluster.now)

@@ -23,7 +23,7 @@ enum PeerMessages {
             guard let inner = try? LoopContent(decoding: content) else { return }
             check(kind == .leaderToLoop ? .leader : .gateway, group: group, inner.content)
         case .topologyCommands: topology(content)
-        case .leadershipInquiry, .leadershipDenial, .leadershipNews:
+        case .leadershipRequest, .leadershipDenial, .leaderAnnouncement:
             let count = (try? LeaderDirectory.decodeLeaderships(content))?.count
             promise(count.map { $0 * 16 == content.count } ?? true, "leaderships fill their message")
         case .gateway: gateway(content)
@@ -31,23 +31,23 @@ enum PeerMessages {
         case .repairRequest, .repair:
             let entries = try? SnapshotMessage.entries(in: Sealing.entries(content, from: 0), group: group)
             promise(entries?.allSatisfy { $0.group == group } ?? true, "entries are the group's")
-        case .logInquiry, .mark: break
-        case .metadataInquiry, .metadataAnswer:
-            let question = try? MetadataQueries.decodeQuestion(content)
+        case .logEndsRequest, .mark: break
+        case .metadataRequest, .metadataAnswer:
+            let question = try? MetadataQueries.decodeQuery(content)
             promise(question == nil || content.count >= 16, "two numbers have their bytes")
-        case .absenceInquiry, .absenceAnswer:
+        case .absenceRequest, .absenceAnswer:
             let word = try? AbsenceDetector.decodeAbsence(content)
             promise(word == nil || content.count >= 3, "a node and a word have their bytes")
         case .reachableNodes:
             let count = (try? Connectivity.decode(content))?.count
             promise(count.map { $0 * 2 <= content.count } ?? true, "each node has its bytes")
         case .storeHistories:
-            guard let message = try? HistoryMessage(decoding: content) else { return }
+            guard let message = try? StartHistoryMessage(decoding: content) else { return }
             _ = message.histories.merged(with: message.histories.followed)
             promiseRoundTrip(message, "the histories of data directories") { message in
                 encoded { message.encode(into: &$0) }
             } decode: {
-                try HistoryMessage(decoding: $0)
+                try StartHistoryMessage(decoding: $0)
             }
         case .logEnds:
             let count = (try? LogEnd.decode(content))?.count

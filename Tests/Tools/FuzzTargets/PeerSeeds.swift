@@ -39,7 +39,7 @@ enum PeerSeeds {
             ).encode(into: &$0)
         }.toArray()
         seeds.append([3] + [25] + heartbeat + [30] + heartbeat + [255] + heartbeat)
-        var note = ReplicaNote(LogDoubt(transferredThrough: LogIndex(9)))
+        var note = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(9)))
         seeds.append([4] + note.encoded().toArray())
         note.configurations = [.init(index: LogIndex(3), term: Term(1), descriptor: descriptor)]
         note.installation = .init(snapshot: LogIndex(5), index: LogIndex(3), descriptor: descriptor)
@@ -94,8 +94,8 @@ enum PeerSeeds {
             + MachineSeeds.topologyCommands.indices.map { (.topologyCommands, MachineSeeds.request($0)) }
             + snapshot.map { message in (.snapshot, encoded { message.encode(into: &$0) }) }
             + [
-                (.leadershipInquiry, Bytes([UInt8](repeating: 1, count: 32))),
-                (.leadershipNews, Bytes([UInt8](repeating: 1, count: 32))), (.logInquiry, Bytes()),
+                (.leadershipRequest, Bytes([UInt8](repeating: 1, count: 32))),
+                (.leaderAnnouncement, Bytes([UInt8](repeating: 1, count: 32))), (.logEndsRequest, Bytes()),
                 (.logEnds, Bytes([UInt8](repeating: 1, count: 50))), (.reachableNodes, Bytes([1, 0, 3, 0])),
                 (.storeHistories, Bytes([0, 1] + [UInt8](repeating: 1, count: 32))),
                 (.gateway, Bytes([UInt8(5)] + [UInt8](repeating: 1, count: 30))),

@@ -164,8 +164,8 @@ enum PeerInput {
         if let descriptor = try? GroupDescriptor(decoding: bytes) {
             promiseRoundTrip(descriptor, "a descriptor", encode: { $0.encoded() }, decode: GroupDescriptor.init)
         }
-        if let note = try? ReplicaNote(decoding: bytes) {
-            promiseRoundTrip(note, "a note", encode: { $0.encoded() }, decode: ReplicaNote.init)
+        if let note = try? ReplicaMetadata(decoding: bytes) {
+            promiseRoundTrip(note, "a note", encode: { $0.encoded() }, decode: ReplicaMetadata.init)
             _ = note.configurations(base: LogIndex(5)) { _ in Term(1) }
         }
         _ = try? StoreReport(decoding: bytes)

@@ -329,13 +329,13 @@ final class FakeCluster {
             ($0.from == self[a].nodeID && $0.to.node == self[b].nodeID)
                 || ($0.from == self[b].nodeID && $0.to.node == self[a].nodeID)
         }
-        self[a].brokers.take(.linkReset(self[b].nodeID))
-        self[b].brokers.take(.linkReset(self[a].nodeID))
+        self[a].brokers.take(.peerLinkReset(self[b].nodeID))
+        self[b].brokers.take(.peerLinkReset(self[a].nodeID))
     }
 
     /// A node loses its link to another for good, and is told of that before what the link has brought.
     func lose(_ lost: Int, at node: Int) {
         self[node].unlinked.insert(self[lost].nodeID)
-        self[node].brokers.take(.linkReset(self[lost].nodeID))
+        self[node].brokers.take(.peerLinkReset(self[lost].nodeID))
     }
 }

@@ -41,7 +41,7 @@ import Testing
             // A volume's own directory, which nobody but root may move, and what an operator has put there.
             try FileManager.default.createDirectory(atPath: path + "/lost+found", withIntermediateDirectories: false)
             var order = NextStart()
-            #expect(try order.orderSettingAside(on: disk) == "set-aside-1")
+            #expect(try order.scheduleSetAside(on: disk) == "set-aside-1")
             order = try NextStart(on: disk)
             try order.setAside(on: disk)
             #expect(try disk.list() == ["lock", "lost+found", "next-start", "set-aside-1"])
@@ -50,7 +50,7 @@ import Testing
             #expect(order.leastIncarnation == Incarnation(old.incarnation.rawValue + 1))
             let new = try NextStartTests.open(disk)
             #expect(new.isFresh && new.storeID != old.storeID)
-            #expect(try order.orderSettingAside(on: disk) == "set-aside-2")
+            #expect(try order.scheduleSetAside(on: disk) == "set-aside-2")
         }
     }
 
@@ -58,10 +58,10 @@ import Testing
         let path = FileManager.default.temporaryDirectory.appending(path: "next-start-\(UUID())").path()
         defer { try? FileManager.default.removeItem(atPath: path) }
         var order = NextStart()
-        let name = try order.orderSettingAside(on: FileDisk(path: path))
-        #expect(try NextStart.begunSettingAside(on: ReadOnlyDisk(path: path)) == nil)
+        let name = try order.scheduleSetAside(on: FileDisk(path: path))
+        #expect(try NextStart.interruptedSetAside(on: ReadOnlyDisk(path: path)) == nil)
         try FileManager.default.createDirectory(atPath: "\(path)/\(name)", withIntermediateDirectories: false)
-        #expect(try NextStart.begunSettingAside(on: ReadOnlyDisk(path: path)) == name)
+        #expect(try NextStart.interruptedSetAside(on: ReadOnlyDisk(path: path)) == name)
     }
 
     @Test func whatHasNoRoomTwiceIsLeftWhereItIs() throws {
@@ -69,7 +69,7 @@ import Testing
             _ = try NextStartTests.open(disk)
             let before = try disk.list()
             var order = NextStart()
-            _ = try order.orderSettingAside(on: disk)
+            _ = try order.scheduleSetAside(on: disk)
             // A segment with a frame, of more bytes than any disk here has free; a spare one counts for nothing.
             let segments = try FileManager.default.contentsOfDirectory(atPath: path).filter { $0.hasPrefix("segment-") }
             for (name, byte) in zip(segments.sorted(), [1, 0] as [UInt8]) {
@@ -80,7 +80,7 @@ import Testing
                 try file.close()
             }
             let failure = #expect(throws: LogStoreFailure.self) { try order.setAside(on: disk) }
-            guard case .noRoomToSetAside(needed: 8 << 40, let free) = failure else {
+            guard case .noSpaceToSetAside(needed: 8 << 40, let free) = failure else {
                 Issue.record("\(String(describing: failure))")
                 return
             }

@@ -10,7 +10,7 @@ import Testing
         var now = Instant.zero
         for _ in 0..<count {
             now = now + interval
-            pacer.took(submissions: submissions)
+            pacer.record(submissions: submissions)
             pacer.synced(at: now, latency: latency)
         }
         return (pacer, now)
@@ -34,7 +34,7 @@ import Testing
         var (pacer, now) = paced(every: .microseconds(200), latency: .microseconds(400), submissions: 1)
         #expect(pacer.wait(at: now, bytes: 10) == .zero)
         for _ in 0..<16 {
-            pacer.took(submissions: 2)
+            pacer.record(submissions: 2)
             now = now + .microseconds(200)
             pacer.synced(at: now, latency: .microseconds(400))
         }

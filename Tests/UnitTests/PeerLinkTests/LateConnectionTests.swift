@@ -21,7 +21,7 @@ import Testing
     }
 
     @Test func onlyAFallingFrameOfOneProcessCountsAsRewound() {
-        var witness = FrameWitness()
+        var witness = DurableFrameTracker()
         for (incarnation, frame) in [(1, 7), (1, 7), (1, 9), (2, 3), (1, 1)] as [(UInt32, UInt64)] {
             witness.heard(frame: frame, from: process(incarnation))
         }

@@ -7,7 +7,7 @@ import Testing
     private func address(_ text: String) throws -> PeerAddress { try #require(PeerAddress(text)) }
 
     /// What is dialled when nobody answers, until all places have failed.
-    private func round(_ places: inout PeerPlaces, _ kind: PeerConnectionKind = .data) -> [String] {
+    private func round(_ places: inout DialCandidates, _ kind: PeerConnectionKind = .data) -> [String] {
         var dialled: [String] = []
         while let place = places.next(for: kind), dialled.count < 20 {
             dialled.append("\(place)")
@@ -18,7 +18,7 @@ import Testing
 
     @Test("what the configuration says comes first, then what the peer says, then where it was seen")
     func order() throws {
-        var places = PeerPlaces(try address("b:1"))
+        var places = DialCandidates(try address("b:1"))
         #expect(places.next(for: .data) == nil)
         #expect(places.names == ["b"])
         places.resolved("b", to: ["10.0.0.2", "fe80::2%eth0"])
@@ -34,7 +34,7 @@ import Testing
 
     @Test("numeric addresses need nobody to look them up, and no place is there twice")
     func numeric() throws {
-        var places = PeerPlaces(try address("10.0.0.2:1"))
+        var places = DialCandidates(try address("10.0.0.2:1"))
         places.opened(.data, .accepted(from: "10.0.0.2"), listen: try address("10.0.0.2:1"))
         #expect(places.names.isEmpty)
         #expect(round(&places) == ["10.0.0.2:1"])
@@ -44,7 +44,7 @@ import Testing
             #expect(places.all.map(\.description) == ["10.0.0.2:1", "10.0.0.2:7"])
         }
         // Of an older version, and of one that has not said which port it got.
-        var older = PeerPlaces(try address("10.0.0.2:1"))
+        var older = DialCandidates(try address("10.0.0.2:1"))
         older.opened(.data, .accepted(from: "10.9.0.2"), listen: nil)
         #expect(round(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
         older.opened(.data, .accepted(from: nil), listen: try address("10.0.0.2:0"))
@@ -53,7 +53,7 @@ import Testing
 
     @Test("a failure moves on, a success stays, each kind of connection for itself")
     func success() throws {
-        var places = PeerPlaces(try address("b:1"))
+        var places = DialCandidates(try address("b:1"))
         places.resolved("b", to: ["10.0.0.2", "10.0.0.3", "10.0.0.4"])
         #expect(places.next(for: .data)?.host == "10.0.0.2")
         #expect(places.failed(.data, "refused") == nil)
@@ -69,10 +69,10 @@ import Testing
 
     @Test("the end of a round tells what came of each place")
     func troubles() throws {
-        var one = PeerPlaces(try address("10.0.0.2:1"))
+        var one = DialCandidates(try address("10.0.0.2:1"))
         _ = one.next(for: .data)
         #expect(one.failed(.data, "refused") == "refused")
-        var two = PeerPlaces(try address("b:1"))
+        var two = DialCandidates(try address("b:1"))
         two.resolved("b", to: ["10.0.0.2", "::2"])
         _ = two.next(for: .data)
         #expect(two.failed(.data, "refused") == nil)
@@ -82,7 +82,7 @@ import Testing
 
     @Test("a place whose dial failed while the peer was heard of has another turn, behind the new ones")
     func news() throws {
-        var places = PeerPlaces(try address("10.0.0.2:1"))
+        var places = DialCandidates(try address("10.0.0.2:1"))
         _ = places.next(for: .data)
         places.opened(.heartbeat, .accepted(from: "10.0.0.2"), listen: try address("10.0.0.2:2"))
         // It may have failed because the peer was about to start.
@@ -92,7 +92,7 @@ import Testing
 
     @Test("a peer that is heard of again and again keeps no place from its turn, and each has another")
     func turns() throws {
-        var places = PeerPlaces(try address("b:1"))
+        var places = DialCandidates(try address("b:1"))
         let hosts = ["10.0.0.2", "10.0.0.3", "10.0.0.4"]
         places.resolved("b", to: hosts)
         var dialled: [String?] = []
@@ -107,11 +107,11 @@ import Testing
 
     @Test("a name keeps its addresses when it cannot be looked up, and has no more than are tried")
     func names() throws {
-        var places = PeerPlaces(try address("b:1"))
+        var places = DialCandidates(try address("b:1"))
         places.resolved("b", to: (1...100).map { "10.0.0.\($0)" })
-        #expect(places.all.count == PeerPlaces.addressLimit)
+        #expect(places.all.count == DialCandidates.addressLimit)
         places.resolved("b", to: [])
-        #expect(places.all.count == PeerPlaces.addressLimit)
+        #expect(places.all.count == DialCandidates.addressLimit)
         places.configured = try address("c:1")
         #expect(places.all.isEmpty && places.names == ["c"])
     }

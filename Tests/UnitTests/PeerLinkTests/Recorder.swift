@@ -6,7 +6,7 @@ import Synchronization
 /// What a `PeerLinks` told its delegate.
 enum LinkEvent: Equatable, Sendable {
     case up(PeerIdentity, Bytes)
-    case down(NodeID, LinkDownReason)
+    case down(NodeID, PeerLinkDownReason)
     case received(Bytes, NodeID)
     case verdict(LivenessVerdict)
     case drained(NodeID)
@@ -26,10 +26,10 @@ final class Recorder: PeerLinksDelegate, Sendable {
         refusedStores.withLock { $0.contains(peer.identity.store) } ? PeerRefusal(.notAdmitted, "another store") : nil
     }
     func outrun(by known: Incarnation) { continuation.yield(.outrun(known)) }
-    func linkUp(_ peer: PeerIdentity, bootstrap: Bytes) { continuation.yield(.up(peer, bootstrap)) }
-    func linkDown(_ node: NodeID, reason: LinkDownReason) { continuation.yield(.down(node, reason)) }
+    func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes) { continuation.yield(.up(peer, bootstrap)) }
+    func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason) { continuation.yield(.down(node, reason)) }
     func received(_ payload: Bytes, from node: NodeID) { continuation.yield(.received(payload, node)) }
-    func linkDrained(_ node: NodeID) { continuation.yield(.drained(node)) }
+    func peerLinkDrained(_ node: NodeID) { continuation.yield(.drained(node)) }
     func livenessChanged(_ verdicts: [LivenessVerdict]) {
         for verdict in verdicts { continuation.yield(.verdict(verdict)) }
     }

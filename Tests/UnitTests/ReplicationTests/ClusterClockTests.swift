@@ -20,9 +20,9 @@ import Testing
         let minute: Int64 = 60_000
         var clock = ClusterClock()
         clock.size = leads.count
-        clock.note(ClusterClockTests.wall(leads[0] * minute), at: ClusterClockTests.start)
+        clock.record(ClusterClockTests.wall(leads[0] * minute), at: ClusterClockTests.start)
         for (place, lead) in leads.enumerated().dropFirst() {
-            clock.note(
+            clock.record(
                 ClusterClockTests.wall(lead * minute), of: NodeID(UInt16(place)), sequence: 1,
                 at: ClusterClockTests.start)
         }
@@ -34,13 +34,13 @@ import Testing
     /// The last heartbeat of a node is looked at again and again.
     @Test func aHeartbeatIsOfOneMoment() {
         var clock = ClusterClock()
-        clock.note(ClusterClockTests.right, at: ClusterClockTests.start)
+        clock.record(ClusterClockTests.right, at: ClusterClockTests.start)
         for second in 0..<5 as Range<UInt64> {
-            clock.note(
+            clock.record(
                 ClusterClockTests.right, of: NodeID(2), sequence: 7, at: ClusterClockTests.start + .seconds(second))
         }
         #expect(clock.error == 0)
-        clock.note(.zero, of: NodeID(2), sequence: 8, at: ClusterClockTests.start)
+        clock.record(.zero, of: NodeID(2), sequence: 8, at: ClusterClockTests.start)
         #expect(clock[ClusterClockTests.start] == .zero)
         clock.forget(NodeID(2))
         #expect(clock[ClusterClockTests.start] == ClusterClockTests.right)
@@ -51,14 +51,14 @@ import Testing
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.note(ClusterClockTests.wall(60_000), at: start)
+        clock.record(ClusterClockTests.wall(60_000), at: start)
         for (sequence, late) in [30, 4, 50, 9, 80].enumerated() {
-            clock.note(ClusterClockTests.wall(Int64(-late)), of: NodeID(2), sequence: UInt64(sequence), at: start)
+            clock.record(ClusterClockTests.wall(Int64(-late)), of: NodeID(2), sequence: UInt64(sequence), at: start)
             let expected: Int64 = sequence == 0 ? -30 : -4
             #expect(clock[start] == ClusterClockTests.wall(expected))
         }
         // Somebody sets it back.
-        clock.note(ClusterClockTests.wall(-5_000), of: NodeID(2), sequence: 9, at: start)
+        clock.record(ClusterClockTests.wall(-5_000), of: NodeID(2), sequence: 9, at: start)
         #expect(clock[start] == ClusterClockTests.wall(-5_000))
     }
 
@@ -69,10 +69,10 @@ import Testing
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.note(ClusterClockTests.right, at: start)
+        clock.record(ClusterClockTests.right, at: start)
         for (sequence, age) in ages.enumerated() {
             for node in 1...heard {
-                clock.note(ClusterClockTests.wall(-age), of: NodeID(node + 1), sequence: UInt64(sequence), at: start)
+                clock.record(ClusterClockTests.wall(-age), of: NodeID(node + 1), sequence: UInt64(sequence), at: start)
                 #expect(clock[start] == ClusterClockTests.right)
             }
         }
@@ -84,8 +84,8 @@ import Testing
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.note(ClusterClockTests.wall(lead), at: start)
-        for node in [NodeID(2), NodeID(3)] { clock.note(ClusterClockTests.right, of: node, sequence: 1, at: start) }
+        clock.record(ClusterClockTests.wall(lead), at: start)
+        for node in [NodeID(2), NodeID(3)] { clock.record(ClusterClockTests.right, of: node, sequence: 1, at: start) }
         #expect(clock[start] == ClusterClockTests.right && clock.error == lead)
     }
 
@@ -94,18 +94,18 @@ import Testing
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.note(ClusterClockTests.wall(90_000), at: start)
+        clock.record(ClusterClockTests.wall(90_000), at: start)
         #expect(!clock.isKnown)
-        clock.note(ClusterClockTests.right, of: NodeID(2), sequence: 1, at: start)
+        clock.record(ClusterClockTests.right, of: NodeID(2), sequence: 1, at: start)
         #expect(clock.isKnown && clock[start] == ClusterClockTests.right && clock.error == 90_000)
         clock.forget(NodeID(2))
         #expect(clock[start] == ClusterClockTests.right)
         // One of an older release is heard, and does not tell.
-        clock.note(nil, of: NodeID(3), sequence: 1, at: start)
+        clock.record(nil, of: NodeID(3), sequence: 1, at: start)
         #expect(clock[start] == ClusterClockTests.wall(90_000))
         var alone = ClusterClock()
         alone.size = 3
-        alone.note(ClusterClockTests.right, at: start)
+        alone.record(ClusterClockTests.right, at: start)
         #expect(!alone.isKnown && alone[start] == ClusterClockTests.right)
     }
 }

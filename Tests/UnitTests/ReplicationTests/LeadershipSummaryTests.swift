@@ -14,13 +14,13 @@ import Topology
     @Test func hasOneLineForEachNodeAndReason() throws {
         var summary = LeadershipSummary()
         for (group, gap) in [(1, 58), (2, 3), (3, 12)] as [(UInt64, UInt64)] {
-            summary.take(elected(group, after: 1, gap: gap), at: at(group))
+            summary.add(elected(group, after: 1, gap: gap), at: at(group))
         }
-        summary.take(elected(4, after: 1, isUp: true), at: at(4))
-        summary.take(elected(5, after: 3), at: at(5))
-        summary.take(.becameLeader(GroupID(6), Term(1), after: nil), at: at(6))
+        summary.add(elected(4, after: 1, isUp: true), at: at(4))
+        summary.add(elected(5, after: 3), at: at(5))
+        summary.add(.becameLeader(GroupID(6), Term(1), after: nil), at: at(6))
         // Twice the same queue is one queue.
-        for term: UInt64 in [1, 2] { summary.take(.steppedDown(GroupID(7), Term(term)), at: at(7)) }
+        for term: UInt64 in [1, 2] { summary.add(.steppedDown(GroupID(7), Term(term)), at: at(7)) }
         let early = summary.takeDue(at: at(400))
         let lines = summary.takeDue(at: at(600))
         let reasons: [LeadershipSummary.Reason] = [
@@ -39,7 +39,7 @@ import Topology
         var summary = LeadershipSummary()
         var counts: [Int] = []
         for step: UInt64 in 0..<110 {
-            summary.take(elected(step + 1, after: 1), at: at(step * 100))
+            summary.add(elected(step + 1, after: 1), at: at(step * 100))
             counts += summary.takeDue(at: at(step * 100)).map(\.queues)
         }
         counts += summary.takeAll().map(\.queues)
@@ -48,9 +48,9 @@ import Topology
 
     @Test func leavesTheMetadataTheirOwnLines() {
         var summary = LeadershipSummary()
-        summary.take(.becameLeader(.topology, Term(1), after: nil), at: .zero)
-        summary.take(.steppedDown(.topology, Term(1)), at: .zero)
-        summary.take(.replicaCreated(GroupID(1)), at: .zero)
+        summary.add(.becameLeader(.topology, Term(1), after: nil), at: .zero)
+        summary.add(.steppedDown(.topology, Term(1)), at: .zero)
+        summary.add(.replicaCreated(GroupID(1)), at: .zero)
         let lines = summary.takeAll()
         #expect(lines.isEmpty)
     }

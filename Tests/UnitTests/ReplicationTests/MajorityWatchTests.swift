@@ -7,16 +7,16 @@ import Testing
 
     @Test func aLossIsToldOnceAndItsEnd() {
         var watch = MajorityWatch()
-        #expect(watch.look(leaderless: 2, at: at(0)) == nil)
-        #expect(watch.look(leaderless: 3, at: at(4)) == nil)
-        #expect(watch.look(leaderless: 3, at: at(5)) == .lost(3))
-        #expect(watch.look(leaderless: 1, at: at(60)) == nil)
-        #expect(watch.look(leaderless: 0, at: at(61)) == .regained)
-        #expect(watch.look(leaderless: 0, at: at(62)) == nil)
+        #expect(watch.check(leaderless: 2, at: at(0)) == nil)
+        #expect(watch.check(leaderless: 3, at: at(4)) == nil)
+        #expect(watch.check(leaderless: 3, at: at(5)) == .lost(3))
+        #expect(watch.check(leaderless: 1, at: at(60)) == nil)
+        #expect(watch.check(leaderless: 0, at: at(61)) == .regained)
+        #expect(watch.check(leaderless: 0, at: at(62)) == nil)
     }
 
     @Test func anElectionIsNoLoss() {
         var watch = MajorityWatch()
-        for second in UInt64(0)..<20 { #expect(watch.look(leaderless: Int(second % 4), at: at(second)) == nil) }
+        for second in UInt64(0)..<20 { #expect(watch.check(leaderless: Int(second % 4), at: at(second)) == nil) }
     }
 }

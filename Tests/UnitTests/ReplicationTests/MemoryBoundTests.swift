@@ -25,11 +25,11 @@ import Topology
             ToyClient(queue, nodes, generation: 2).attach()
             nodes.onLeaderMessage = { _, _, _ in }
             #expect(nodes[1].queues.status(of: queue.group)?.messagesUnacknowledged == 10)
-            peak = max(peak, nodes[1].inspector.memoryUse.windows)
+            peak = max(peak, nodes[1].inspector.memoryUse.readBuffers)
         }
         #expect((1...22_000).contains(peak))
         nodes.advance(milliseconds: 2_100)
-        #expect(nodes[1].inspector.memoryUse.windows == 0)
+        #expect(nodes[1].inspector.memoryUse.readBuffers == 0)
     }
 
     @Test func aStartDoesNotReadForAllGroupsAtOnce() throws {

@@ -67,7 +67,7 @@ import Topology
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 500)
         nodes.levels[NodeID(3)] = .newest
-        if let upgraded = nodes.identities[NodeID(3)] { nodes[2].linkUp(upgraded, now: nodes.now) }
+        if let upgraded = nodes.identities[NodeID(3)] { nodes[2].peerLinkUp(upgraded, now: nodes.now) }
         nodes.advance(milliseconds: 500)
         #expect(levels == [.first, .first, .first])
         nodes.heal(NodeID(1))

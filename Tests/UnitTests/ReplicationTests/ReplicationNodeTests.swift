@@ -60,7 +60,7 @@ import Testing
 private final class LoosePeer: PeerLinksDelegate {
     enum Event: Equatable, Sendable {
         case up(isFounded: Bool)
-        case down(LinkDownReason)
+        case down(PeerLinkDownReason)
     }
 
     private let events: AsyncStream<Event>
@@ -97,10 +97,10 @@ private final class LoosePeer: PeerLinksDelegate {
 
     func stop() -> EventLoopFuture<Void> { links.shutdown() }
 
-    func linkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
+    func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
         continuation.yield(.up(isFounded: !bootstrap.isEmpty))
     }
-    func linkDown(_ node: NodeID, reason: LinkDownReason) { continuation.yield(.down(reason)) }
+    func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason) { continuation.yield(.down(reason)) }
     func received(_ payload: Bytes, from node: NodeID) {}
     func livenessChanged(_ verdicts: [LivenessVerdict]) {}
 }

@@ -11,7 +11,7 @@ import Testing
     @Test func recordsThatNobodyWaitsForStayUntilTheFirstIsDue() {
         var held = HeldRecords()
         let stays = [0, 99, 100].enumerated().map { (count, age: UInt64) in
-            held.addUnhurried()
+            held.addDeferrable()
             return held.holds(count + 1, bytes: 10, now: start + .milliseconds(age), delay: delay)
         }
         #expect(stays == [true, true, false] && held.until == .distantFuture)
@@ -20,14 +20,14 @@ import Testing
     @Test(arguments: [(2, 10), (1, 1 << 20)])
     func theyLeaveWithOneThatIsWaitedForOrWhenTheyAreLarge(count: Int, bytes: Int) {
         var held = HeldRecords()
-        held.addUnhurried()
+        held.addDeferrable()
         let stays = held.holds(count, bytes: bytes, now: start, delay: delay)
         let nextStays = held.holds(1, bytes: 10, now: start, delay: delay)
         #expect(!stays && !nextStays)
     }
 
     @Test func leadershipsReturnSomeAtATimeWhenTheNodeHasSettled() {
-        var returns = LeaderReturns()
+        var returns = PreferredLeaderTransfers()
         returns.expect(NodeID(2), at: start)
         #expect(returns.next == start)
         let nodes = [.zero, start, start].map { returns.popNode(due: $0) }
@@ -47,13 +47,13 @@ import Testing
     }
 
     @Test func aLateCopyNeedsOnlyWhatWasCommittedWhenItsLeaderWasFirstHeard() {
-        var late = LateCopies()
+        var late = LaggingReplicas()
         let group = GroupID(5)
         late.insert(group)
-        late.note(group, has: LogIndex(3), of: LogIndex(10))
-        late.note(group, has: LogIndex(9), of: LogIndex(20))
+        late.update(group, has: LogIndex(3), of: LogIndex(10))
+        late.update(group, has: LogIndex(9), of: LogIndex(20))
         #expect(late.groups == [group])
-        late.note(group, has: LogIndex(10), of: LogIndex(30))
+        late.update(group, has: LogIndex(10), of: LogIndex(30))
         #expect(late.groups.isEmpty)
     }
 

@@ -218,8 +218,8 @@ import Topology
         for node: UInt16 in [1, 2, 3] {
             for peer in ToyNodes.nodes where peer != NodeID(node) && (node == 1 || peer == NodeID(1)) {
                 let identity = PeerIdentity(node: peer, store: ToyNodes.store(peer), incarnation: Incarnation(1))
-                nodes[node].linkDown(peer, now: nodes.now)
-                nodes[node].linkUp(identity, knowing: .first, now: nodes.now)
+                nodes[node].peerLinkDown(peer, now: nodes.now)
+                nodes[node].peerLinkUp(identity, knowing: .first, now: nodes.now)
                 nodes[node].nodeUp(peer, Incarnation(1), now: nodes.now)
             }
         }
@@ -307,20 +307,20 @@ import Topology
         configuration.tickBytesLimit = 1_000
         let nodes = ToyNodes(configuration)
         nodes.found()
-        #expect(nodes[1].commandRoom(to: NodeID(1)) == Int.max)
-        #expect(nodes[1].commandRoom(to: NodeID(2)) == 1_000)
+        #expect(nodes[1].commandBudget(to: NodeID(1)) == Int.max)
+        #expect(nodes[1].commandBudget(to: NodeID(2)) == 1_000)
         nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 600)))
-        let left = try #require(nodes[1].commandRoom(to: NodeID(2)))
+        let left = try #require(nodes[1].commandBudget(to: NodeID(2)))
         #expect(left > 300 && left < 400)
         nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 600)))
-        #expect(nodes[1].commandRoom(to: NodeID(2)) == 0)
-        #expect(nodes[1].commandRoom(to: NodeID(3)) == 1_000)
+        #expect(nodes[1].commandBudget(to: NodeID(2)) == 0)
+        #expect(nodes[1].commandBudget(to: NodeID(3)) == 1_000)
         nodes.settle()
-        #expect(nodes[1].commandRoom(to: NodeID(2)) == 1_000)
+        #expect(nodes[1].commandBudget(to: NodeID(2)) == 1_000)
         nodes[1].setBackedUp(NodeID(2), true, now: nodes.now)
-        #expect(nodes[1].commandRoom(to: NodeID(2)) == nil)
+        #expect(nodes[1].commandBudget(to: NodeID(2)) == nil)
         nodes[1].setBackedUp(NodeID(2), false, now: nodes.now)
-        #expect(nodes[1].commandRoom(to: NodeID(2)) == 1_000)
+        #expect(nodes[1].commandBudget(to: NodeID(2)) == 1_000)
     }
 
     /// Neither appends nor commands can keep the other from a link that has too little room for both.
@@ -336,10 +336,10 @@ import Topology
             // As if by commands.
             nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 1_000)))
             _ = nodes[1].flush(now: nodes.now, wall: .zero)
-            rooms.append(nodes[1].commandRoom(to: NodeID(2)))
+            rooms.append(nodes[1].commandBudget(to: NodeID(2)))
         }
         #expect(rooms == [0, 1_000, 0, 1_000])
-        #expect(nodes[1].commandRoom(to: NodeID(3)) == 1_000)
+        #expect(nodes[1].commandBudget(to: NodeID(3)) == 1_000)
         // The appends leave in the turn that is left to them.
         _ = nodes[1].flush(now: nodes.now, wall: .zero)
         #expect(!nodes[1].hasPostponedWork)
@@ -349,7 +349,7 @@ import Topology
     @Test func aPeerOnAnotherStoreIsNotListenedTo() throws {
         let nodes = founded()
         let stranger = PeerIdentity(node: NodeID(2), store: StoreID(high: 1, low: 1), incarnation: Incarnation(2))
-        nodes[1].linkUp(stranger, now: nodes.now)
+        nodes[1].peerLinkUp(stranger, now: nodes.now)
         var outbox = PeerOutbox()
         outbox.append(.raft, group: .topology) {
             RaftMessage.voteReply(VoteReply(term: Term(50), isGranted: false)).encode(into: &$0)
@@ -432,7 +432,7 @@ import Topology
             return
         }
         #expect(try GroupDescriptor(decoding: bytes).members == ToyNodes.members)
-        #expect(try ReplicaNote(decoding: note).doubt.transferredThrough == .zero)
+        #expect(try ReplicaMetadata(decoding: note).unverified.transferredThrough == .zero)
         #expect(nodes[3].repair.totals.rewritten == 2)
     }
 }

@@ -8,7 +8,7 @@ import Testing
     private let configuration = ShardConfiguration()
 
     @Test func whatIsHeldCountsFromItsFirstEntry() {
-        var thrift = Thrift()
+        var thrift = ThriftyReplication()
         thrift.hold(bytes: 10, at: start)
         thrift.hold(bytes: 5, at: start + .milliseconds(1))
         #expect(thrift.heldSince == start && thrift.heldBytes == 15)
@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test func eachSlowQuorumDoublesThePauseUpToItsLimitAndGivesAnotherTheTurn() {
-        var thrift = Thrift()
+        var thrift = ThriftyReplication()
         for (turn, pause) in zip(UInt64(1)..., [10, 20, 40, 80, 160, 320, 640, 1_000, 1_000] as [UInt64]) {
             thrift.quorumWasSlow(at: start, configuration)
             #expect(thrift.recipients(at: start + .milliseconds(pause - 1)) == .all)

@@ -235,7 +235,7 @@ final class ToyNodes {
         if levels[shard.node] ?? .first < ClusterFeature.storeHistories.level {
             level = min(level, ClusterFeature.deadLettersBeforeDeletion.level)
         }
-        shard.linkUp(identity, knowing: level, now: now)
+        shard.peerLinkUp(identity, knowing: level, now: now)
         shard.nodeUp(peer, identity.incarnation, now: now)
         shard.clock.receive(nil, sequence: now.nanoseconds, from: peer, now: now)
     }
@@ -245,7 +245,7 @@ final class ToyNodes {
         cut.insert(node)
         for peer in shards.map(\.node) where peer != node {
             for (shard, other) in [(self[peer.rawValue], node), (self[node.rawValue], peer)] {
-                shard.linkDown(other, now: now)
+                shard.peerLinkDown(other, now: now)
                 shard.nodeSuspected(other, now: now)
             }
         }
@@ -266,7 +266,7 @@ final class ToyNodes {
     func cutLink(_ a: NodeID, _ b: NodeID) {
         cutLinks.insert([a, b])
         for (one, other) in [(a, b), (b, a)] {
-            self[one.rawValue].linkDown(other, now: now)
+            self[one.rawValue].peerLinkDown(other, now: now)
             self[one.rawValue].nodeSuspected(other, now: now)
         }
         settle()
@@ -324,7 +324,7 @@ final class ToyNodes {
         for (group, leader, _, message) in queueOutput.leaderMessages { onLeaderMessage(message, group, leader) }
         for (question, answer) in queueOutput.images { images[question] = answer }
         for (question, isSo) in output.metadataAnswers { metadataAnswers[question] = isSo }
-        for inquiry in output.metadataInquiries { shard.metadataQueries.answer(inquiry) }
+        for inquiry in output.metadataSyncRequests { shard.metadataQueries.answer(inquiry) }
         for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: now) }
         answer(shard)
     }

@@ -262,12 +262,12 @@ package final class MQTTRouter: TopicBridge {
 
     // MARK: The event loop
 
-    package func take(_ news: NodeNews) {
+    package func take(_ news: GatewayEvent) {
         switch news {
         case .tick(let now): if now - lastTick >= MQTTRouter.tickInterval { tick(now: now) }
         case .leaderChanged(let group, let node, let term):
             hostsByStore[group]?.store.leaderChanged(to: node, term: term)
-        case .nodeUp(let node), .nodeDown(let node), .linkReset(let node):
+        case .nodeUp(let node), .nodeDown(let node), .peerLinkReset(let node):
             mesh.linkChanged(node)
             for host in hostsInOrder { host.store.linkChanged(node) }
         case .gatewayMessage(let payload, let sender, _):

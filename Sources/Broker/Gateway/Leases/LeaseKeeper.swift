@@ -38,7 +38,7 @@ final class LeaseKeeper {
         brokers.setLease(status)
     }
 
-    func take(_ news: NodeNews) {
+    func take(_ news: GatewayEvent) {
         switch news {
         case .tick(let now):
             // Before the metadata is current, the node is still starting and has no clients.

@@ -88,7 +88,7 @@ package final class BrokerLoops {
     // MARK: Node events
 
     /// Dispatches an event to the loops that it concerns.
-    package func take(_ news: NodeNews) {
+    package func take(_ news: GatewayEvent) {
         switch news {
         case .leaderMessage(_, _, _, let loop?):
             if loop == 0 { main.take(news) } else { link(to: loop)?.tell(.node(news)) }
@@ -96,7 +96,7 @@ package final class BrokerLoops {
             // A reply address can name a loop that this node had before a restart. The main loop answers for it that
             // there is no such channel.
             if let link = link(to: loop) { link.tell(.node(news)) } else { main.take(news) }
-        case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .linkReset:
+        case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .peerLinkReset:
             main.take(news)
             tell(.node(news))
             followSuspects(news)
@@ -105,13 +105,14 @@ package final class BrokerLoops {
             toldSteps += 1
             tell(.topology(steps, members: main.node.members))
         // Only the main loop needs these. The others have their own topology copies and flow control windows.
-        case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataInquiry, .deadLettersWait, .linkDrained,
+        case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataSyncRequest, .deadLettersWait,
+            .peerLinkDrained,
             .logSpaceChanged:
             main.take(news)
         }
     }
 
-    private func followSuspects(_ news: NodeNews) {
+    private func followSuspects(_ news: GatewayEvent) {
         switch news {
         case .nodeDown(let node): if !suspects.contains(node) { suspects.append(node) }
         case .nodeUp(let node): suspects.removeAll { $0 == node }

@@ -106,14 +106,14 @@ final class ClientLoop {
         case .taken(let bytes, let node):
             let before = waiting[node, default: 0]
             waiting[node] = before - bytes
-            if before >= ClientLoop.window { broker.take(.linkDrained(node)) }
+            if before >= ClientLoop.window { broker.take(.peerLinkDrained(node)) }
         case .alarm(let reason): broker.setAlarm(reason)
         case .lease(let status): broker.lease.update(status)
         case .nodeEnded(let node): endedNodes.insert(node)
         }
     }
 
-    private func noteLinks(_ news: NodeNews) {
+    private func noteLinks(_ news: GatewayEvent) {
         switch news {
         case .nodeUp(let node):
             nodesUp.insert(node)
@@ -121,7 +121,7 @@ final class ClientLoop {
         case .nodeDown(let node):
             nodesUp.remove(node)
             linkAges[node, default: 0] += 1
-        case .linkReset(let node): linkAges[node, default: 0] += 1
+        case .peerLinkReset(let node): linkAges[node, default: 0] += 1
         default: break
         }
     }

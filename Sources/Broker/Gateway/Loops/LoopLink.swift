@@ -53,7 +53,7 @@ final class LoopLink {
     /// Buffers an event for the client loop until the end of the tick.
     func tell(_ one: LoopNews) {
         switch one {
-        case .node(.nodeDown(let node)), .node(.linkReset(let node)):
+        case .node(.nodeDown(let node)), .node(.peerLinkReset(let node)):
             // Messages that the client loop sends to that node before it receives this event are dropped too.
             linkAges[node, default: 0] += 1
             for parcel in held.removeValue(forKey: node) ?? Ring() { count(parcel, for: node) }

@@ -7,7 +7,7 @@ import Topology
 
 /// An event from the main loop to a client loop. Events arrive in the order in which the node saw them.
 enum LoopNews: Sendable {
-    case node(NodeNews)
+    case node(GatewayEvent)
     case topology([TopologyStep], members: [NodeID])
     /// The result of a client loop's proposal. It follows the topology event that contains the change.
     case proposed(UInt64, Result<TopologyOutcome, ProposeFailure>)

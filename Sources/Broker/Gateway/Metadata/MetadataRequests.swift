@@ -52,18 +52,18 @@ package final class MetadataRequests {
     }
 
     /// Handles a node event. Call it after the gateways have handled that event.
-    package func take(_ news: NodeNews) {
+    package func take(_ news: GatewayEvent) {
         switch news {
         case .topologyApplied(let applied): answer(applied)
         case .topologyExpired(let counter): completions.removeValue(forKey: counter)?(.failure(.unavailable))
         case .metadataAnswer(let question, let isSo): questions.removeValue(forKey: question)?(isSo)
-        case .metadataInquiry(let inquiry): answer(inquiry)
+        case .metadataSyncRequest(let inquiry): answer(inquiry)
         default: break
         }
     }
 
     /// Tells another node that this one has applied a change, once that is true of all event loops.
-    private func answer(_ inquiry: MetadataInquiry) {
+    private func answer(_ inquiry: MetadataSyncRequest) {
         let report = { [shard, unowned node] in
             shard.metadataQueries.answer(inquiry)
             node.setNeedsFlush()

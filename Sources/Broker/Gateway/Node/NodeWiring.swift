@@ -25,7 +25,7 @@ package final class NodeWiring {
         leases = LeaseKeeper(shard, node: node, brokers: brokers)
     }
 
-    package func take(_ news: NodeNews) {
+    package func take(_ news: GatewayEvent) {
         switch news {
         case .tick: announcer.announce(metadataLeader: shard.topologyLeader)
         case .leaderChanged(.topology, _, _): return announcer.announce(metadataLeader: shard.topologyLeader)

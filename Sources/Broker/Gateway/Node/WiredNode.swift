@@ -23,7 +23,7 @@ extension WiredNode {
     package var topology: Topology { shard.topology }
 
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
-    package func commandRoom(to node: NodeID) -> Int? { shard.commandRoom(to: node) }
+    package func commandRoom(to node: NodeID) -> Int? { shard.commandBudget(to: node) }
     package func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
     package func hasEnded(_ node: NodeID) -> Bool { shard.hasEnded(node) }
     package func isLinked(_ node: NodeID) -> Bool { shard.isLinked(node) }

@@ -33,7 +33,7 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
     )
 
     /// Handles ticks, leader and peer link changes, and the payloads that `GatewayPayload` addresses to the bridge.
-    func take(_ news: NodeNews)
+    func take(_ news: GatewayEvent)
     func topologyChanged(_ changes: [TopologyChange])
     /// Called at the end of each tick, after the connections have been flushed.
     func flush()

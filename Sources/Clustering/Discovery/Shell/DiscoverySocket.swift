@@ -11,7 +11,7 @@ import Synchronization
 final class DiscoverySocket: Sendable {
     private struct State {
         var report: DiscoveryReport
-        var questions: [UInt64: PeerAddress] = [:]
+        var requests: [UInt64: PeerAddress] = [:]
         var answers: [PeerAddress: DiscoveryReport] = [:]
     }
 
@@ -53,11 +53,11 @@ final class DiscoverySocket: Sendable {
 
     /// Returns the answers that arrive within half a second.
     func ask(_ addresses: Set<PeerAddress>) async -> [PeerAddress: DiscoveryReport] {
-        var questions: [UInt64: PeerAddress] = [:]
-        for address in addresses { questions[.random(in: .min ... .max)] = address }
-        state.withLock { ($0.questions, $0.answers) = (questions, [:]) }
+        var requests: [UInt64: PeerAddress] = [:]
+        for address in addresses { requests[.random(in: .min ... .max)] = address }
+        state.withLock { ($0.requests, $0.answers) = (requests, [:]) }
         for turn in 0..<25 {
-            let open = state.withLock { $0.questions }
+            let open = state.withLock { $0.requests }
             if open.isEmpty { break }
             for (nonce, address) in open where turn % 10 == 0 {
                 DiscoverySocket.withAddress(address) { send("question \(nonce)\n", to: $0.ai_addr, $0.ai_addrlen) }
@@ -88,7 +88,7 @@ final class DiscoverySocket: Sendable {
                 let report = DiscoveryReport(text: text)
             {
                 state.withLock { state in
-                    if let asked = state.questions.removeValue(forKey: nonce) { state.answers[asked] = report }
+                    if let asked = state.requests.removeValue(forKey: nonce) { state.answers[asked] = report }
                 }
             }
         }

@@ -57,7 +57,7 @@ struct DirectoryEncoder: ~Copyable {
     }
 
     /// Adds a relocated copy of a record.
-    mutating func relocated(_ record: PlacedRecord) {
+    mutating func relocated(_ record: LocatedRecord) {
         if record.kind == .entries {
             entry(
                 record.group, LogIndex(record.index), record.term, sequence: record.sequence, length: record.length,

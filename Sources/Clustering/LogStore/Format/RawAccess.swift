@@ -34,7 +34,7 @@ extension ByteWriter {
 extension ReadableDisk {
     /// Opens a file and returns it with its length. The caller must close it.
     func openMeasured(_ name: String) throws(LogStoreFailure) -> (file: File, length: Int) {
-        let file = try disking { () throws(DiskFailure) in try open(name) }
+        let file = try withDiskFailure { () throws(DiskFailure) in try open(name) }
         do throws(DiskFailure) {
             return (file, try length(of: file))
         } catch {
@@ -44,13 +44,13 @@ extension ReadableDisk {
     }
 
     /// Reads up to `limit` bytes from the start of a file. Unreadable sectors are returned as zeros.
-    func readReadable(_ file: File, limit: Int) throws(DiskFailure) -> Bytes {
+    func readSkippingErrors(_ file: File, limit: Int) throws(DiskFailure) -> Bytes {
         let count = min(limit, try length(of: file))
         do throws(DiskFailure) { return try read(file, at: 0, count: count) } catch {}
         var writer = ByteWriter(capacity: count)
         while writer.count < count {
             let size = min(SegmentHeader.alignment, count - writer.count)
-            if let sector = readPatiently(file, at: writer.count, count: size), sector.count == size {
+            if let sector = readWithRetries(file, at: writer.count, count: size), sector.count == size {
                 writer.write(sector)
             } else {
                 writer.writeZeros(size)
@@ -60,7 +60,7 @@ extension ReadableDisk {
     }
 
     /// Calls `read` up to `LogConfiguration.readAttempts` times. Returns nil if every attempt fails.
-    func readPatiently(_ file: File, at offset: Int, count: Int) -> Bytes? {
+    func readWithRetries(_ file: File, at offset: Int, count: Int) -> Bytes? {
         for _ in 0..<LogConfiguration.readAttempts {
             do throws(DiskFailure) { return try read(file, at: offset, count: count) } catch {}
         }

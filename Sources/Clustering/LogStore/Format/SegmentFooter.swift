@@ -78,7 +78,7 @@ struct SegmentFooter: Sendable {
     }
 
     /// The contents of an intact trailer, including the footer's location and checksum.
-    struct Place: Sendable {
+    struct Trailer: Sendable {
         var offset: Int
         var length: Int
         var checksum: UInt32
@@ -91,7 +91,7 @@ struct SegmentFooter: Sendable {
     /// Decodes the trailer of a file of `fileLength` bytes. Returns nil unless it is valid for this segment.
     static func decodeTrailer(
         _ buffer: UnsafeRawBufferPointer, fileLength: Int, of segment: SegmentHeader
-    ) throws(LogStoreFailure) -> Place? {
+    ) throws(LogStoreFailure) -> Trailer? {
         guard buffer.count >= trailerEncodedSize, buffer.littleEndian(UInt32.self, at: 0) == magic else { return nil }
         let covered = UnsafeRawBufferPointer(rebasing: buffer[8..<trailerEncodedSize])
         guard buffer.littleEndian(UInt32.self, at: 4) == CRC32C.checksum(covered, seed: segment.seed) else {
@@ -101,7 +101,7 @@ struct SegmentFooter: Sendable {
         guard version == SegmentFooter.version else {
             throw .unsupportedVersion(file: SegmentName.name(of: segment.segment), version: Int(version))
         }
-        let place = Place(
+        let decoded = Trailer(
             offset: Int(buffer.littleEndian(UInt32.self, at: 20)),
             length: Int(buffer.littleEndian(UInt32.self, at: 24)),
             checksum: buffer.littleEndian(UInt32.self, at: 28), lastChecksum: buffer.littleEndian(UInt32.self, at: 48),
@@ -109,9 +109,9 @@ struct SegmentFooter: Sendable {
             count: Int(buffer.littleEndian(UInt32.self, at: 56)))
         guard buffer.littleEndian(UInt32.self, at: 12) == segment.segment,
             buffer.littleEndian(UInt32.self, at: 16) == segment.generation,
-            place.offset + place.length == fileLength - trailerSize, place.next <= CounterBound.segment
+            decoded.offset + decoded.length == fileLength - trailerSize, decoded.next <= CounterBound.segment
         else { return nil }
-        return place
+        return decoded
     }
 
     /// Decodes the frame summaries of a footer whose checksum has been verified.

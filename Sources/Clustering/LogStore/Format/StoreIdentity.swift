@@ -144,10 +144,10 @@ struct StoreIdentity: Hashable, Sendable {
 extension StoreIdentity {
     /// Reads the file, which must exist.
     static func read<D: ReadableDisk>(from disk: D) throws(LogStoreFailure) -> StoreIdentity {
-        let bytes = try disking { () throws(DiskFailure) in
+        let bytes = try withDiskFailure { () throws(DiskFailure) in
             let file = try disk.open(fileName)
             defer { disk.close(file) }
-            return try disk.readReadable(file, limit: sizeLimit)
+            return try disk.readSkippingErrors(file, limit: sizeLimit)
         }
         return try bytes.withUnsafeBytes { buffer throws(LogStoreFailure) in try StoreIdentity(decoding: buffer) }
     }

@@ -10,7 +10,7 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
     /// - Throws: `identityMissing` if the directory has neither a `store` file nor a segment.
     package init(disk: D) throws(LogStoreFailure) {
         self.disk = disk
-        let names = try disking { () throws(DiskFailure) in try disk.list() }
+        let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
         numbers = names.compactMap(SegmentName.number).sorted()
         if numbers.isEmpty && !names.contains(StoreIdentity.fileName) { throw .identityMissing }
     }
@@ -51,10 +51,10 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
             return nil
         }
         let expected = identity.encode()
-        let bytes = try disking { () throws(DiskFailure) in
+        let bytes = try withDiskFailure { () throws(DiskFailure) in
             let file = try disk.open(StoreIdentity.fileName)
             defer { disk.close(file) }
-            return try disk.readReadable(file, limit: expected.count)
+            return try disk.readSkippingErrors(file, limit: expected.count)
         }
         if let offset = bytes.difference(from: expected) {
             result.problems.append(StoreProblem("one of the copies is damaged", offset: offset))
@@ -125,7 +125,7 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
         let identity = try StoreIdentity.read(from: disk)
         var scan = LogScan(disk: disk)
         var ignored = StoreVerification()
-        let doubtful = try run(&scan, identity, &ignored)
+        let unsynced = try run(&scan, identity, &ignored)
         defer { close(scan) }
         scan.noteMissing(among: numbers, of: identity)
         let replay = LogReplay(scan.items)
@@ -133,7 +133,7 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
         return StoreContents(
             storeID: identity.storeID, incarnation: identity.incarnation,
             segments: scan.segments.enumerated().map { position, segment in
-                let end = doubtful?.segment == position ? doubtful?.range.lowerBound : nil
+                let end = unsynced?.segment == position ? unsynced?.range.lowerBound : nil
                 return StoreContents.Segment(
                     number: segment.header.segment, generation: segment.header.generation,
                     frames: segment.isSealed ? segment.sealedFrames : segment.frames.count, bytes: segment.length,
@@ -178,7 +178,9 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
     ) throws(LogStoreFailure) -> FoundSegment<D.File>? {
         let name = SegmentName.name(of: number)
         let (file, length) = try disk.openMeasured(name)
-        let head = try disking { () throws(DiskFailure) in try disk.readReadable(file, limit: SegmentHeader.size) }
+        let head = try withDiskFailure { () throws(DiskFailure) in
+            try disk.readSkippingErrors(file, limit: SegmentHeader.size)
+        }
         let header = try SegmentHeader(decoding: head, file: name)
         guard let header, header.segment == number, header.storeID == identity?.storeID ?? header.storeID else {
             disk.close(file)

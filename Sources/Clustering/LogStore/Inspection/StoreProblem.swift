@@ -23,11 +23,11 @@ package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
 
     /// One line with the location followed by the problem.
     package var description: String {
-        let place = [
+        let location = [
             segment.map { "segment \($0)" } ?? "store", offset.map { "offset \($0)" },
             group.map { "group \($0.rawValue)" }, index.map { "index \($0.rawValue)" },
         ]
-        return place.compactMap { $0 }.joined(separator: ", ") + ": " + what
+        return location.compactMap { $0 }.joined(separator: ", ") + ": " + what
     }
 }
 

@@ -48,7 +48,7 @@ struct ControlLedger: Sendable {
         var pending: [ControlRecord] = []
     }
 
-    private struct Suppressor: Sendable {
+    private struct Tombstone: Sendable {
         var record: ControlRecord
         var bound: UInt32
         /// A removal that no snapshot of the cluster's metadata covers.
@@ -59,8 +59,8 @@ struct ControlLedger: Sendable {
 
     private var groups: [GroupID: Group] = [:]
     /// Ascending by sequence number.
-    private var suppressors: [Suppressor] = []
-    /// The groups of `suppressors`.
+    private var tombstones: [Tombstone] = []
+    /// The groups of `tombstones`.
     private var suppressed: Set<GroupID> = []
 
     /// Adds a durable record to `accounts` and releases the records that it supersedes.
@@ -88,8 +88,8 @@ struct ControlLedger: Sendable {
             let isRemoval = record.kind == .groupRemoved
             if isRemoval { removeGroup(record.group, &accounts) }
             suppressed.insert(record.group)
-            suppressors.append(
-                Suppressor(record: record, bound: bound ?? record.segment, isReplayed: isRemoval))
+            tombstones.append(
+                Tombstone(record: record, bound: bound ?? record.segment, isReplayed: isRemoval))
         }
         accounts.add(record.segment, bytes: record.length)
     }
@@ -128,8 +128,8 @@ struct ControlLedger: Sendable {
         group.mark = record
         groups[record.group] = group
         guard record.group == .topology else { return }
-        for position in suppressors.indices where suppressors[position].record.index <= record.index {
-            suppressors[position].isReplayed = false
+        for position in tombstones.indices where tombstones[position].record.index <= record.index {
+            tombstones[position].isReplayed = false
         }
     }
 
@@ -139,8 +139,8 @@ struct ControlLedger: Sendable {
         }
         // Few groups have suppressors. Skipping the linear search keeps the removal of many groups fast.
         guard suppressed.contains(id) else { return }
-        for suppressor in suppressors where suppressor.record.group == id { drop(suppressor.record, &accounts) }
-        suppressors.removeAll { $0.record.group == id }
+        for tombstone in tombstones where tombstone.record.group == id { drop(tombstone.record, &accounts) }
+        tombstones.removeAll { $0.record.group == id }
     }
 
     private func drop(_ record: ControlRecord?, _ accounts: inout SegmentAccounts) {
@@ -151,21 +151,21 @@ struct ControlLedger: Sendable {
     // MARK: Reclamation
 
     /// Whether the record's live copy is in `segment` and is still needed once that segment is retired.
-    func isNeeded(_ item: PlacedRecord, in segment: UInt32, lowestOther: UInt32?) -> Bool {
-        if item.kind.isSuppressor {
-            guard let position = suppressor(item.sequence), suppressors[position].record.segment == segment else {
+    func isNeeded(_ item: LocatedRecord, in segment: UInt32, lowestOther: UInt32?) -> Bool {
+        if item.kind.isTombstone {
+            guard let position = tombstone(item.sequence), tombstones[position].record.segment == segment else {
                 return false
             }
-            return lowestOther.map { suppressors[position].isNeeded(lowest: $0) } ?? false
+            return lowestOther.map { tombstones[position].isNeeded(lowest: $0) } ?? false
         }
         return find(item)?.segment == segment
     }
 
     /// Moves the record to its durable copy in `segment`, if the record is still live.
-    mutating func relocated(_ item: PlacedRecord, to segment: UInt32, accounts: inout SegmentAccounts) {
-        if item.kind.isSuppressor {
-            guard let position = suppressor(item.sequence) else { return }
-            move(&suppressors[position].record, to: segment, &accounts)
+    mutating func relocated(_ item: LocatedRecord, to segment: UInt32, accounts: inout SegmentAccounts) {
+        if item.kind.isTombstone {
+            guard let position = tombstone(item.sequence) else { return }
+            move(&tombstones[position].record, to: segment, &accounts)
             return
         }
         guard var group = groups[item.group] else { return }
@@ -184,23 +184,23 @@ struct ControlLedger: Sendable {
         groups[item.group] = group
     }
 
-    /// Extends suppressor bounds to `segment`, in which copies became durable. Their liveness was checked while `asked`
+    /// Extends suppressor bounds to `segment`, in which copies became durable. Their liveness was checked while `checkSegment`
     /// was the active segment, so any suppressor written since then may apply to them.
-    mutating func copiesArrived(in segment: UInt32, asked: UInt32) {
-        guard segment > asked else { return }
-        for position in suppressors.indices where suppressors[position].bound >= asked {
-            suppressors[position].bound = max(suppressors[position].bound, segment)
+    mutating func copiesArrived(in segment: UInt32, checkSegment: UInt32) {
+        guard segment > checkSegment else { return }
+        for position in tombstones.indices where tombstones[position].bound >= checkSegment {
+            tombstones[position].bound = max(tombstones[position].bound, segment)
         }
     }
 
     /// Drops the suppressors that have nothing left to suppress; `lowest` is the lowest segment that exists.
     mutating func prune(lowest: UInt32, accounts: inout SegmentAccounts) {
-        for suppressor in suppressors where !suppressor.isNeeded(lowest: lowest) {
-            drop(suppressor.record, &accounts)
+        for tombstone in tombstones where !tombstone.isNeeded(lowest: lowest) {
+            drop(tombstone.record, &accounts)
         }
-        let count = suppressors.count
-        suppressors.removeAll { !$0.isNeeded(lowest: lowest) }
-        if suppressors.count < count { suppressed = Set(suppressors.map(\.record.group)) }
+        let count = tombstones.count
+        tombstones.removeAll { !$0.isNeeded(lowest: lowest) }
+        if tombstones.count < count { suppressed = Set(tombstones.map(\.record.group)) }
     }
 
     private func move(_ record: inout ControlRecord, to segment: UInt32, _ accounts: inout SegmentAccounts) {
@@ -209,7 +209,7 @@ struct ControlLedger: Sendable {
         accounts.add(segment, bytes: record.length)
     }
 
-    private func find(_ item: PlacedRecord) -> ControlRecord? {
+    private func find(_ item: LocatedRecord) -> ControlRecord? {
         guard let group = groups[item.group] else { return nil }
         switch item.kind {
         case .hardState: return group.hardState.flatMap { $0.sequence == item.sequence ? $0 : nil }
@@ -223,9 +223,9 @@ struct ControlLedger: Sendable {
         }
     }
 
-    private func suppressor(_ sequence: UInt64) -> Int? {
-        let found = suppressors.partitioningIndex { $0.record.sequence >= sequence }
-        return found < suppressors.count && suppressors[found].record.sequence == sequence ? found : nil
+    private func tombstone(_ sequence: UInt64) -> Int? {
+        let found = tombstones.partitioningIndex { $0.record.sequence >= sequence }
+        return found < tombstones.count && tombstones[found].record.sequence == sequence ? found : nil
     }
 }
 
@@ -242,5 +242,5 @@ extension ControlRecord {
 
 extension RecordKind {
     /// Whether the record suppresses older ones and dies only with the last segment that may hold them.
-    var isSuppressor: Bool { self == .truncate || self == .groupRemoved }
+    var isTombstone: Bool { self == .truncate || self == .groupRemoved }
 }

@@ -91,7 +91,7 @@ extension NodeLog {
                     continue
                 }
                 reclaimer.ask(group, active: activeSegment)
-                if let job = question(group) { return job }
+                if let job = livenessRequest(group) { return job }
                 examined(group, answers: [])
             case .copying:
                 guard stagedCopies == nil, !isCopyUnderWay else { return nil }
@@ -108,8 +108,8 @@ extension NodeLog {
                     continue
                 }
                 reclaimer.askAgain()
-                if let job = question(group) { return job }
-                reclaimer.goOnConfirming()
+                if let job = livenessRequest(group) { return job }
+                reclaimer.continueConfirming()
             case .settling(let count):
                 guard durableCount >= count else { return nil }
                 guard let job = retirement() else {
@@ -136,10 +136,12 @@ extension NodeLog {
             examined(group, answers: answers)
         case (.loading, .loaded(let records)):
             reclaimer.loaded()
-            if !records.isEmpty { stagedCopies = RelocationBatch(records: records, asked: reclaimer.asked) }
+            if !records.isEmpty {
+                stagedCopies = RelocationBatch(records: records, checkSegment: reclaimer.checkSegment)
+            }
         case (.askingAgain, .answers(let answers)):
             // An entry that is still live was unreadable. Keep the segment until the entry is repaired.
-            if answers.contains(true) { giveUp() } else { reclaimer.goOnConfirming() }
+            if answers.contains(true) { giveUp() } else { reclaimer.continueConfirming() }
         case (.retiring, .retired(let identity, let spare)):
             retired(identity, spare)
         case (.idle, .discarded): break
@@ -154,12 +156,12 @@ extension NodeLog {
 
     private func work(_ kind: ReclaimWork<D>.Kind) -> ReclaimJob<D> { .work(ReclaimWork(disk: disk, kind: kind)) }
 
-    private func question(_ group: [PlacedRecord]) -> ReclaimJob<D>? {
+    private func livenessRequest(_ group: [LocatedRecord]) -> ReclaimJob<D>? {
         let entries = group.filter { $0.kind == .entries }.map(\.location)
         return entries.isEmpty ? nil : .ask(entries)
     }
 
-    private mutating func examined(_ group: [PlacedRecord], answers: [Bool]) {
+    private mutating func examined(_ group: [LocatedRecord], answers: [Bool]) {
         var answers = answers[...]
         let live = group.filter { record in
             record.kind == .entries ? answers.popFirst() ?? true : isNeeded(record)
@@ -167,7 +169,7 @@ extension NodeLog {
         reclaimer.copy(live)
     }
 
-    func isNeeded(_ record: PlacedRecord) -> Bool {
+    func isNeeded(_ record: LocatedRecord) -> Bool {
         record.kind != .entries
             && ledger.isNeeded(record, in: record.segment, lowestOther: accounts.lowest(except: record.segment))
     }
@@ -217,7 +219,7 @@ extension NodeLog {
             ledger.add(control, accounts: &accounts)
         }
         guard !draft.copies.isEmpty else { return }
-        ledger.copiesArrived(in: segment, asked: draft.copiesAsked)
+        ledger.copiesArrived(in: segment, checkSegment: draft.copiesCheckSegment)
         for (record, offset) in draft.copies {
             guard record.kind == .entries else {
                 ledger.relocated(record, to: segment, accounts: &accounts)

@@ -14,7 +14,7 @@ package struct Relocation: Hashable, Sendable {
 }
 
 /// A record and its location, as listed in a segment's frame directories.
-struct PlacedRecord: Sendable {
+struct LocatedRecord: Sendable {
     var kind: RecordKind
     /// See `SnapshotMark.replacesLog`.
     var replacesLog: Bool
@@ -38,7 +38,7 @@ struct PlacedRecord: Sendable {
 
 /// A record that is copied to the head of the log. It keeps its sequence number.
 struct RelocatedRecord: Sendable {
-    var record: PlacedRecord
+    var record: LocatedRecord
     var payload: Bytes
 }
 
@@ -46,21 +46,21 @@ struct RelocatedRecord: Sendable {
 struct RelocationBatch: Sendable {
     var records: [RelocatedRecord]
     /// The segment that was active when the records' liveness was checked.
-    var asked: UInt32
+    var checkSegment: UInt32
 }
 
 extension RecoveredItem {
     /// Returns the item's record at `position`, which begins `start` bytes after the item's first record.
-    func placed(_ position: Int, start: Int) -> PlacedRecord {
+    func located(_ position: Int, start: Int) -> LocatedRecord {
         let record = item.records[position]
         let step = UInt64(position)
-        return PlacedRecord(
+        return LocatedRecord(
             kind: item.kind, replacesLog: item.replacesLog, sequence: item.sequence + step, group: item.group,
             index: item.index + step, term: item.term, segment: segment,
             offset: offset == 0 ? 0 : offset + start, length: record.length, checksum: record.checksum)
     }
 
-    var damagedRecords: [PlacedRecord] {
+    var damagedRecords: [LocatedRecord] {
         guard let last = damaged.last else { return [] }
         var starts: [Int] = []
         var start = 0
@@ -68,6 +68,6 @@ extension RecoveredItem {
             starts.append(start)
             start += Int(record.length)
         }
-        return damaged.map { placed($0, start: starts[$0]) }
+        return damaged.map { located($0, start: starts[$0]) }
     }
 }

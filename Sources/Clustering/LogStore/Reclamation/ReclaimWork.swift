@@ -38,7 +38,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
         /// Read the segment's footer.
         case survey(UInt32)
         /// Read and verify records.
-        case load([PlacedRecord])
+        case load([LocatedRecord])
         /// Write the identity file, which lists the segment as retired. Then delete the segment file, unless `keep` is
         /// set and the whole file is readable.
         case retire(StoreIdentity, SpareSegment, keep: Bool)
@@ -76,13 +76,13 @@ package struct ReclaimWork<D: Disk>: Sendable {
     }
 
     /// Reads the records and returns those that are intact.
-    private func load(_ records: [PlacedRecord]) throws(LogStoreFailure) -> [RelocatedRecord] {
+    private func load(_ records: [LocatedRecord]) throws(LogStoreFailure) -> [RelocatedRecord] {
         guard let segment = records.first?.segment else { return [] }
         let name = SegmentName.name(of: segment)
         let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
         // The window fetches adjacent records with a single read.
-        var window = ScanWindow(disk: disk, file: file, fileLength: length)
+        var scanBuffer = ScanBuffer(disk: disk, file: file, fileLength: length)
         var loaded: [RelocatedRecord] = []
         loaded.reserveCapacity(records.count)
         for record in records {
@@ -90,7 +90,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
                 loaded.append(RelocatedRecord(record: record, payload: Bytes()))
                 continue
             }
-            guard record.offset > 0, let bytes = window.bytes(at: record.offset, count: Int(record.length)),
+            guard record.offset > 0, let bytes = scanBuffer.bytes(at: record.offset, count: Int(record.length)),
                 CRC32C.checksum(bytes) == record.checksum
             else { continue }
             loaded.append(RelocatedRecord(record: record, payload: bytes))
@@ -124,7 +124,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
         guard let length = try? disk.length(of: file) else { return false }
         let step = 64 << 10
         return stride(from: 0, to: length, by: step).allSatisfy { offset in
-            disk.readPatiently(file, at: offset, count: min(step, length - offset)) != nil
+            disk.readWithRetries(file, at: offset, count: min(step, length - offset)) != nil
         }
     }
 }

@@ -33,32 +33,33 @@ struct SegmentContents: Sendable {
         let name = SegmentName.name(of: segment)
         let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
-        var window = ScanWindow(disk: disk, file: file, fileLength: length)
+        var scanBuffer = ScanBuffer(disk: disk, file: file, fileLength: length)
         guard length >= SegmentHeader.size + SegmentFooter.trailerSize,
-            let head = window.bytes(at: 0, count: SegmentHeader.size),
+            let head = scanBuffer.bytes(at: 0, count: SegmentHeader.size),
             let header = try SegmentHeader(decoding: head, file: name), header.segment == segment,
-            let trailer = window.bytes(at: length - SegmentFooter.trailerSize, count: SegmentFooter.trailerEncodedSize),
-            let place = try trailer.withUnsafeBytes({ buffer throws(LogStoreFailure) in
+            let trailerBytes = scanBuffer.bytes(
+                at: length - SegmentFooter.trailerSize, count: SegmentFooter.trailerEncodedSize),
+            let trailer = try trailerBytes.withUnsafeBytes({ buffer throws(LogStoreFailure) in
                 try SegmentFooter.decodeTrailer(buffer, fileLength: length, of: header)
             }),
-            place.offset >= SegmentHeader.size,
-            let footer = window.bytes(at: place.offset, count: place.length),
-            CRC32C.checksum(footer) == place.checksum,
-            let frames = SegmentFooter.frames(of: footer, place: place)
+            trailer.offset >= SegmentHeader.size,
+            let footer = scanBuffer.bytes(at: trailer.offset, count: trailer.length),
+            CRC32C.checksum(footer) == trailer.checksum,
+            let frames = SegmentFooter.frames(of: footer, trailer: trailer)
         else { return nil }
         return SegmentContents(
             segment: segment, generation: header.generation, length: length, frames: frames,
-            lastChecksum: place.lastChecksum, next: place.next)
+            lastChecksum: trailer.lastChecksum, next: trailer.next)
     }
 }
 
 extension SegmentFooter {
     /// Decodes a footer's frames. Returns nil if the footer is invalid or disagrees with its trailer.
-    static func frames(of footer: Bytes, place: Place) -> [FrameSummary]? {
+    static func frames(of footer: Bytes, trailer: Trailer) -> [FrameSummary]? {
         do throws(DecodingFailure) {
             let frames = try decodeFrames(footer)
             let isOrdered = zip(frames, frames.dropFirst()).allSatisfy { $0.number < $1.number }
-            guard frames.count == place.count, frames.first?.number ?? 0 == place.firstNumber, isOrdered,
+            guard frames.count == trailer.count, frames.first?.number ?? 0 == trailer.firstNumber, isOrdered,
                 frames.last?.number ?? 0 <= CounterBound.stored
             else { return nil }
             return frames

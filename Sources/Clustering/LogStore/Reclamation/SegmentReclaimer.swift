@@ -18,7 +18,7 @@ struct SegmentReclaimer: Sendable {
         /// The next records of the victim are to be examined.
         case examining
         /// Waiting to learn which of the entries among these records are live.
-        case asking([PlacedRecord])
+        case asking([LocatedRecord])
         /// The group's live records are being copied.
         case copying
         /// A batch of live records is being read.
@@ -39,10 +39,10 @@ struct SegmentReclaimer: Sendable {
     private var position = 0
     private var start = 0
     /// The current group's live records. Those from index `copied` on are not in a batch yet.
-    private var live: [PlacedRecord] = []
+    private var live: [LocatedRecord] = []
     private var copied = 0
     /// The segment that was active when the current group's liveness was checked.
-    private(set) var asked: UInt32 = 0
+    private(set) var checkSegment: UInt32 = 0
     /// The scanned contents of the few sealed segments whose footers are damaged.
     private var known: [SegmentContents]
 
@@ -83,11 +83,11 @@ struct SegmentReclaimer: Sendable {
     }
 
     /// Returns the victim's next records, or an empty array at the end.
-    mutating func nextGroup() -> [PlacedRecord] {
-        var group: [PlacedRecord] = []
+    mutating func nextGroup() -> [LocatedRecord] {
+        var group: [LocatedRecord] = []
         while group.count < SegmentReclaimer.groupLimit && item < items.count {
             let records = items[item].item.records
-            group.append(items[item].placed(position, start: start))
+            group.append(items[item].located(position, start: start))
             start += Int(records[position].length)
             position += 1
             if position == records.count {
@@ -99,20 +99,20 @@ struct SegmentReclaimer: Sendable {
         return group
     }
 
-    mutating func ask(_ group: [PlacedRecord], active: UInt32) {
-        asked = active
+    mutating func ask(_ group: [LocatedRecord], active: UInt32) {
+        checkSegment = active
         phase = .asking(group)
     }
 
-    mutating func copy(_ records: [PlacedRecord]) {
+    mutating func copy(_ records: [LocatedRecord]) {
         live = records
         copied = 0
         phase = .copying
     }
 
     /// Returns the next records to read: up to `limit` bytes, or one larger record. Empty when the group is done.
-    mutating func nextBatch(limit: Int) -> [PlacedRecord] {
-        var batch: [PlacedRecord] = []
+    mutating func nextBatch(limit: Int) -> [LocatedRecord] {
+        var batch: [LocatedRecord] = []
         var bytes = 0
         while copied < live.count {
             let cost = Int(live[copied].length) + SegmentAccount.directoryShare
@@ -132,7 +132,7 @@ struct SegmentReclaimer: Sendable {
         phase = .confirming
     }
 
-    mutating func goOnConfirming() { phase = .confirming }
+    mutating func continueConfirming() { phase = .confirming }
     mutating func askAgain() { phase = .askingAgain }
     mutating func settle(until count: UInt64) { phase = .settling(count) }
     mutating func retire() { phase = .retiring }

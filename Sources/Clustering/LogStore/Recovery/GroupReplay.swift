@@ -18,7 +18,7 @@ struct GroupReplay {
     mutating func apply(_ item: RecoveredItem) {
         switch item.item.kind {
         case .hardState: applyHardState(item)
-        case .configuration: GroupReplay.take(item, over: &configuration)
+        case .configuration: GroupReplay.adopt(item, over: &configuration)
         // A replica's creation records are all identical, so any intact one will do.
         case .groupCreated: if created == nil || item.damaged.isEmpty { created = item }
         case .truncate: truncate(from: max(LogIndex(item.item.index), snapshots.highestMark.next))
@@ -32,7 +32,7 @@ struct GroupReplay {
     }
 
     /// Replaces `old` with `item`, unless `item` is a damaged copy of the same record.
-    private static func take(_ item: RecoveredItem, over old: inout RecoveredItem?) {
+    private static func adopt(_ item: RecoveredItem, over old: inout RecoveredItem?) {
         if let known = old, known.item.sequence == item.item.sequence, !item.damaged.isEmpty { return }
         old = item
     }
@@ -54,7 +54,7 @@ struct GroupReplay {
     private mutating func applyEntries(_ item: RecoveredItem) {
         var start = 0
         for (position, record) in item.item.records.enumerated() {
-            add(item.placed(position, start: start).location, isDamaged: item.damaged.contains(position))
+            add(item.located(position, start: start).location, isDamaged: item.damaged.contains(position))
             start += Int(record.length)
         }
     }
@@ -62,10 +62,10 @@ struct GroupReplay {
     private mutating func add(_ location: EntryLocation, isDamaged: Bool) {
         highestIndex = max(highestIndex, location.index)
         let isBehind = entries.last.map { $0.index < location.index } ?? true
-        let position = isBehind ? entries.count : place(of: location.index)
+        let position = isBehind ? entries.count : lowerBound(of: location.index)
         guard position < entries.count, entries[position].index == location.index else {
             entries.insert(location, at: position)
-            note(location, isDamaged: isDamaged)
+            mark(location, isDamaged: isDamaged)
             return
         }
         if entries[position].term == location.term {
@@ -77,17 +77,17 @@ struct GroupReplay {
             // A conflicting entry. Following entries of older terms are always dropped; the preceding truncation record
             // determines what else is.
             entries[position] = location
-            note(location, isDamaged: isDamaged)
+            mark(location, isDamaged: isDamaged)
             drop(from: position + 1) { $0.term < location.term }
         }
     }
 
-    private mutating func note(_ location: EntryLocation, isDamaged: Bool) {
+    private mutating func mark(_ location: EntryLocation, isDamaged: Bool) {
         if isDamaged { damaged.insert(location.index) } else { damaged.remove(location.index) }
     }
 
     private mutating func truncate(from index: LogIndex) {
-        drop(from: place(of: index)) { _ in true }
+        drop(from: lowerBound(of: index)) { _ in true }
     }
 
     private mutating func drop(from position: Int, where isDropped: (EntryLocation) -> Bool) {
@@ -98,7 +98,7 @@ struct GroupReplay {
     }
 
     /// The position of the first entry at or after `index`.
-    private func place(of index: LogIndex) -> Int {
+    private func lowerBound(of index: LogIndex) -> Int {
         entries.partitioningIndex { $0.index >= index }
     }
 
@@ -132,7 +132,7 @@ struct GroupReplay {
         contents.snapshot = snapshot
         let base = snapshot?.recovered.index ?? .zero
         let live = snapshot?.recovered.live ?? []
-        let split = place(of: base.next)
+        let split = lowerBound(of: base.next)
         contents.retained = entries[..<split].filter { live.holds($0.index) }
         contents.missing = GroupReplay.missing(live, in: contents.retained)
         takeEntries(behind: base, at: split, isIdentityLost: isIdentityLost, into: &contents)

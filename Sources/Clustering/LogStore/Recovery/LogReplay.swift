@@ -6,7 +6,7 @@ struct LogReplay {
     private var removed: Set<GroupID> = []
     /// Truncations and removals, by ascending sequence number. `bound` is the highest segment that holds the record or
     /// an older one of its group: an older record that was relocated concurrently may be in a later segment.
-    private(set) var suppressors: [(item: RecoveredItem, bound: UInt32)] = []
+    private(set) var tombstones: [(item: RecoveredItem, bound: UInt32)] = []
     /// For each group, the highest segment that holds a record applied so far.
     private var highestSegments: [GroupID: UInt32] = [:]
     /// One more than the highest sequence number seen.
@@ -26,9 +26,9 @@ struct LogReplay {
             nextSequence = max(nextSequence, item.item.lastSequence + 1)
             let highest = max(highestSegments[item.item.group] ?? 0, item.segment)
             highestSegments[item.item.group] = highest
-            if item.item.kind.isSuppressor {
-                if suppressors.last?.item.item.sequence == item.item.sequence { suppressors.removeLast() }
-                suppressors.append((item, highest))
+            if item.item.kind.isTombstone {
+                if tombstones.last?.item.item.sequence == item.item.sequence { tombstones.removeLast() }
+                tombstones.append((item, highest))
             }
             apply(item)
         }

@@ -42,16 +42,16 @@ struct LogScan<D: ReadableDisk> {
     mutating func scan(_ found: FoundSegment<D.File>) throws(LogStoreFailure) {
         segments.append(found)
         let index = segments.count - 1
-        var window = ScanWindow(disk: disk, file: found.file, fileLength: found.length)
+        var scanBuffer = ScanBuffer(disk: disk, file: found.file, fileLength: found.length)
         defer {
-            report.bytesRead += window.bytesRead
-            report.readErrors += window.readErrors
+            report.bytesRead += scanBuffer.bytesRead
+            report.readErrors += scanBuffer.readErrors
             hasPassed = false
         }
-        if !readsEverything, try takeFooter(of: index) { return }
+        if !readsEverything, try acceptFooter(of: index) { return }
         // Frames follow an unsealed segment only if its footer was damaged, and then this segment starts with a frame.
-        if index > 0 && !segments[index - 1].isSealed && looksUnused(&window) { return }
-        try scanFrames(of: index, in: &window)
+        if index > 0 && !segments[index - 1].isSealed && looksUnused(&scanBuffer) { return }
+        try scanFrames(of: index, in: &scanBuffer)
         if readsEverything { try compareFooter(of: index) }
     }
 
@@ -74,7 +74,7 @@ struct LogScan<D: ReadableDisk> {
         hasPassed = true
         unreadableEnd = nil
         if range.firstFrame > chain.number + 1 {
-            note(.missing(chain.number + 1...range.firstFrame - 1), range.first, nil)
+            addFinding(.missing(chain.number + 1...range.firstFrame - 1), range.first, nil)
             loseFrames(range.firstFrame - chain.number - 1)
         }
         guard range.lastFrame > chain.number else { return }
@@ -100,24 +100,24 @@ struct LogScan<D: ReadableDisk> {
     /// Reads a segment's trailer and footer. Returns nil without a valid trailer, and nil `frames` for a bad footer.
     private mutating func footer(
         of index: Int
-    ) throws(LogStoreFailure) -> (place: SegmentFooter.Place, frames: [FrameSummary]?)? {
+    ) throws(LogStoreFailure) -> (place: SegmentFooter.Trailer, frames: [FrameSummary]?)? {
         let segment = segments[index]
         let trailerOffset = segment.length - SegmentFooter.trailerSize
-        guard trailerOffset >= SegmentHeader.size, let trailer = read(segment, at: trailerOffset, count: 64),
-            let place = try trailer.withUnsafeBytes({ buffer throws(LogStoreFailure) in
+        guard trailerOffset >= SegmentHeader.size, let trailerBytes = read(segment, at: trailerOffset, count: 64),
+            let trailer = try trailerBytes.withUnsafeBytes({ buffer throws(LogStoreFailure) in
                 try SegmentFooter.decodeTrailer(buffer, fileLength: segment.length, of: segment.header)
             })
         else { return nil }
-        guard place.offset >= SegmentHeader.size,
-            let footer = read(segment, at: place.offset, count: place.length),
-            CRC32C.checksum(footer) == place.checksum
-        else { return (place, nil) }
-        return (place, SegmentFooter.frames(of: footer, place: place))
+        guard trailer.offset >= SegmentHeader.size,
+            let footer = read(segment, at: trailer.offset, count: trailer.length),
+            CRC32C.checksum(footer) == trailer.checksum
+        else { return (trailer, nil) }
+        return (trailer, SegmentFooter.frames(of: footer, trailer: trailer))
     }
 
-    private mutating func takeFooter(of index: Int) throws(LogStoreFailure) -> Bool {
-        guard let (place, found) = try footer(of: index), let frames = found,
-            frames.isEmpty || place.firstNumber > lastNumber
+    private mutating func acceptFooter(of index: Int) throws(LogStoreFailure) -> Bool {
+        guard let (trailer, found) = try footer(of: index), let frames = found,
+            frames.isEmpty || trailer.firstNumber > lastNumber
         else { return false }
         try settlePending(repeated: nil)
         unreadableEnd = nil
@@ -131,17 +131,17 @@ struct LogScan<D: ReadableDisk> {
         if let first = frames.first, let last = frames.last {
             segments[index].footerFrames = (first.number, last.number)
         }
-        segments[index].next = place.next
-        for frame in frames { try take(frame, of: index) }
+        segments[index].next = trailer.next
+        for frame in frames { try accept(frame, of: index) }
         if let last = frames.last {
-            chain = FrameChain(number: last.number, checksum: place.lastChecksum, directory: last.directory)
+            chain = FrameChain(number: last.number, checksum: trailer.lastChecksum, directory: last.directory)
         }
         report.segments += 1
         report.sealedSegments += 1
         return true
     }
 
-    private mutating func take(_ frame: FrameSummary, of index: Int) throws(LogStoreFailure) {
+    private mutating func accept(_ frame: FrameSummary, of index: Int) throws(LogStoreFailure) {
         let number = segments[index].header.segment
         if frame.holdsDamage {
             add(try verified(frame.directory, of: index, base: frame.recordsOffset))
@@ -153,69 +153,69 @@ struct LogScan<D: ReadableDisk> {
 
     /// Reads a range without moving the scan's window.
     private mutating func read(_ segment: FoundSegment<D.File>, at offset: Int, count: Int) -> Bytes? {
-        var window = ScanWindow(disk: disk, file: segment.file, fileLength: min(segment.length, offset + count))
+        var scanBuffer = ScanBuffer(disk: disk, file: segment.file, fileLength: min(segment.length, offset + count))
         defer {
-            report.bytesRead += window.bytesRead
-            report.readErrors += window.readErrors
+            report.bytesRead += scanBuffer.bytesRead
+            report.readErrors += scanBuffer.readErrors
         }
-        return window.bytes(at: offset, count: count)
+        return scanBuffer.bytes(at: offset, count: count)
     }
 
     /// Compares the footer, if there is one, with the frames read. A footer proves that they were synced.
     private mutating func compareFooter(of index: Int) throws(LogStoreFailure) {
-        guard let (place, found) = try footer(of: index) else { return }
+        guard let (trailer, found) = try footer(of: index) else { return }
         let segment = segments[index].header.segment
-        guard let frames = found else { return note(.footerDamaged, segment, place.offset) }
+        guard let frames = found else { return addFinding(.footerDamaged, segment, trailer.offset) }
         try settlePending(repeated: frames.last { $0.number == lastNumber }?.directory)
         segments[index].isSealed = true
-        segments[index].next = place.next
-        verifiedBytes += place.length + SegmentFooter.trailerSize
+        segments[index].next = trailer.next
+        verifiedBytes += trailer.length + SegmentFooter.trailerSize
         let comparison = FooterComparison(frames: frames, read: segments[index].frames)
-        for number in comparison.differing { note(.footerDiffers(number), segment, place.offset) }
+        for number in comparison.differing { addFinding(.footerDiffers(number), segment, trailer.offset) }
         for frame in comparison.unread {
-            note(.unreadableHeader(frame.number), segment, nil)
+            addFinding(.unreadableHeader(frame.number), segment, nil)
             add(try verified(frame.directory, of: index, base: frame.recordsOffset))
             report.frames += 1
         }
         guard let last = frames.last else { return }
         if last.number > chain.number {
             segments[index].frames.append(last)
-            chain = FrameChain(number: last.number, checksum: place.lastChecksum, directory: last.directory)
-        } else if place.lastChecksum != segments[index].lastChecksum {
-            note(.footerDiffers(last.number), segment, place.offset)
+            chain = FrameChain(number: last.number, checksum: trailer.lastChecksum, directory: last.directory)
+        } else if trailer.lastChecksum != segments[index].lastChecksum {
+            addFinding(.footerDiffers(last.number), segment, trailer.offset)
         }
     }
 
-    private mutating func note(_ kind: ScanFinding.Kind, _ segment: UInt32, _ offset: Int?) {
+    private mutating func addFinding(_ kind: ScanFinding.Kind, _ segment: UInt32, _ offset: Int?) {
         findings.append(ScanFinding(kind: kind, segment: segment, offset: offset))
     }
 
     // MARK: Open segments
 
-    private func looksUnused(_ window: inout ScanWindow<D>) -> Bool {
-        let count = min(SegmentHeader.clearedSize, window.fileLength) - SegmentHeader.size
+    private func looksUnused(_ scanBuffer: inout ScanBuffer<D>) -> Bool {
+        let count = min(SegmentHeader.clearedSize, scanBuffer.fileLength) - SegmentHeader.size
         guard count > 0 else { return true }
-        return window.bytes(at: SegmentHeader.size, count: count)?.withUnsafeBytes { $0.isAllZero } ?? false
+        return scanBuffer.bytes(at: SegmentHeader.size, count: count)?.withUnsafeBytes { $0.isAllZero } ?? false
     }
 
-    private mutating func scanFrames(of index: Int, in window: inout ScanWindow<D>) throws(LogStoreFailure) {
+    private mutating func scanFrames(of index: Int, in scanBuffer: inout ScanBuffer<D>) throws(LogStoreFailure) {
         let segment = segments[index].header
         var position = SegmentHeader.size
         missingAt = nil
-        while position + FrameHeader.size <= window.fileLength && !window.isCancelled {
-            let readErrors = window.readErrors
-            if let frame = try frame(at: position, of: segment, in: &window) {
+        while position + FrameHeader.size <= scanBuffer.fileLength && !scanBuffer.isCancelled {
+            let readErrors = scanBuffer.readErrors
+            if let frame = try frame(at: position, of: segment, in: &scanBuffer) {
                 try follow(frame, in: index)
                 missingAt = nil
                 position = frame.header.end
-                segments[index].garbageEnd = max(segments[index].garbageEnd, min(position, window.fileLength))
+                segments[index].garbageEnd = max(segments[index].garbageEnd, min(position, scanBuffer.fileLength))
             } else {
                 let missing = missingAt ?? position
                 missingAt = missing
                 // A frame starts directly after the previous one or, after an idle period, on the next page.
                 let mayBegin = position == missing || position == align(missing, to: SegmentHeader.pageSize)
-                if mayBegin && window.readErrors > readErrors && takesNextFrame(index) { unreadableEnd = index }
-                noteGarbage(at: position, of: index, in: &window)
+                if mayBegin && scanBuffer.readErrors > readErrors && expectsNextFrame(index) { unreadableEnd = index }
+                noteGarbage(at: position, of: index, in: &scanBuffer)
                 position += SegmentHeader.alignment
             }
         }
@@ -223,25 +223,25 @@ struct LogScan<D: ReadableDisk> {
     }
 
     /// Whether the next frame belongs in this segment, judging by the scan so far.
-    private func takesNextFrame(_ index: Int) -> Bool {
+    private func expectsNextFrame(_ index: Int) -> Bool {
         index == 0 || hasPassed || segments[index - 1].isSealed || pending?.segment == index
             || !segments[index].frames.isEmpty
     }
 
-    private mutating func noteGarbage(at position: Int, of index: Int, in window: inout ScanWindow<D>) {
+    private mutating func noteGarbage(at position: Int, of index: Int, in scanBuffer: inout ScanBuffer<D>) {
         // A recycled file still holds its old contents, so nonzero bytes do not indicate a torn write.
         guard segments[index].header.generation == 0 else { return }
-        let count = min(SegmentHeader.alignment, window.fileLength - position)
-        let isZero = window.bytes(at: position, count: count)?.withUnsafeBytes { $0.isAllZero } ?? false
+        let count = min(SegmentHeader.alignment, scanBuffer.fileLength - position)
+        let isZero = scanBuffer.bytes(at: position, count: count)?.withUnsafeBytes { $0.isAllZero } ?? false
         if !isZero { segments[index].garbageEnd = position + count }
     }
 
     /// Reads the frame at `position`. Returns nil unless its header is intact and continues the chain.
     private mutating func frame(
-        at position: Int, of segment: SegmentHeader, in window: inout ScanWindow<D>
+        at position: Int, of segment: SegmentHeader, in scanBuffer: inout ScanBuffer<D>
     ) throws(LogStoreFailure) -> FoundFrame? {
-        let readErrors = window.readErrors
-        guard let bytes = window.bytes(at: position, count: FrameHeader.size),
+        let readErrors = scanBuffer.readErrors
+        guard let bytes = scanBuffer.bytes(at: position, count: FrameHeader.size),
             let (header, checksum) = try bytes.withUnsafeBytes({ buffer throws(LogStoreFailure) in
                 try FrameHeader.decode(buffer, at: position, of: segment)
             }), header.number > lastNumber
@@ -250,18 +250,18 @@ struct LogScan<D: ReadableDisk> {
             guard header.previousChecksum == pending?.frame.checksum ?? chain.checksum else { return nil }
         }
         let previousStart = position + FrameHeader.size
-        let previous = window.bytes(at: previousStart, count: header.previousDirectoryLength)
-        let own = window.bytes(at: previousStart + header.previousDirectoryLength, count: header.directoryLength)
+        let previous = scanBuffer.bytes(at: previousStart, count: header.previousDirectoryLength)
+        let own = scanBuffer.bytes(at: previousStart + header.previousDirectoryLength, count: header.directoryLength)
         var frame = FoundFrame(
             header: header, checksum: checksum, directory: own?.ifIntact(header.directoryChecksum)?.compacted(),
             previousDirectory: previous?.ifIntact(header.previousDirectoryChecksum)?.compacted())
         if let directory = frame.directory {
             // Verify the records now, while the window covers them.
             var items = try RecoveredItem.items(of: directory, segment: segment.segment, base: frame.recordsOffset)
-            for position in items.indices { items[position].verify(in: &window) }
+            for position in items.indices { items[position].verify(in: &scanBuffer) }
             frame.items = items
         }
-        frame.isUnreadable = window.readErrors > readErrors
+        frame.isUnreadable = scanBuffer.readErrors > readErrors
         return frame
     }
 
@@ -273,9 +273,9 @@ struct LogScan<D: ReadableDisk> {
             try settlePending(repeated: frame.previousDirectory)
         } else {
             // This offset is an estimate. If it is wrong, the record checksums will not match.
-            let place = missingAt
+            let gapOffset = missingAt
             try settlePending(repeated: nil)
-            try recoverMissing(before: frame, at: place, in: index)
+            try recoverMissing(before: frame, at: gapOffset, in: index)
         }
         pending = (frame, index)
     }
@@ -283,10 +283,10 @@ struct LogScan<D: ReadableDisk> {
     /// Handles the frames between `chain` and `frame`, which have no readable header. The last of them can be recovered
     /// from the copy of its directory in `frame`. The others are lost.
     private mutating func recoverMissing(
-        before frame: FoundFrame, at place: Int?, in index: Int
+        before frame: FoundFrame, at gapOffset: Int?, in index: Int
     ) throws(LogStoreFailure) {
         let missing = frame.header.number - chain.number - 1
-        note(.missing(chain.number + 1...frame.header.number - 1), segments[index].header.segment, place)
+        addFinding(.missing(chain.number + 1...frame.header.number - 1), segments[index].header.segment, gapOffset)
         guard let directory = frame.previousDirectory else {
             loseFrames(missing)
             chain = FrameChain(
@@ -295,7 +295,7 @@ struct LogScan<D: ReadableDisk> {
         }
         if missing > 1 { loseFrames(missing - 1) }
         var base = 0
-        if missing == 1, let place { base = place + FrameHeader.size + chain.directory.count + directory.count }
+        if missing == 1, let gapOffset { base = gapOffset + FrameHeader.size + chain.directory.count + directory.count }
         report.repeatedDirectories += 1
         add(try verified(directory, of: index, base: base))
         segments[index].frames.append(
@@ -320,8 +320,10 @@ struct LogScan<D: ReadableDisk> {
         guard let (frame, index) = pending else { return }
         pending = nil
         let segment = segments[index].header.segment
-        if frame.directory == nil { note(.directoryDamaged(frame.header.number), segment, frame.header.offset) }
-        if frame.previousDirectory == nil { note(.repeatedDamaged(frame.header.number), segment, frame.header.offset) }
+        if frame.directory == nil { addFinding(.directoryDamaged(frame.header.number), segment, frame.header.offset) }
+        if frame.previousDirectory == nil {
+            addFinding(.repeatedDamaged(frame.header.number), segment, frame.header.offset)
+        }
         if frame.directory == nil && repeated != nil { report.repeatedDirectories += 1 }
         guard let directory = frame.directory ?? repeated else {
             loseFrames(1)
@@ -360,13 +362,13 @@ struct LogScan<D: ReadableDisk> {
         _ directory: Bytes, of index: Int, base: Int
     ) throws(LogStoreFailure) -> [RecoveredItem] {
         let segment = segments[index]
-        var window = ScanWindow(disk: disk, file: segment.file, fileLength: segment.length)
+        var scanBuffer = ScanBuffer(disk: disk, file: segment.file, fileLength: segment.length)
         defer {
-            report.bytesRead += window.bytesRead
-            report.readErrors += window.readErrors
+            report.bytesRead += scanBuffer.bytesRead
+            report.readErrors += scanBuffer.readErrors
         }
         var items = try RecoveredItem.items(of: directory, segment: segment.header.segment, base: base)
-        for position in items.indices { items[position].verify(in: &window) }
+        for position in items.indices { items[position].verify(in: &scanBuffer) }
         return items
     }
 
@@ -384,7 +386,7 @@ struct LogScan<D: ReadableDisk> {
     mutating func finish() throws(LogStoreFailure) -> (segment: Int, range: Range<Int>)? {
         if let index = unreadableEnd {
             loseFrames(1)
-            leavePage(of: index)
+            skipToNextPage(of: index)
         }
         guard let (frame, index) = pending else { return nil }
         guard frame.isWhole || frame.isUnreadable else {
@@ -392,12 +394,12 @@ struct LogScan<D: ReadableDisk> {
             return nil
         }
         try settlePending(repeated: nil)
-        if frame.isUnreadable { leavePage(of: index) }
+        if frame.isUnreadable { skipToNextPage(of: index) }
         return (index, frame.header.offset..<frame.header.end)
     }
 
     /// Rounds the segment's end up to a page: to write into an unreadable page, the kernel would have to read it first.
-    private mutating func leavePage(of index: Int) {
+    private mutating func skipToNextPage(of index: Int) {
         segments[index].end = align(segments[index].end, to: SegmentHeader.pageSize)
     }
 
@@ -409,7 +411,7 @@ struct LogScan<D: ReadableDisk> {
         do throws(DiskFailure) {
             let file = try disk.open(SegmentName.name(of: segment.header.segment))
             defer { disk.close(file) }
-            return disk.readPatiently(file, at: item.offset, count: Int(record.length))?.ifIntact(record.checksum)
+            return disk.readWithRetries(file, at: item.offset, count: Int(record.length))?.ifIntact(record.checksum)
         } catch {
             return nil
         }

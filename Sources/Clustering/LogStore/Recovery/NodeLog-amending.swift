@@ -10,14 +10,14 @@ extension NodeLog {
     package static func amend<R: RandomNumberGenerator>(
         disk: D, randomness: inout R, _ records: (RecoveredStore) -> [LogRecord]
     ) throws(LogStoreFailure) {
-        let names = try disking { () throws(DiskFailure) in try disk.list() }
+        let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
         guard names.contains(StoreIdentity.fileName) else { throw .identityMissing }
         var (log, store) = try open(disk: disk, randomness: &randomness)
         defer { log.close() }
         log.stage(records(store), ticket: 1)
         log.stageAttestation(cleanStop: true)
         while let write = try log.prepareFrame() {
-            try disking { () throws(DiskFailure) in
+            try withDiskFailure { () throws(DiskFailure) in
                 try disk.write(write.file, at: write.offset, write.parts)
                 try disk.sync(write.file)
             }

@@ -20,7 +20,7 @@ extension NodeLog {
         let recovered = try opening.recover(progress)
         var start = try opening.makeStart(configuration: configuration, nextSequence: recovered.nextSequence)
         let (found, controls, evidence) = recovered.store(opening)
-        start.settle(found, controls: controls, evidence: evidence, suppressors: recovered.suppressors)
+        start.settle(found, controls: controls, evidence: evidence, tombstones: recovered.tombstones)
         return (NodeLog(start, disk: disk, configuration: configuration), found)
     }
 }
@@ -35,7 +35,7 @@ struct LogOpening<D: Disk> {
     private(set) var previousIncarnation = Incarnation(0)
     private var numbers: [UInt32] = []
     private var scan: LogScan<D>
-    private var doubtful: (segment: Int, range: Range<Int>)?
+    private var unsynced: (segment: Int, range: Range<Int>)?
 
     init(disk: D, salts: SeededRandom) {
         self.disk = disk
@@ -55,7 +55,7 @@ struct LogOpening<D: Disk> {
 
     /// Reads or creates the store's identity and makes the new incarnation durable.
     mutating func identify(newStore: StoreID, from first: Incarnation) throws(LogStoreFailure) {
-        let names = try disking { () throws(DiskFailure) in
+        let names = try withDiskFailure { () throws(DiskFailure) in
             let names = try disk.list()
             for name in names where SegmentName.isTemporary(name) { try disk.remove(name) }
             // The listing may reflect a rename that is not durable yet.
@@ -89,9 +89,9 @@ struct LogOpening<D: Disk> {
         let retired = numbers.filter { identity.retired.range(of: $0) != nil }
         guard !retired.isEmpty else { return }
         for number in retired {
-            try disking { () throws(DiskFailure) in try disk.remove(SegmentName.name(of: number)) }
+            try withDiskFailure { () throws(DiskFailure) in try disk.remove(SegmentName.name(of: number)) }
         }
-        try disking { () throws(DiskFailure) in try disk.syncDirectory() }
+        try withDiskFailure { () throws(DiskFailure) in try disk.syncDirectory() }
         numbers.removeAll { retired.contains($0) }
     }
 
@@ -113,7 +113,7 @@ struct LogOpening<D: Disk> {
             try scan.scan(segment)
         }
         for range in retired { try scan.pass(range) }
-        doubtful = try scan.finish()
+        unsynced = try scan.finish()
         scan.noteMissing(among: numbers, of: identity)
         if scan.isIdentityLost && !identity.hasLostRecords {
             identity.hasLostRecords = true
@@ -127,7 +127,9 @@ struct LogOpening<D: Disk> {
     private func find(_ number: UInt32) throws(LogStoreFailure) -> FoundSegment<D.File>? {
         let name = SegmentName.name(of: number)
         let (file, length) = try disk.openMeasured(name)
-        let head = try disking { () throws(DiskFailure) in try disk.readReadable(file, limit: SegmentHeader.size) }
+        let head = try withDiskFailure { () throws(DiskFailure) in
+            try disk.readSkippingErrors(file, limit: SegmentHeader.size)
+        }
         let header = try SegmentHeader(decoding: head, file: name)
         guard let header else {
             disk.close(file)
@@ -180,30 +182,30 @@ struct LogOpening<D: Disk> {
                 stale.append(segment.end..<segment.garbageEnd)
             }
             guard !stale.isEmpty else { continue }
-            try disking { () throws(DiskFailure) in
+            try withDiskFailure { () throws(DiskFailure) in
                 for range in stale { try clear(segment.file, range) }
                 try disk.sync(segment.file)
             }
         }
-        guard let doubtful else { return }
-        let file = scan.segments[doubtful.segment].file
-        try disking { () throws(DiskFailure) in
+        guard let unsynced else { return }
+        let file = scan.segments[unsynced.segment].file
+        try withDiskFailure { () throws(DiskFailure) in
             // The page cache may hold data that never reached the device because a sync failed or did not run.
             // Unreadable sectors are not cached, so they can be skipped.
-            for start in stride(from: doubtful.range.lowerBound, to: doubtful.range.upperBound, by: 1 << 20) {
-                try rewrite(file, start..<min(start + 1 << 20, doubtful.range.upperBound))
+            for start in stride(from: unsynced.range.lowerBound, to: unsynced.range.upperBound, by: 1 << 20) {
+                try rewrite(file, start..<min(start + 1 << 20, unsynced.range.upperBound))
             }
             try disk.sync(file)
         }
     }
 
     private func rewrite(_ file: D.File, _ range: Range<Int>) throws(DiskFailure) {
-        if let bytes = disk.readPatiently(file, at: range.lowerBound, count: range.count) {
+        if let bytes = disk.readWithRetries(file, at: range.lowerBound, count: range.count) {
             return try disk.write(file, at: range.lowerBound, [bytes])
         }
         for start in stride(from: range.lowerBound, to: range.upperBound, by: SegmentHeader.alignment) {
             let count = min(SegmentHeader.alignment, range.upperBound - start)
-            guard let bytes = disk.readPatiently(file, at: start, count: count) else { continue }
+            guard let bytes = disk.readWithRetries(file, at: start, count: count) else { continue }
             try disk.write(file, at: start, [bytes])
         }
     }
@@ -287,7 +289,7 @@ struct LogOpening<D: Disk> {
             segment: number, generation: 0, storeID: identity.storeID, salt: salts.next(),
             incarnation: identity.incarnation)
         var preparation = SegmentPreparation(disk: disk, header: header, size: size)
-        return try disking { () throws(DiskFailure) in try preparation.run() }
+        return try withDiskFailure { () throws(DiskFailure) in try preparation.run() }
     }
 }
 
@@ -302,7 +304,7 @@ struct RecoveredLog {
     }
 
     var nextSequence: UInt64 { replay.nextSequence }
-    var suppressors: [(item: RecoveredItem, bound: UInt32)] { replay.suppressors }
+    var tombstones: [(item: RecoveredItem, bound: UInt32)] { replay.tombstones }
 
     /// Returns the recovered store, its live control records (records other than entries), and the marks of unusable
     /// snapshots that are kept as evidence of damage.

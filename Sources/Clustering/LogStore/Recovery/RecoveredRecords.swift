@@ -78,13 +78,13 @@ extension RecoveredItem {
     }
 
     /// Compares the records' bytes with their checksums.
-    mutating func verify<D: ReadableDisk>(in window: inout ScanWindow<D>) {
+    mutating func verify<D: ReadableDisk>(in scanBuffer: inout ScanBuffer<D>) {
         guard offset != 0 else { return }
-        var place = offset
+        var recordOffset = offset
         for (position, record) in item.records.enumerated() where record.length > 0 {
-            let bytes = window.bytes(at: place, count: Int(record.length))
+            let bytes = scanBuffer.bytes(at: recordOffset, count: Int(record.length))
             if bytes.map({ CRC32C.checksum($0) }) != record.checksum { damaged.append(position) }
-            place += Int(record.length)
+            recordOffset += Int(record.length)
         }
     }
 }

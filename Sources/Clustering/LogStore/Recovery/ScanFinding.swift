@@ -55,9 +55,9 @@ struct FooterComparison {
             rest.removeFirst()
             // The record offset of a frame without a readable header is only an estimate.
             let isGuessed = frame.holdsDamage || first.holdsDamage
-            let isSamePlace =
+            let isSameLocation =
                 frame.recordsOffset == first.recordsOffset && frame.recordsLength == first.recordsLength
-            if frame.directory != first.directory || !(isGuessed || isSamePlace) { differing.append(frame.number) }
+            if frame.directory != first.directory || !(isGuessed || isSameLocation) { differing.append(frame.number) }
         }
         differing += rest.map(\.number)
     }

@@ -1,12 +1,12 @@
 import Primitives
 
 /// Reads a file forward through a window, so that a scan neither maps nor loads whole segments.
-struct ScanWindow<D: ReadableDisk> {
+struct ScanBuffer<D: ReadableDisk> {
     let disk: D
     let file: D.File
     let fileLength: Int
-    private var window = Bytes()
-    private var windowStart = 0
+    private var buffered = Bytes()
+    private var bufferStart = 0
     /// The end of the last window that could not be read. Read-ahead is disabled below this offset.
     private var unreadableUntil = 0
     private(set) var bytesRead = 0
@@ -28,16 +28,16 @@ struct ScanWindow<D: ReadableDisk> {
         guard !isCancelled, offset >= 0, count >= 0, offset <= fileLength, count <= fileLength - offset else {
             return nil
         }
-        if offset >= windowStart && offset + count <= windowStart + window.count {
-            return window[offset - windowStart..<offset - windowStart + count]
+        if offset >= bufferStart && offset + count <= bufferStart + buffered.count {
+            return buffered[offset - bufferStart..<offset - bufferStart + count]
         }
         if offset >= unreadableUntil {
-            if let larger = read(at: offset, count: max(count, min(ScanWindow.size, fileLength - offset))) {
-                window = larger
-                windowStart = offset
+            if let larger = read(at: offset, count: max(count, min(ScanBuffer.size, fileLength - offset))) {
+                buffered = larger
+                bufferStart = offset
                 return larger.count >= count ? larger[0..<count] : nil
             }
-            unreadableUntil = offset + ScanWindow.size
+            unreadableUntil = offset + ScanBuffer.size
         }
         for _ in 0..<LogConfiguration.readAttempts where !isCancelled {
             guard let exact = read(at: offset, count: count) else { continue }

@@ -23,11 +23,11 @@ package struct ScrubJob: Sendable {
         let name = SegmentName.name(of: segment)
         let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
-        var window = ScanWindow(disk: disk, file: file, fileLength: length)
-        guard let head = window.bytes(at: 0, count: SegmentHeader.size),
+        var scanBuffer = ScanBuffer(disk: disk, file: file, fileLength: length)
+        guard let head = scanBuffer.bytes(at: 0, count: SegmentHeader.size),
             let header = try SegmentHeader(decoding: head, file: name)
         else {
-            outcome.isUnread = window.readErrors > 0
+            outcome.isUnread = scanBuffer.readErrors > 0
             return outcome.add("no copy of the header is intact", at: 0)
         }
         guard header.segment == segment, header.storeID == storeID else {
@@ -38,11 +38,11 @@ package struct ScrubJob: Sendable {
         }
         var scan = LogScan(disk: disk, readsEverything: true)
         try scan.scanAlone(FoundSegment(header: header, file: file, length: length), from: frames.lowerBound)
-        outcome.bytes = scan.report.bytesRead + window.bytesRead
-        take(scan, into: &outcome)
+        outcome.bytes = scan.report.bytesRead + scanBuffer.bytesRead
+        collect(scan, into: &outcome)
     }
 
-    private func take<D: ReadableDisk>(_ scan: LogScan<D>, into outcome: inout ScrubOutcome) {
+    private func collect<D: ReadableDisk>(_ scan: LogScan<D>, into outcome: inout ScrubOutcome) {
         outcome.records = scan.items.flatMap(\.damagedRecords)
         for finding in scan.findings { outcome.add(finding.what, at: finding.offset) }
         if scan.chain.number < frames.upperBound {
@@ -68,7 +68,7 @@ package struct ScrubOutcome: Sendable {
     /// Bytes read.
     var bytes = 0
     /// Records that could not be verified against the checksums in the frame directory.
-    var records: [PlacedRecord] = []
+    var records: [LocatedRecord] = []
     /// Damage to the segment's structure.
     var problems: [StoreProblem] = []
     /// The segment could not be read. This counts as damage only if it happens again in the next pass.
@@ -128,7 +128,7 @@ package struct DamagedRecord: Hashable, Sendable {
     }
 
     /// Returns nil for entries and for records that have no payload.
-    init?(_ record: PlacedRecord) {
+    init?(_ record: LocatedRecord) {
         switch record.kind {
         case .configuration: kind = .configuration
         case .groupCreated: kind = .groupCreated

@@ -7,7 +7,7 @@ extension FileDisk {
         guard try list().contains(name) else { return nil }
         let file = try open(name)
         defer { close(file) }
-        return String(decoding: try readReadable(file, limit: limit).toArray(), as: UTF8.self)
+        return String(decoding: try readSkippingErrors(file, limit: limit).toArray(), as: UTF8.self)
     }
 
     /// Replaces a text file atomically. The new file is always synced before the rename, because a file system may

@@ -26,7 +26,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
     }
 
     /// Schedules a job. The previous job must have started, or it is replaced.
-    func hand(_ job: Job, notBefore: Instant = .zero) {
+    func submit(_ job: Job, notBefore: Instant = .zero) {
         monitor.withLock {
             pending = Pending(job: job, notBefore: notBefore)
             monitor.signal()
@@ -34,7 +34,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
     }
 
     /// Sets whether the pauses before and within jobs are skipped.
-    func hurry(_ urgent: Bool) {
+    func setUrgent(_ urgent: Bool) {
         monitor.withLock {
             guard urgent != isUrgent else { return }
             isUrgent = urgent
@@ -42,7 +42,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
         }
     }
 
-    var isHurried: Bool { monitor.withLock { isUrgent } }
+    var skipsPauses: Bool { monitor.withLock { isUrgent } }
 
     /// Pauses the current job. Call it only on this thread.
     /// - Returns: false if the thread is stopping and the job must be abandoned.

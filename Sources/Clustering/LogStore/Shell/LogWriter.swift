@@ -16,7 +16,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private var wakeBytes = Int.max
     private var outcome: SegmentPreparer<D>.Outcome?
     private var reclaimInput = ReclaimInput()
-    private var scrubTurn: ScrubTurn?
+    private var scrubStep: ScrubStep?
     private var isStopping = false
     private var hasEnded = false
 
@@ -95,7 +95,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
         if let scrub, scrub.interval > .zero {
             self.scrub = ScrubPump(scrub, disk: log.disk, thread: scrubThread, report: onScrub) { [weak self] turn in
-                self?.scrubTook(turn)
+                self?.scrubStepFinished(turn)
             }
         }
         thread = WorkerThread(name: "log writer") { [self] in
@@ -190,9 +190,9 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
     }
 
-    private func scrubTook(_ turn: ScrubTurn) {
+    private func scrubStepFinished(_ turn: ScrubStep) {
         monitor.withLock {
-            scrubTurn = turn
+            scrubStep = turn
             wake()
         }
     }
@@ -204,21 +204,21 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         var oldest = Instant.zero
         var outcome: SegmentPreparer<D>.Outcome?
         var reclaimInput = ReclaimInput()
-        var scrubTurn: ScrubTurn?
+        var scrubStep: ScrubStep?
         var isAttestationDue = false
         var isLast = false
     }
 
     private func run() {
         do throws(LogStoreFailure) {
-            takeOver(Round())
+            process(Round())
             while true {
                 let round = nextRound()
-                takeOver(round)
+                process(round)
                 try writeAll(oldest: round.submissions.isEmpty ? nil : round.oldest)
                 noteSpace()
                 if round.isLast { break }
-                reclaim?.go(&log)
+                reclaim?.dispatchNext(&log)
             }
         } catch {
             monitor.withLock {
@@ -233,13 +233,13 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         log.close()
     }
 
-    private func takeOver(_ round: Round) {
+    private func process(_ round: Round) {
         for submission in round.submissions { log.stage(submission) }
         log.release(round.reclaimInput.releases)
         if let isRaised = round.reclaimInput.hasDiskAlarm { log.hasDiskAlarm = isRaised }
         // Submissions must be staged first: they may hold the records that made the entries in this outcome dead.
         if let outcome = round.reclaimInput.outcome { reclaim?.finished(outcome, &log) }
-        if let turn = round.scrubTurn { take(turn) }
+        if let turn = round.scrubStep { handle(turn) }
         switch round.outcome {
         case .ready(let segment):
             log.prepared(segment)
@@ -252,12 +252,12 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
         if round.isAttestationDue || round.isLast { log.stageAttestation(cleanStop: round.isLast) }
         if Instant.now >= nextPreparation, let preparation = log.beginPreparation() { preparer.prepare(preparation) }
-        preparer.hurry(log.isShortOfSegments)
+        preparer.setUrgent(log.isShortOfSegments)
     }
 
-    private func take(_ turn: ScrubTurn) {
+    private func handle(_ turn: ScrubStep) {
         guard var pump = scrub else { return }
-        pump.took(turn, &log)
+        pump.finished(turn, &log)
         scrub = pump
         scrubbed.withLock { $0 = pump.totals }
     }
@@ -268,7 +268,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         while let write = try nextWrite() {
             noteBegin()
             guard try put(write) else { return }
-            try disking { () throws(DiskFailure) in try log.disk.sync(write.file) }
+            try withDiskFailure { () throws(DiskFailure) in try log.disk.sync(write.file) }
             lastWrite = .now
             let time = lastWrite - Instant(nanoseconds: writeBegan.exchange(0, ordering: .relaxed))
             syncTimes.withLock { $0.note(time) }
@@ -323,7 +323,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     /// Whether the writer has work now. Queued submissions do not count while the log is waiting for disk space.
     private var isRoundDue: Bool {
-        (!queue.isEmpty && retryAt == nil) || outcome != nil || reclaimInput.isDue || scrubTurn != nil || isStopping
+        (!queue.isEmpty && retryAt == nil) || outcome != nil || reclaimInput.isDue || scrubStep != nil || isStopping
     }
 
     /// The time of the next retry, attestation or segment preparation.
@@ -350,19 +350,19 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
         if !queue.isEmpty {
             waitForMore()
-            pacer.took(submissions: queue.count)
+            pacer.record(submissions: queue.count)
         }
         round.submissions = queue
         round.oldest = oldestQueued
         round.outcome = outcome
         round.reclaimInput = reclaimInput
-        round.scrubTurn = scrubTurn
+        round.scrubStep = scrubStep
         round.isLast = isStopping
         queue = []
         queuedBytes = 0
         outcome = nil
         reclaimInput = ReclaimInput()
-        scrubTurn = nil
+        scrubStep = nil
         wakeBytes = .max
         return round
     }

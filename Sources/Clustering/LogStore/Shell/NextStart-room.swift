@@ -4,10 +4,10 @@ import Primitives
 extension NextStart {
     /// Checks that there is space for a second copy of the log and the streams. If the disk filled up during the copy,
     /// publishers would be blocked on all nodes.
-    /// - Throws: `LogStoreFailure.noRoomToSetAside`.
-    static func lookForRoom(for files: [String], on disk: FileDisk) throws(LogStoreFailure) {
+    /// - Throws: `LogStoreFailure.noSpaceToSetAside`.
+    static func checkFreeSpace(for files: [String], on disk: FileDisk) throws(LogStoreFailure) {
         let retired = (try? StoreIdentity.read(from: disk))?.retired ?? []
-        let (needed, free) = try disking { () throws(DiskFailure) in
+        let (needed, free) = try withDiskFailure { () throws(DiskFailure) in
             var needed = 0
             for name in files where SegmentName.isStreamFile(name) {
                 let file = try disk.open(name)
@@ -22,7 +22,7 @@ extension NextStart {
             }
             return (needed, try disk.freeBytes())
         }
-        guard free >= needed else { throw .noRoomToSetAside(needed: needed, free: free) }
+        guard free >= needed else { throw .noSpaceToSetAside(needed: needed, free: free) }
     }
 
     /// Returns the length of a segment file, or zero if the segment is prepared but unused.

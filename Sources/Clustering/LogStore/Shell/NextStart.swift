@@ -53,7 +53,7 @@ package struct NextStart: Hashable, Sendable {
 
     /// Instructs the next start to move the data into a new set-aside subdirectory.
     /// - Returns: the name of the subdirectory.
-    package mutating func orderSettingAside(on disk: FileDisk) throws(DiskFailure) -> String {
+    package mutating func scheduleSetAside(on disk: FileDisk) throws(DiskFailure) -> String {
         let numbers = try disk.list().compactMap { name in
             name.hasPrefix(NextStart.asidePrefix) ? Int(name.dropFirst(NextStart.asidePrefix.count)) : nil
         }
@@ -64,27 +64,29 @@ package struct NextStart: Hashable, Sendable {
     }
 
     /// Returns the subdirectory of an interrupted set-aside, or nil if none has begun.
-    package static func begunSettingAside(on disk: ReadOnlyDisk) throws(DiskFailure) -> String? {
+    package static func interruptedSetAside(on disk: ReadOnlyDisk) throws(DiskFailure) -> String? {
         let names = try disk.list()
         guard names.contains(fileName) else { return nil }
         let file = try disk.open(fileName)
         defer { disk.close(file) }
-        let text = try disk.readReadable(file, limit: sizeLimit).withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
+        let text = try disk.readSkippingErrors(file, limit: sizeLimit).withUnsafeBytes {
+            String(decoding: $0, as: UTF8.self)
+        }
         return NextStart(text: text).setAside.flatMap { names.contains($0) ? $0 : nil }
     }
 
     /// Moves the data into the `setAside` subdirectory, if one is set. An interrupted move resumes at the next start.
     package mutating func setAside(on disk: FileDisk) throws(LogStoreFailure) {
         guard let name = setAside else { return }
-        let names = try disking { () throws(DiskFailure) in try disk.list() }
+        let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
         if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {
             // Peers have seen this incarnation, so the empty directory must start with a higher one.
             let next = Incarnation(found.incarnation.rawValue + 1)
             leastIncarnation = max(leastIncarnation ?? next, next)
         }
         // An interrupted move is always completed, regardless of free space.
-        if !names.contains(name) { try NextStart.lookForRoom(for: names, on: disk) }
-        try disking { () throws(DiskFailure) in
+        if !names.contains(name) { try NextStart.checkFreeSpace(for: names, on: disk) }
+        try withDiskFailure { () throws(DiskFailure) in
             try write(to: disk)
             try disk.makeDirectory(name)
             // Leave unrelated files, such as `lost+found` or certificates, in place.

@@ -48,7 +48,7 @@ struct ReclaimPump<D: Disk> {
     }
 
     /// Dispatches the next job, if there is one.
-    mutating func go(_ log: inout NodeLog<D>) {
+    mutating func dispatchNext(_ log: inout NodeLog<D>) {
         guard !isBusy else { return }
         let now = Instant.now
         if let retryAt, now < retryAt { return }
@@ -59,7 +59,7 @@ struct ReclaimPump<D: Disk> {
         case .ask(let locations):
             let deliver = deliver
             hooks.isLive(locations) { deliver(.answers($0)) }
-        case .work(let work): worker.hand(work, notBefore: admission(of: work.relocatedBytes, now, log))
+        case .work(let work): worker.submit(work, notBefore: admission(of: work.relocatedBytes, now, log))
         }
     }
 

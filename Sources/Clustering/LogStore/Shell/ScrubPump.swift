@@ -1,7 +1,7 @@
 import Primitives
 
 /// The result of one job of the scrub thread.
-enum ScrubTurn: Sendable {
+enum ScrubStep: Sendable {
     /// The pause between two passes is over.
     case waited
     case read(ScrubOutcome)
@@ -19,7 +19,7 @@ struct ScrubPump<D: Disk> {
     /// Starts the thread; `deliver` is called on it.
     init(
         _ configuration: ScrubConfiguration, disk: D, thread: JobThread<ScrubJob?>,
-        report: @escaping @Sendable (ScrubReport) -> Void, deliver: @escaping @Sendable (ScrubTurn) -> Void
+        report: @escaping @Sendable (ScrubReport) -> Void, deliver: @escaping @Sendable (ScrubStep) -> Void
     ) {
         self.configuration = configuration
         self.thread = thread
@@ -31,11 +31,11 @@ struct ScrubPump<D: Disk> {
             // Discard the outcome during shutdown, because cancelled reads would look like damage.
             if thread.pause(until: .zero) { deliver(.read(outcome)) }
         }
-        thread.hand(nil, notBefore: .now + min(configuration.interval, ScrubConfiguration.firstDelay))
+        thread.submit(nil, notBefore: .now + min(configuration.interval, ScrubConfiguration.firstDelay))
     }
 
     /// Handles a job's result, then schedules the next segment or the pause before the next pass.
-    mutating func took(_ turn: ScrubTurn, _ log: inout NodeLog<D>) {
+    mutating func finished(_ turn: ScrubStep, _ log: inout NodeLog<D>) {
         switch turn {
         case .waited: passBegan = .now
         case .read(let outcome):
@@ -46,10 +46,10 @@ struct ScrubPump<D: Disk> {
             if !found.isClean { report(found) }
         }
         if let job = log.nextScrub() {
-            thread.hand(job)
+            thread.submit(job)
         } else {
             totals.passes += 1
-            thread.hand(nil, notBefore: passBegan + configuration.interval)
+            thread.submit(nil, notBefore: passBegan + configuration.interval)
         }
     }
 }

@@ -27,10 +27,10 @@ final class SegmentPreparer<D: Disk>: Sendable {
         }
     }
 
-    func prepare(_ preparation: SegmentPreparation<D>) { thread.hand(preparation, notBefore: firstStep) }
+    func prepare(_ preparation: SegmentPreparation<D>) { thread.submit(preparation, notBefore: firstStep) }
 
     /// Sets whether to finish the next segment as fast as possible, because the log has none ready.
-    func hurry(_ urgent: Bool) { thread.hurry(urgent) }
+    func setUrgent(_ urgent: Bool) { thread.setUrgent(urgent) }
 
     /// Stops the thread. The next start removes a partly prepared segment.
     func stop() { thread.stop() }
@@ -40,7 +40,7 @@ final class SegmentPreparer<D: Disk>: Sendable {
         while true {
             let next = Instant.now + interval
             do throws(DiskFailure) {
-                if let segment = try job.step(step, isUrgent: thread.isHurried) { return .ready(segment) }
+                if let segment = try job.step(step, isUrgent: thread.skipsPauses) { return .ready(segment) }
             } catch {
                 return .failed(error, job.abandon(after: error))
             }

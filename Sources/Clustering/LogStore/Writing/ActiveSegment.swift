@@ -26,7 +26,7 @@ struct ActiveSegment<File: Sendable>: Sendable {
     }
 
     /// Whether a frame and the footer fit. An empty segment accepts any frame, even one larger than the segment.
-    func hasRoom(for frameLength: Int, directoryLength: Int) -> Bool {
+    func hasSpace(for frameLength: Int, directoryLength: Int) -> Bool {
         index.isEmpty || lengthNeeded(for: frameLength, directoryLength: directoryLength) <= fileLength
     }
 
@@ -42,9 +42,9 @@ struct ActiveSegment<File: Sendable>: Sendable {
     }
 
     /// Skips the rest of the page, so that the next frame starts on a page boundary.
-    mutating func leavePage() { position = align(position, to: SegmentHeader.pageSize) }
+    mutating func skipToNextPage() { position = align(position, to: SegmentHeader.pageSize) }
 
-    /// Bytes that `leavePage()` would leave empty.
+    /// Bytes that `skipToNextPage()` would leave empty.
     var pageRest: Int { align(position, to: SegmentHeader.pageSize) - position }
 
     /// Records that the file was extended with zeros to `length`.
@@ -87,13 +87,13 @@ struct LogStart<D: Disk>: Sendable {
     /// Counts what was recovered as live. Everything else is dead.
     mutating func settle(
         _ store: RecoveredStore, controls: [ControlRecord], evidence: [ControlRecord],
-        suppressors: [(item: RecoveredItem, bound: UInt32)]
+        tombstones: [(item: RecoveredItem, bound: UInt32)]
     ) {
         for group in store.groups {
             for entry in group.retained { accounts.add(entry.segment, bytes: Int(entry.length)) }
             for entry in group.entries { accounts.add(entry.segment, bytes: Int(entry.length)) }
         }
-        for (item, bound) in suppressors { ledger.add(ControlRecord(item), bound: bound, accounts: &accounts) }
+        for (item, bound) in tombstones { ledger.add(ControlRecord(item), bound: bound, accounts: &accounts) }
         for control in controls { ledger.add(control, accounts: &accounts) }
         for control in evidence { ledger.keep(control, accounts: &accounts) }
     }

@@ -31,9 +31,9 @@ struct FrameDraft: Sendable {
     /// The records other than entries. Their segment is not set yet.
     var controls: [ControlRecord] = []
     /// The originals of the relocated records, each with its copy's offset relative to the frame's first record.
-    var copies: [(record: PlacedRecord, offset: Int)] = []
+    var copies: [(record: LocatedRecord, offset: Int)] = []
     /// The segment that was active when the liveness of `copies` was checked.
-    var copiesAsked: UInt32 = 0
+    var copiesCheckSegment: UInt32 = 0
 
     /// Whether the frame is empty and only attests that the previous frame was synced.
     var onlyAttests: Bool { completions.isEmpty && copies.isEmpty }
@@ -59,7 +59,7 @@ struct FrameDraft: Sendable {
             completions.append(LogCompletion(ticket: submission.ticket, locations: locations))
         }
         if let batch {
-            copiesAsked = batch.asked
+            copiesCheckSegment = batch.checkSegment
             for copy in batch.records {
                 encoder.relocated(copy.record)
                 copies.append((copy.record, recordsLength))

@@ -23,9 +23,9 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     private let header: SegmentHeader
     private let size: Int
     private let spare: SpareSegment?
-    private var place: Place
+    private var stage: NameStage
     /// A sync failed, so the file's contents are unknown.
-    private var isDoubtful = false
+    private var hasFailedSync = false
     private var file: D.File?
     private var written = 0
     /// The file is preallocated to its full length, so everything after `written` reads as zeros.
@@ -33,7 +33,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     private let zeros: Bytes
 
     /// The file's current name.
-    private enum Place: Sendable {
+    private enum NameStage: Sendable {
         /// The name of the retired segment.
         case spare
         case temporary
@@ -50,7 +50,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         self.header = header
         self.size = SegmentPreparation.fileSize(size)
         self.spare = spare
-        place = spare == nil ? .temporary : .spare
+        stage = spare == nil ? .temporary : .spare
         let count = min(SegmentPreparation.zerosSize, self.size)
         var writer = ByteWriter(capacity: count)
         writer.writeZeros(count)
@@ -104,7 +104,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         let file = try disk.open(oldName)
         self.file = file
         try disk.rename(oldName, to: temporaryName)
-        place = .temporary
+        stage = .temporary
         let cleared = min(SegmentHeader.clearedSize, size) - SegmentHeader.size
         try disk.write(file, at: 0, [header.encode(), zeros[0..<cleared]])
         try sync(file)
@@ -112,9 +112,9 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     }
 
     private mutating func sync(_ file: D.File) throws(DiskFailure) {
-        isDoubtful = true
+        hasFailedSync = true
         try disk.sync(file)
-        isDoubtful = false
+        hasFailedSync = false
     }
 
     private mutating func finish(_ file: D.File) throws(DiskFailure) -> PreparedSegment<D.File> {
@@ -122,7 +122,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         // whole unit.
         disk.evict(file, at: 0, count: size)
         try disk.rename(temporaryName, to: name)
-        place = .final
+        stage = .final
         try disk.syncDirectory()
         return PreparedSegment(header: header, file: file, length: size)
     }
@@ -134,10 +134,10 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         if let file { disk.close(file) }
         file = nil
         do throws(DiskFailure) {
-            guard let spare else { return try remove(place == .final ? name : temporaryName) }
+            guard let spare else { return try remove(stage == .final ? name : temporaryName) }
             let oldName = SegmentName.name(of: spare.segment)
-            let isSound = failure.isOutOfSpace && !isDoubtful
-            switch place {
+            let isSound = failure.isOutOfSpace && !hasFailedSync
+            switch stage {
             case .spare:
                 return isSound ? spare : try remove(oldName)
             case .temporary:

@@ -35,7 +35,7 @@ package struct SyncPacer: Sendable {
     }
 
     /// Records how many submissions were written together.
-    package mutating func took(submissions count: Int) {
+    package mutating func record(submissions count: Int) {
         meanSubmissions += (min(count, 64) * 256 - meanSubmissions) / Int(SyncPacer.weight)
     }
 

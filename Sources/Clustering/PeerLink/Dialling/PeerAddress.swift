@@ -31,11 +31,11 @@ package struct PeerAddress: Hashable, Sendable {
     }
 
     /// Whether it stands for all addresses of a machine.
-    var isEverywhere: Bool { host == "0.0.0.0" || host == "::" }
+    var isWildcard: Bool { host == "0.0.0.0" || host == "::" }
 
     /// Whether a node with this address listens there and nowhere else. A host name tells the others where to find the
     /// node. On its own machine it may stand for something else: Debian's installer has it be 127.0.1.1.
-    var isListenedOnAlone: Bool { isNumeric || host == "localhost" }
+    var bindsOnlyThisHost: Bool { isNumeric || host == "localhost" }
 }
 
 extension PeerAddress: CustomStringConvertible {

@@ -4,7 +4,7 @@
 /// it listens, then the host that it was seen to connect from, with the port that it listens on. A dial that fails
 /// moves on to the next place, one that succeeds stays with its own. Names are not looked up here: whoever does it
 /// tells what they stand for (`resolved`).
-package struct PeerPlaces: Sendable {
+package struct DialCandidates: Sendable {
     /// As many addresses of one name are tried.
     package static let addressLimit = 8
 
@@ -16,7 +16,7 @@ package struct PeerPlaces: Sendable {
     }
 
     private struct Failure: Sendable {
-        var place: PeerAddress
+        var candidate: PeerAddress
         var reason: String
         /// The peer was heard of since that dial began, which may have come too early.
         var isOutdated: Bool
@@ -37,7 +37,7 @@ package struct PeerPlaces: Sendable {
     /// Where the peer is configured to be.
     package var configured: PeerAddress { didSet { update() } }
     /// Where it says that it listens.
-    private var told: PeerAddress?
+    private var advertised: PeerAddress?
     /// The host that it was last seen to connect from.
     private var seen: String?
     /// What names stand for.
@@ -54,16 +54,18 @@ package struct PeerPlaces: Sendable {
     }
 
     /// The names to be looked up.
-    package var names: Set<String> { Set([configured, told].compactMap { $0 }.filter { !$0.isNumeric }.map(\.host)) }
+    package var names: Set<String> {
+        Set([configured, advertised].compactMap { $0 }.filter { !$0.isNumeric }.map(\.host))
+    }
 
     // MARK: - Dialling
 
     /// Where to dial; nil when no place is known.
     package mutating func next(for kind: PeerConnectionKind) -> PeerAddress? {
         var search = searches[kind, default: Search()]
-        let untried = all.filter { place in !search.failures.contains { $0.place == place } }
+        let untried = all.filter { candidate in !search.failures.contains { $0.candidate == candidate } }
         search.dialled =
-            untried.first { $0 == search.good } ?? untried.first ?? search.failures.first { $0.isOutdated }?.place
+            untried.first { $0 == search.good } ?? untried.first ?? search.failures.first { $0.isOutdated }?.candidate
         search.isOutdated = false
         searches[kind] = search
         return search.dialled
@@ -74,28 +76,28 @@ package struct PeerPlaces: Sendable {
     /// - Returns: what came of all places when none is left, which is the time to wait, and to look names up anew; nil
     ///   when there is another to dial at once.
     package mutating func failed(_ kind: PeerConnectionKind, _ reason: String) -> String? {
-        guard var search = searches[kind], let place = search.dialled else { return nil }
-        search.failures.removeAll { $0.place == place }
-        if all.contains(place) {
-            search.failures.append(Failure(place: place, reason: reason, isOutdated: search.isOutdated))
+        guard var search = searches[kind], let candidate = search.dialled else { return nil }
+        search.failures.removeAll { $0.candidate == candidate }
+        if all.contains(candidate) {
+            search.failures.append(Failure(candidate: candidate, reason: reason, isOutdated: search.isOutdated))
         }
         let failures = search.failures
         let isOver = failures.count == all.count && !failures.contains { $0.isOutdated }
         if isOver { search.failures = [] }
         searches[kind] = search
         guard isOver else { return nil }
-        return all.count <= 1 ? reason : failures.map { "\($0.place): \($0.reason)" }.joined(separator: "; ")
+        return all.count <= 1 ? reason : failures.map { "\($0.candidate): \($0.reason)" }.joined(separator: "; ")
     }
 
     // MARK: - What becomes known
 
     /// A connection stands with the peer, which has proved itself and listens at `listen`.
     package mutating func opened(_ kind: PeerConnectionKind, _ opening: Opening, listen: PeerAddress?) {
-        told = listen ?? told
+        advertised = listen ?? advertised
         switch opening {
         case .dialled:
-            let place = searches[kind]?.dialled
-            searches[kind] = Search(good: place, dialled: place)
+            let candidate = searches[kind]?.dialled
+            searches[kind] = Search(good: candidate, dialled: candidate)
         case .accepted(let host):
             seen = host ?? seen
             // It lives: where it was not a moment ago it may be now.
@@ -107,14 +109,14 @@ package struct PeerPlaces: Sendable {
     /// A name was looked up and stands for these numeric addresses; without any it keeps those that it had.
     package mutating func resolved(_ name: String, to addresses: [String]) {
         guard names.contains(name), !addresses.isEmpty else { return }
-        self.addresses[name] = Array(addresses.prefix(PeerPlaces.addressLimit))
+        self.addresses[name] = Array(addresses.prefix(DialCandidates.addressLimit))
         update()
     }
 
     private mutating func startOver() {
         for (kind, found) in searches {
             var search = found
-            search.failures.removeAll { !all.contains($0.place) }
+            search.failures.removeAll { !all.contains($0.candidate) }
             for index in search.failures.indices { search.failures[index].isOutdated = true }
             search.isOutdated = true
             searches[kind] = search
@@ -124,19 +126,19 @@ package struct PeerPlaces: Sendable {
     private mutating func update() {
         addresses = addresses.filter { names.contains($0.key) }
         // A port of 0 is the system's choice and nobody's address.
-        let port = told.flatMap { $0.port == 0 ? nil : $0.port } ?? configured.port
-        var places = numeric(configured) + (told.map(numeric) ?? [])
-        if let seen { places.append(PeerAddress(host: seen, port: port)) }
+        let port = advertised.flatMap { $0.port == 0 ? nil : $0.port } ?? configured.port
+        var candidates = numeric(configured) + (advertised.map(numeric) ?? [])
+        if let seen { candidates.append(PeerAddress(host: seen, port: port)) }
         var known: Set<PeerAddress> = []
-        places = places.filter { $0.port != 0 && known.insert($0).inserted }
-        guard places != all else { return }
-        all = places
+        candidates = candidates.filter { $0.port != 0 && known.insert($0).inserted }
+        guard candidates != all else { return }
+        all = candidates
         startOver()
     }
 
     /// The places that an address stands for; none when it says nothing but a port.
     private func numeric(_ address: PeerAddress) -> [PeerAddress] {
-        if address.isEverywhere { return [] }
+        if address.isWildcard { return [] }
         if address.isNumeric { return [address] }
         return (addresses[address.host] ?? []).map { PeerAddress(host: $0, port: address.port) }
     }

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// A rule of the peer links that the simulator breaks on purpose.
-package enum LinkBug: Sendable {
+package enum PeerLinkBug: Sendable {
     /// A connection whose handshake ends late replaces a newer connection.
     case opensLateConnections
 }
@@ -16,7 +16,7 @@ package struct ConnectionOrder: Sendable {
     /// The highest number that has opened for each node, even if that connection has closed since.
     private var newest: [NodeID: UInt64] = [:]
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<LinkBug>()
+    package var planted = BugSwitch<PeerLinkBug>()
 
     /// Creates an order in which no connection has begun.
     package init() {}

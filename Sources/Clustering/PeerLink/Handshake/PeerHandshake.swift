@@ -182,7 +182,7 @@ package struct PeerHandshake: Sendable {
             let reason =
                 (try? PeerRefusal(decoding: frame.payload))
                 ?? PeerRefusal(.malformed, "the peer's refusal cannot be decoded")
-            let outcome = HandshakeStep.Outcome.refusedByPeer(trustsRefusal ? reason : reason.ofStranger)
+            let outcome = HandshakeStep.Outcome.refusedByPeer(trustsRefusal ? reason : reason.unauthenticated)
             state = .done
             return HandshakeStep(output: Bytes(), outcome: outcome)
         }

@@ -65,10 +65,10 @@ package struct PeerRefusal: Error, Hashable, Sendable {
     /// A node that is refused so does not come back as it is.
     package var isFinal: Bool { [.notAdmitted, .retired, .wentBack].contains(code) }
     /// The refused node has to do something about it.
-    var isForOwner: Bool { isFinal || code == .older }
+    var needsAction: Bool { isFinal || code == .older }
 
     /// What is left of it when nobody knows who says so: nothing to act on.
-    var ofStranger: PeerRefusal { PeerRefusal(isForOwner ? .malformed : code, text) }
+    var unauthenticated: PeerRefusal { PeerRefusal(needsAction ? .malformed : code, text) }
 
     func encode() -> Bytes {
         var writer = ByteWriter()
@@ -97,7 +97,7 @@ extension PeerRefusal: CustomStringConvertible {
 }
 
 /// The announced end of an established connection. The codes are part of the protocol.
-package enum PeerFarewell: UInt8, Hashable, Sendable {
+package enum PeerCloseReason: UInt8, Hashable, Sendable {
     /// The sender's process stops.
     case stopping = 1
     /// The sender lives on, but not this connection: replaced, silent too long, too much waiting, or not understood.
@@ -107,7 +107,7 @@ package enum PeerFarewell: UInt8, Hashable, Sendable {
 
     init(decoding bytes: Bytes) throws(DecodingFailure) {
         guard bytes.count >= 1 else { throw .truncated }
-        guard let value = PeerFarewell(rawValue: bytes[0]) else { throw .invalid("farewell") }
+        guard let value = PeerCloseReason(rawValue: bytes[0]) else { throw .invalid("farewell") }
         self = value
     }
 }

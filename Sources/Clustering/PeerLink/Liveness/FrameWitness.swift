@@ -18,7 +18,7 @@ package struct ProcessFrame: Hashable, Sendable {
 ///
 /// The caller must pass the heartbeats of each process in the order in which they were sent. It reads from one
 /// connection per node, and lets ``ConnectionOrder`` decide which one that is.
-package struct FrameWitness: Sendable {
+package struct DurableFrameTracker: Sendable {
     /// How many processes are remembered for each store.
     private static let processLimit = 4
 
@@ -40,7 +40,7 @@ package struct FrameWitness: Sendable {
             known.removeLast()
         }
         known.append(ProcessFrame(incarnation: process.incarnation, frame: frame))
-        if known.count > FrameWitness.processLimit { known.removeFirst() }
+        if known.count > DurableFrameTracker.processLimit { known.removeFirst() }
         frames[process.store] = known
     }
 

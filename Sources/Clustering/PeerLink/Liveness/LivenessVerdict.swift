@@ -54,7 +54,7 @@ extension LivenessVerdict {
     }
 
     /// Whether it is something that nobody wanted.
-    var isTrouble: Bool {
+    var isFault: Bool {
         switch self {
         case .up, .suspected(_, .neverHeard), .suspected(_, .stopping), .suspected(_, .newIncarnation): false
         case .suspected, .stalled: true

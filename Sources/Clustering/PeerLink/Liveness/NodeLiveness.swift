@@ -42,8 +42,8 @@ package struct NodeLiveness: Sendable {
     /// Watches one more node; does nothing when it is watched already.
     package mutating func add(_ node: NodeID, now: Instant) {
         guard index(of: node) == nil else { return }
-        let place = peers.firstIndex { $0.node > node } ?? peers.count
-        peers.insert(Peer(node: node, lastHeard: now), at: place)
+        let position = peers.firstIndex { $0.node > node } ?? peers.count
+        peers.insert(Peer(node: node, lastHeard: now), at: position)
     }
 
     /// Stops watching a node.
@@ -235,10 +235,10 @@ package struct NodeLiveness: Sendable {
     /// Changes the belief, and says so unless the node was suspected already. That its process has ended is news in any
     /// case: what waits for it to come to itself waits in vain.
     private mutating func suspect(_ index: Int, _ reason: SuspicionReason, into verdicts: inout [LivenessVerdict]) {
-        let isNews =
+        let hasChanged =
             if case .suspected(let known) = peers[index].status { reason.isEnd && !known.isEnd } else { true }
         peers[index].status = .suspected(reason)
-        if isNews { verdicts.append(.suspected(peers[index].node, reason)) }
+        if hasChanged { verdicts.append(.suspected(peers[index].node, reason)) }
     }
 
     private func index(of node: NodeID) -> Int? { peers.firstIndex { $0.node == node } }

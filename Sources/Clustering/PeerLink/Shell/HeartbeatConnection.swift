@@ -24,7 +24,7 @@ final class HeartbeatConnection {
     /// When an unfinished handshake is given up; when an open connection was opened.
     var since: Instant
     /// The last thing that went wrong, for the log.
-    var trouble: String?
+    var lastError: String?
     /// The far side did not answer any more, which says nothing of its process.
     private(set) var isUnanswered = false
 
@@ -56,7 +56,7 @@ final class HeartbeatConnection {
                 try SystemSocket.write(descriptor, buffer)
             }
             if sent == bytes.count || (sent == 0 && mayDrop) { return true }
-            trouble = "the socket's send buffer is full"
+            lastError = "the socket's send buffer is full"
         } catch {
             note(error)
         }
@@ -64,7 +64,7 @@ final class HeartbeatConnection {
     }
 
     func note(_ failure: SocketFailure) {
-        trouble = failure.description
+        lastError = failure.description
         isUnanswered = !SystemSocket.isReset(failure.errno)
     }
 
@@ -77,8 +77,8 @@ final class HeartbeatConnection {
         return send(writer.take(), mayDrop: true)
     }
 
-    func sayFarewell(_ farewell: PeerFarewell) {
-        if peer != nil { _ = send(PeerFrame(kind: .farewell, payload: farewell.encode())) }
+    func sendClose(_ closeReason: PeerCloseReason) {
+        if peer != nil { _ = send(PeerFrame(kind: .farewell, payload: closeReason.encode())) }
     }
 
     func close() {
@@ -100,5 +100,5 @@ struct HeartbeatPeer {
     /// Counts the heartbeats sent by this process.
     var sequence: UInt64 = 0
     /// The last failure logged, so that a dead peer fills no log.
-    var lastTrouble: String?
+    var lastLoggedError: String?
 }

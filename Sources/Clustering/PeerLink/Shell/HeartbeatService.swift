@@ -41,7 +41,7 @@ package final class HeartbeatService: Sendable {
         var liveness: NodeLiveness
         var verdicts: [LivenessVerdict] = []
         /// Nodes that proved who they are, and about which the owner is to be asked.
-        var strangers: [AuthenticatedPeer] = []
+        var unknownPeers: [AuthenticatedPeer] = []
         /// What the owner has refused, by data directory.
         var refusals: [StoreID: Refused] = [:]
         /// A peer says that this process does not count any more.
@@ -53,18 +53,18 @@ package final class HeartbeatService: Sendable {
         /// Counts changes of `peers` and `refusals`.
         var generation = 0
         /// Of each peer, for both kinds of connection.
-        var places: [NodeID: PeerPlaces]
+        var candidates: [NodeID: DialCandidates]
         /// Names that are being looked up.
         var lookups: Set<String> = []
         /// Names that stood for nothing when they were looked up last.
         var unknownNames: Set<String> = []
         /// The durable frames that the peers' heartbeats have reported.
-        var witness = FrameWitness()
+        var frameTracker = DurableFrameTracker()
         /// Nodes to dial without waiting for the back-off.
-        var kicked: [NodeID] = []
+        var urgentDials: [NodeID] = []
         var isStopping = false
 
-        var hasNews: Bool { !verdicts.isEmpty || !strangers.isEmpty || refusal != nil }
+        var hasEvents: Bool { !verdicts.isEmpty || !unknownPeers.isEmpty || refusal != nil }
 
         /// What the owner said against this process. Another one on the same directory is judged anew: it may have been
         /// upgraded.
@@ -75,13 +75,13 @@ package final class HeartbeatService: Sendable {
 
         /// Of each node the newest counts, so that there are no more than nodes with the secret.
         mutating func note(stranger: AuthenticatedPeer) {
-            strangers.removeAll { $0.identity.node == stranger.identity.node }
-            strangers.append(stranger)
+            unknownPeers.removeAll { $0.identity.node == stranger.identity.node }
+            unknownPeers.append(stranger)
         }
 
         /// Only what is said for good counts, and most of all that the data directory does not.
         mutating func note(_ reason: PeerRefusal) {
-            if reason.isForOwner || (reason.known != nil && refusal == nil) { refusal = reason }
+            if reason.needsAction || (reason.known != nil && refusal == nil) { refusal = reason }
         }
     }
 
@@ -131,8 +131,8 @@ package final class HeartbeatService: Sendable {
         }
         let liveness = NodeLiveness(
             configuration: configuration.liveness, nodes: peers.map(\.node), now: MonotonicClock.now())
-        let places = Dictionary(uniqueKeysWithValues: peers.map { ($0.node, PeerPlaces($0.address)) })
-        state = Mutex(Shared(liveness: liveness, cluster: configuration.cluster, peers: peers, places: places))
+        let candidates = Dictionary(uniqueKeysWithValues: peers.map { ($0.node, DialCandidates($0.address)) })
+        state = Mutex(Shared(liveness: liveness, cluster: configuration.cluster, peers: peers, candidates: candidates))
         wakeUp = WakePipe()
     }
 
@@ -171,9 +171,9 @@ package final class HeartbeatService: Sendable {
     // MARK: - Evidence from the data links
 
     /// A data connection with an authenticated peer opened.
-    func connected(_ peer: AuthenticatedPeer, _ opening: PeerPlaces.Opening) {
+    func connected(_ peer: AuthenticatedPeer, _ opening: DialCandidates.Opening) {
         opened(.data, peer, opening)
-        withShared { $0.kicked.append(peer.identity.node) }
+        withShared { $0.urgentDials.append(peer.identity.node) }
         wake()
     }
 
@@ -195,14 +195,14 @@ package final class HeartbeatService: Sendable {
     /// connections are closed, and refused from now on; nil takes that back.
     package func judge(_ peer: PeerIdentity, _ refusal: PeerRefusal?) {
         let refused = refusal.map { Refused(incarnation: peer.incarnation, refusal: $0) }
-        let isNews = withShared { shared in
+        let hasChanged = withShared { shared in
             let known = shared.refusals[peer.store]
             guard known != refused, (known?.incarnation ?? peer.incarnation) <= peer.incarnation else { return false }
             shared.refusals[peer.store] = refused
             shared.generation += 1
             return true
         }
-        if isNews { wake() }
+        if hasChanged { wake() }
     }
 
     /// What a peer has said since the last call against this process for good.
@@ -214,10 +214,10 @@ package final class HeartbeatService: Sendable {
     }
 
     /// The nodes that have proved who they are since the last call, and are no peers or were refused before.
-    package func takeStrangers() -> [AuthenticatedPeer] {
+    package func takeUnknownPeers() -> [AuthenticatedPeer] {
         withShared { shared in
-            defer { shared.strangers.removeAll() }
-            return shared.strangers
+            defer { shared.unknownPeers.removeAll() }
+            return shared.unknownPeers
         }
     }
 
@@ -241,10 +241,10 @@ package final class HeartbeatService: Sendable {
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { withShared { $0.liveness.report(of: node) } }
 
     /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
-    package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.witness.frames(of: store) } }
+    package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frameTracker.frames(of: store) } }
 
     /// Whether a process has called less of its log durable than it had before.
-    package func isRewound(_ process: PeerIdentity) -> Bool { withShared { $0.witness.isRewound(process) } }
+    package func isRewound(_ process: PeerIdentity) -> Bool { withShared { $0.frameTracker.isRewound(process) } }
 
     /// See `NodeLiveness.isResponsive`.
     func isResponsive(_ node: NodeID) -> Bool {
@@ -268,7 +268,7 @@ package final class HeartbeatService: Sendable {
         withShared { shared in
             shared.peers.removeAll { $0.node == peer.node }
             shared.peers.append(peer)
-            shared.places[peer.node, default: PeerPlaces(peer.address)].configured = peer.address
+            shared.candidates[peer.node, default: DialCandidates(peer.address)].configured = peer.address
             shared.liveness.add(peer.node, now: now)
             shared.generation += 1
         }
@@ -279,7 +279,7 @@ package final class HeartbeatService: Sendable {
     package func remove(_ node: NodeID) {
         withShared { shared in
             shared.peers.removeAll { $0.node == node }
-            shared.places[node] = nil
+            shared.candidates[node] = nil
             shared.liveness.remove(node)
             shared.generation += 1
         }

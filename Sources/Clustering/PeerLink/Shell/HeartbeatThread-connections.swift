@@ -27,12 +27,12 @@ extension HeartbeatThread {
 
     private func dial(_ index: Int, now: Instant) {
         let node = peers[index].node
-        guard let place = service.place(of: node, for: .heartbeat) else {
+        guard let candidate = service.nextAddress(of: node, for: .heartbeat) else {
             peers[index].dialAt = now + peers[index].backoff.pause()
             return
         }
-        guard let address = SocketAddressBytes(resolving: place, numericOnly: true) else {
-            return failed(index, "\(place.host) is not an IP address", now: now)
+        guard let address = SocketAddressBytes(resolving: candidate, numericOnly: true) else {
+            return failed(index, "\(candidate.host) is not an IP address", now: now)
         }
         do throws(SocketFailure) {
             let descriptor = try SystemSocket.connect(to: address, from: local)
@@ -48,7 +48,7 @@ extension HeartbeatThread {
     }
 
     /// The peer is known to live: no reason to wait with dialling it.
-    func kick(_ node: NodeID) {
+    func dialNow(_ node: NodeID) {
         guard let index = peers.firstIndex(where: { $0.node == node }), peers[index].outbound == nil else { return }
         peers[index].backoff.reset()
         peers[index].dialAt = MonotonicClock.now()
@@ -58,22 +58,22 @@ extension HeartbeatThread {
         for index in peers.indices {
             guard let connection = peers[index].outbound, connection.peer == nil else { continue }
             if now >= expiry(of: connection) {
-                connection.trouble = "no answer"
+                connection.lastError = "no answer"
                 lost(connection, now: now)
             }
         }
-        for connection in strangers where now >= expiry(of: connection) { connection.close() }
-        strangers.removeAll { $0.isClosed }
+        for connection in unauthenticated where now >= expiry(of: connection) { connection.close() }
+        unauthenticated.removeAll { $0.isClosed }
     }
 
     func acceptAll() {
         do throws(SocketFailure) {
             while let descriptor = try SystemSocket.accept(listener) {
-                if strangers.count >= configuration.limits.unauthenticatedConnections {
+                if unauthenticated.count >= configuration.limits.unauthenticatedConnections {
                     SystemSocket.close(descriptor)
                     continue
                 }
-                strangers.append(
+                unauthenticated.append(
                     HeartbeatConnection(
                         descriptor: descriptor, target: nil, phase: .preamble([]), since: MonotonicClock.now()))
             }
@@ -106,7 +106,7 @@ extension HeartbeatThread {
         guard let target = connection.target else { return }
         let now = MonotonicClock.now()
         if let failure = SystemSocket.connectFailure(connection.descriptor) {
-            connection.trouble = failure.description
+            connection.lastError = failure.description
             return lost(connection, now: now)
         }
         var handshake = PeerHandshake(dialling: target, beginHandshake(connection))
@@ -156,7 +156,7 @@ extension HeartbeatThread {
             switch SystemSocket.read(connection.descriptor, into: buffer) {
             case .wouldBlock: return
             case .end:
-                connection.trouble = "closed by the peer"
+                connection.lastError = "closed by the peer"
                 return lost(connection, now: MonotonicClock.now())
             case .failed(let failure):
                 connection.note(failure)
@@ -186,7 +186,7 @@ extension HeartbeatThread {
             }
         } catch {
             service.logger.warning("closing a heartbeat connection: \(error)")
-            connection.sayFarewell(.closing)
+            connection.sendClose(.closing)
             dropLocally(connection, "\(error)")
         }
     }
@@ -210,18 +210,18 @@ extension HeartbeatThread {
             }
             let now = MonotonicClock.now()
             service.withShared { shared in
-                if let frame = heartbeat.frame { shared.witness.heard(frame: frame, from: peer.identity) }
+                if let frame = heartbeat.frame { shared.frameTracker.heard(frame: frame, from: peer.identity) }
                 shared.liveness.heartbeat(heartbeat, now: now, into: &shared.verdicts)
             }
         case .farewell:
-            let farewell: PeerFarewell
+            let closeReason: PeerCloseReason
             do throws(DecodingFailure) {
-                farewell = try PeerFarewell(decoding: frame.payload)
+                closeReason = try PeerCloseReason(decoding: frame.payload)
             } catch {
                 throw .payload(error)
             }
-            if farewell == .stopping { service.stopping(peer.identity.node, peer.identity.incarnation) }
-            dropLocally(connection, "the peer closed the connection: \(farewell)")
+            if closeReason == .stopping { service.stopping(peer.identity.node, peer.identity.incarnation) }
+            dropLocally(connection, "the peer closed the connection: \(closeReason)")
         default:
             throw .unexpected(frame.kind)
         }
@@ -298,11 +298,11 @@ extension HeartbeatThread {
             service.opened(.heartbeat, peer, .accepted(from: host))
             drop(&peers[index].inbound, .closing)
             peers[index].inbound = connection
-            kick(node)
+            dialNow(node)
         } else {
             service.opened(.heartbeat, peer, .dialled)
             peers[index].backoff.reset()
-            peers[index].lastTrouble = nil
+            peers[index].lastLoggedError = nil
         }
     }
 
@@ -328,7 +328,7 @@ extension HeartbeatThread {
                 $0.liveness.linkReset(peer.identity.node, peer.identity.incarnation, now: now, into: &$0.verdicts)
             }
         }
-        dropLocally(connection, connection.trouble ?? "lost")
+        dropLocally(connection, connection.lastError ?? "lost")
     }
 
     /// We end the connection, or it was ended with notice: no evidence.
@@ -347,24 +347,24 @@ extension HeartbeatThread {
 
     /// The dial under way found nobody, or somebody else: dials the next place, or when all were tried later.
     private func failed(_ index: Int, _ reason: String, now: Instant) {
-        guard let trouble = service.failed(peers[index].node, .heartbeat, reason) else {
+        guard let lastError = service.failed(peers[index].node, .heartbeat, reason) else {
             peers[index].dialAt = now
             return
         }
-        dialLater(index, trouble, now: now)
+        dialLater(index, lastError, now: now)
     }
 
     /// Schedules the next dial; logs a reason once.
     private func dialLater(_ index: Int, _ reason: String, now: Instant) {
         peers[index].dialAt = now + peers[index].backoff.pause()
-        guard peers[index].lastTrouble != reason else { return }
-        peers[index].lastTrouble = reason
+        guard peers[index].lastLoggedError != reason else { return }
+        peers[index].lastLoggedError = reason
         service.logger.info(
             "heartbeat connection to \(peers[index].node) at \(peers[index].endpoint.address): \(reason)")
     }
 
-    func drop(_ connection: inout HeartbeatConnection?, _ farewell: PeerFarewell) {
-        connection?.sayFarewell(farewell)
+    func drop(_ connection: inout HeartbeatConnection?, _ closeReason: PeerCloseReason) {
+        connection?.sendClose(closeReason)
         connection?.close()
         connection = nil
     }

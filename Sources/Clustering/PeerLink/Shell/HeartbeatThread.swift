@@ -28,7 +28,7 @@ final class HeartbeatThread {
     /// Sorted by node.
     var peers: [HeartbeatPeer] = []
     /// Accepted, and not yet open.
-    var strangers: [HeartbeatConnection] = []
+    var unauthenticated: [HeartbeatConnection] = []
     var cluster: ClusterID?
     var order = ConnectionOrder()
     var randomness = SystemRandomNumberGenerator()
@@ -88,10 +88,10 @@ final class HeartbeatThread {
     /// Takes over what callers changed; false when it is time to stop.
     private func update() -> Bool {
         let snapshot = service.withShared { shared in
-            let kicked = shared.kicked
-            shared.kicked.removeAll()
+            let urgentDials = shared.urgentDials
+            shared.urgentDials.removeAll()
             return (
-                cluster: shared.cluster, peers: shared.peers, generation: shared.generation, kicked: kicked,
+                cluster: shared.cluster, peers: shared.peers, generation: shared.generation, kicked: urgentDials,
                 isStopping: shared.isStopping
             )
         }
@@ -101,7 +101,7 @@ final class HeartbeatThread {
             setPeers(snapshot.peers)
             dropRefused()
         }
-        for node in snapshot.kicked { kick(node) }
+        for node in snapshot.kicked { dialNow(node) }
         return !snapshot.isStopping
     }
 
@@ -153,12 +153,12 @@ final class HeartbeatThread {
 
     /// Tells of new verdicts, once until they are taken.
     private func publish() {
-        let isNews = service.withShared { shared in
-            guard shared.hasNews, !shared.isNotified else { return false }
+        let shouldNotify = service.withShared { shared in
+            guard shared.hasEvents, !shared.isNotified else { return false }
             shared.isNotified = true
             return true
         }
-        if isNews { handlers.notify() }
+        if shouldNotify { handlers.notify() }
     }
 
     // MARK: - Waiting
@@ -172,7 +172,7 @@ final class HeartbeatThread {
                 deadline = min(deadline, peer.dialAt)
             }
         }
-        for connection in strangers { deadline = min(deadline, expiry(of: connection)) }
+        for connection in unauthenticated { deadline = min(deadline, expiry(of: connection)) }
         return deadline
     }
 
@@ -192,7 +192,7 @@ final class HeartbeatThread {
                 poll(connection)
             }
         }
-        for connection in strangers { poll(connection) }
+        for connection in unauthenticated { poll(connection) }
         let milliseconds = Int32(clamping: ((deadline - now).nanoseconds + 999_999) / 1_000_000)
         let count = Glibc.poll(&polls, nfds_t(polls.count), milliseconds)
         if count <= 0 { for index in polls.indices { polls[index].revents = 0 } }
@@ -214,7 +214,7 @@ final class HeartbeatThread {
             if polls[index + 2].revents != 0 || polls[index + 2].events == Self.peerClosed { ready(connection) }
         }
         if polls[1].revents != 0 { acceptAll() }
-        strangers.removeAll { $0.isClosed || $0.peer != nil }
+        unauthenticated.removeAll { $0.isClosed || $0.peer != nil }
     }
 
     private func end() {
@@ -222,7 +222,7 @@ final class HeartbeatThread {
             drop(&peers[index].outbound, .stopping)
             drop(&peers[index].inbound, .stopping)
         }
-        for connection in strangers { connection.close() }
+        for connection in unauthenticated { connection.close() }
         SystemSocket.close(listener)
         service.finished()
     }

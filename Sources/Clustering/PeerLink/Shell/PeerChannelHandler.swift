@@ -31,8 +31,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private var phase: Phase
     private var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
     private var assembler: PeerMessageAssembler
-    private var farewell: PeerFarewell?
-    private var trouble: String?
+    private var closeReason: PeerCloseReason?
+    private var lastError: String?
     /// The far side did not answer any more, which says nothing of its process.
     private var isUnanswered = false
     /// Ends the handshake, and later runs the watchdog.
@@ -123,7 +123,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         flush()
         guard isHeldUp, backlog.byteCount <= limits.backedUpBytes / 2 else { return }
         isHeldUp = false
-        if context.channel.isWritable { owner.linkDrained(peer.identity.node) }
+        if context.channel.isWritable { owner.peerLinkDrained(peer.identity.node) }
     }
 
     private func encode(_ parts: [Bytes], count: Int, isContinued: Bool, total: Int?) {
@@ -210,11 +210,11 @@ final class PeerChannelHandler: ChannelInboundHandler {
     // MARK: - Closing
 
     /// Ends the connection from this side. The owner is not called any more.
-    func close(_ farewell: PeerFarewell?) {
-        if case .open = phase, let farewell {
+    func close(_ closeReason: PeerCloseReason?) {
+        if case .open = phase, let closeReason {
             writePending()
             var writer = ByteWriter()
-            PeerFrame(kind: .farewell, payload: farewell.encode()).encode(into: &writer)
+            PeerFrame(kind: .farewell, payload: closeReason.encode()).encode(into: &writer)
             write(writer.take())
         }
         phase = .closed
@@ -224,7 +224,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     /// The connection is of no use: tells the owner and closes.
-    private func fail(_ reason: LinkDownReason, text: String) {
+    private func fail(_ reason: PeerLinkDownReason, text: String) {
         let phase = phase
         close(.closing)
         switch phase {
@@ -305,7 +305,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             if let message = try assembler.add(frame) { owner.received(message, from: peer.identity.node) }
         case .farewell:
             do throws(DecodingFailure) {
-                farewell = try PeerFarewell(decoding: frame.payload)
+                closeReason = try PeerCloseReason(decoding: frame.payload)
             } catch {
                 throw .payload(error)
             }
@@ -323,22 +323,22 @@ final class PeerChannelHandler: ChannelInboundHandler {
         // It may come from inside a flush; the delegate hears of it afterwards.
         guard case .open = phase, context.channel.isWritable, !isHeldUp else { return }
         context.eventLoop.assumeIsolated().execute {
-            if case .open(let peer) = self.phase { self.owner.linkDrained(peer.identity.node) }
+            if case .open(let peer) = self.phase { self.owner.peerLinkDrained(peer.identity.node) }
         }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        trouble = "\(error)"
+        lastError = "\(error)"
         if let failure = error as? IOError { isUnanswered = !SystemSocket.isReset(failure.errnoCode) }
         context.close(promise: nil)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        switch farewell {
+        switch closeReason {
         case .stopping: fail(.stopping, text: "the peer is shutting down")
         case .closing: fail(.closedByPeer, text: "closed by the peer")
         case nil:
-            let text = trouble ?? "closed by the peer"
+            let text = lastError ?? "closed by the peer"
             fail(isUnanswered ? .silent : .reset(text), text: text)
         }
     }

@@ -16,10 +16,10 @@ protocol PeerConnectionOwner: AnyObject {
     func refused(_ refusal: PeerRefusal)
     func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String)
     func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes)
-    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: LinkDownReason)
+    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: PeerLinkDownReason)
     func received(_ payload: Bytes, from node: NodeID)
     func receivedAll(from node: NodeID)
-    func linkDrained(_ node: NodeID)
+    func peerLinkDrained(_ node: NodeID)
 }
 
 /// Makes the channels of data connections. A failure reaches the handler's owner as `handshakeFailed`.
@@ -29,9 +29,10 @@ struct PeerConnector {
     let configuration: PeerLinkConfiguration
     let eventLoop: any EventLoop
 
-    func dial(_ place: PeerAddress, preamble: [UInt8], for handler: PeerChannelHandler) {
-        guard let target = SocketAddressBytes(resolving: place, numericOnly: true), let address = target.socketAddress
-        else { return handler.connectFailed("\(place.host) is not an IP address") }
+    func dial(_ candidate: PeerAddress, preamble: [UInt8], for handler: PeerChannelHandler) {
+        guard let target = SocketAddressBytes(resolving: candidate, numericOnly: true),
+            let address = target.socketAddress
+        else { return handler.connectFailed("\(candidate.host) is not an IP address") }
         var bootstrap = bootstrap(for: handler, preamble: preamble)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(.tcpOption(Self.userTimeout), value: Int(SystemSocket.answerTimeout))

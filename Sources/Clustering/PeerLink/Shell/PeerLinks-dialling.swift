@@ -10,15 +10,15 @@ extension PeerLinks {
         guard peers[index].link == nil, peers[index].attempt == nil else { return }
         peers[index].redial?.cancel()
         peers[index].redial = nil
-        guard let place = heartbeats.place(of: node, for: .data) else {
-            peers[index].trouble = "no address is known for '\(peers[index].endpoint.address.host)'"
+        guard let candidate = heartbeats.nextAddress(of: node, for: .data) else {
+            peers[index].lastError = "no address is known for '\(peers[index].endpoint.address.host)'"
             return scheduleDial(index)
         }
-        let handler = makeHandler(target: node, remoteHost: place.host)
+        let handler = makeHandler(target: node, remoteHost: candidate.host)
         peers[index].attempt = handler
-        peers[index].dialled = place
+        peers[index].dialled = candidate
         PeerConnector(configuration: configuration, eventLoop: eventLoop)
-            .dial(place, preamble: PeerPreamble.bytes(.data), for: handler)
+            .dial(candidate, preamble: PeerPreamble.bytes(.data), for: handler)
     }
 
     /// Creates the handler of a new connection, which was dialled to `target` or, if that is nil, accepted.
@@ -32,11 +32,11 @@ extension PeerLinks {
 
     /// Takes over an accepted data connection.
     func adopt(_ descriptor: CInt) {
-        guard !isStopped, strangers.count < configuration.limits.unauthenticatedConnections else {
+        guard !isStopped, unauthenticated.count < configuration.limits.unauthenticatedConnections else {
             return SystemSocket.close(descriptor)
         }
         let handler = makeHandler(target: nil, remoteHost: SocketAddressBytes(connectedTo: descriptor)?.host)
-        strangers.append(handler)
+        unauthenticated.append(handler)
         PeerConnector(configuration: configuration, eventLoop: eventLoop).adopt(descriptor, for: handler)
     }
 
@@ -45,10 +45,10 @@ extension PeerLinks {
         guard let index = peers.firstIndex(where: { $0.attempt === handler }) else { return }
         peers[index].attempt = nil
         let endpoint = peers[index].endpoint
-        guard let trouble = heartbeats.failed(endpoint.node, .data, reason) else { return dial(index) }
-        if peers[index].trouble != trouble {
-            peers[index].trouble = trouble
-            logger.info("cannot connect to \(name(of: endpoint.node)) at \(endpoint.address): \(trouble)")
+        guard let lastError = heartbeats.failed(endpoint.node, .data, reason) else { return dial(index) }
+        if peers[index].lastError != lastError {
+            peers[index].lastError = lastError
+            logger.info("cannot connect to \(name(of: endpoint.node)) at \(endpoint.address): \(lastError)")
         }
         scheduleDial(index)
     }
@@ -67,7 +67,7 @@ extension PeerLinks {
 
     /// The node is known to live: dials it at once. An attempt that is older than the news may hang on its dead
     /// process.
-    func kick(_ node: NodeID) {
+    func dialNow(_ node: NodeID) {
         guard let index = index(of: node), peers[index].link == nil else { return }
         peers[index].backoff.reset()
         if let attempt = peers[index].attempt, MonotonicClock.now() - attempt.startedAt > .milliseconds(200) {

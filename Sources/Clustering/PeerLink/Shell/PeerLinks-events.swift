@@ -5,11 +5,11 @@ package import Primitives
 extension PeerLinks: PeerConnectionOwner {
     func received(_ payload: Bytes, from node: NodeID) { delegate?.received(payload, from: node) }
     func receivedAll(from node: NodeID) { delegate?.receivedAll(from: node) }
-    func linkDrained(_ node: NodeID) { delegate?.linkDrained(node) }
+    func peerLinkDrained(_ node: NodeID) { delegate?.peerLinkDrained(node) }
 
     func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String) {
         if handler.target != nil { return dialFailed(handler, reason) }
-        strangers.removeAll { $0 === handler }
+        unauthenticated.removeAll { $0 === handler }
         logger.warning("a peer connection from \(handler.remoteHost ?? "an unknown address") failed: \(reason)")
     }
 
@@ -18,7 +18,7 @@ extension PeerLinks: PeerConnectionOwner {
         let node = peer.identity.node
         // First: a node on another store counts its incarnations anew, and should hear the real reason.
         if let refusal = judge(peer) { return refusal }
-        meet(peer)
+        considerUnknownPeer(peer)
         guard !isStopped, let index = index(of: node) else {
             return PeerRefusal(.unknownNode, "\(node) is not a peer of \(configuration.identity.node)")
         }
@@ -46,7 +46,7 @@ extension PeerLinks: PeerConnectionOwner {
     }
 
     /// A node that is no peer has proved who it is: the owner may take it for one.
-    private func meet(_ stranger: AuthenticatedPeer) {
+    private func considerUnknownPeer(_ stranger: AuthenticatedPeer) {
         guard !isStopped, index(of: stranger.identity.node) == nil, let address = stranger.listen else { return }
         if delegate?.admits(stranger, at: address) ?? false {
             add(PeerEndpoint(node: stranger.identity.node, address: address))
@@ -56,24 +56,24 @@ extension PeerLinks: PeerConnectionOwner {
     /// A peer that has proved itself does not let this node in.
     func refused(_ refusal: PeerRefusal) {
         if let known = refusal.known { delegate?.outrun(by: known) }
-        if refusal.isForOwner { delegate?.notAdmitted(refusal) }
+        if refusal.needsAction { delegate?.notAdmitted(refusal) }
     }
 
     /// The node's name for log messages; its number until the delegate knows the name.
     func name(of node: NodeID) -> String { delegate?.name(of: node) ?? "node \(node.rawValue)" }
 
     func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes) {
-        strangers.removeAll { $0 === handler }
+        unauthenticated.removeAll { $0 === handler }
         let node = peer.identity.node
         guard let index = index(of: node) else { return handler.close(.closing) }
         if handler.target == nil && !order.open(handler.number, with: node) { return handler.close(.closing) }
         if peers[index].attempt === handler { peers[index].attempt = nil }
         if let old = peers[index].link?.peer?.identity {
             let isRestart = old.incarnation < peer.identity.incarnation
-            close(index, isRestart ? .newIncarnation(peer.identity.incarnation) : .replaced, farewell: .closing)
+            close(index, isRestart ? .newIncarnation(peer.identity.incarnation) : .replaced, closeReason: .closing)
         }
         guard let index = self.index(of: node) else { return handler.close(.closing) }
-        peers[index].trouble = nil
+        peers[index].lastError = nil
         peers[index].link = handler
         peers[index].linkedAt = MonotonicClock.now()
         logger.info("connected to \(name(of: node)) (\(peer.identity))")
@@ -86,11 +86,11 @@ extension PeerLinks: PeerConnectionOwner {
         heartbeats.connected(peer, handler.target == nil ? .accepted(from: handler.remoteHost) : .dialled)
         deliverVerdicts()
         guard let index = self.index(of: node), peers[index].link === handler else { return }
-        delegate?.linkUp(peer.identity, bootstrap: bootstrap)
+        delegate?.peerLinkUp(peer.identity, bootstrap: bootstrap)
     }
 
     /// The far side ended an open connection, or sent what cannot be understood.
-    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: LinkDownReason) {
+    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: PeerLinkDownReason) {
         let node = peer.identity.node
         switch reason {
         case .reset: heartbeats.linkReset(node, peer.identity.incarnation)
@@ -98,7 +98,7 @@ extension PeerLinks: PeerConnectionOwner {
         default: break
         }
         if let index = index(of: node), peers[index].link === handler {
-            close(index, reason, farewell: .closing)
+            close(index, reason, closeReason: .closing)
             if let index = self.index(of: node) { scheduleDial(index) }
         }
         deliverVerdicts()
@@ -107,36 +107,36 @@ extension PeerLinks: PeerConnectionOwner {
     /// Closes the link to a node, if it is still there, and makes another: it sent what its receiver does not
     /// understand, or a new handshake is to tell what the last one could not. May be called from within
     /// `PeerLinksDelegate.received`.
-    package func reset(_ node: NodeID, _ reason: LinkDownReason = .notUnderstood) {
+    package func reset(_ node: NodeID, _ reason: PeerLinkDownReason = .notUnderstood) {
         guard let index = index(of: node), peers[index].link != nil else { return }
-        close(index, reason, farewell: .closing)
+        close(index, reason, closeReason: .closing)
         if let index = self.index(of: node) { scheduleDial(index) }
     }
 
     /// Closes the open link, if there is one, and says so.
-    func close(_ index: Int, _ reason: LinkDownReason, farewell: PeerFarewell?) {
+    func close(_ index: Int, _ reason: PeerLinkDownReason, closeReason: PeerCloseReason?) {
         guard let link = peers[index].link else { return }
         let node = peers[index].endpoint.node
         peers[index].link = nil
         // Nodes that do not understand each other take their time.
         if MonotonicClock.now() - peers[index].linkedAt >= .seconds(1) { peers[index].backoff.reset() }
-        link.close(farewell)
+        link.close(closeReason)
         logger.info("lost the connection to \(name(of: node)): \(reason)")
-        delegate?.linkDown(node, reason: reason)
+        delegate?.peerLinkDown(node, reason: reason)
     }
 
     // MARK: - Liveness
 
     func deliverVerdicts() {
         if isStopped { return }
-        for stranger in heartbeats.takeStrangers() {
-            if judge(stranger) == nil { meet(stranger) }
+        for stranger in heartbeats.takeUnknownPeers() {
+            if judge(stranger) == nil { considerUnknownPeer(stranger) }
         }
         if let refusal = heartbeats.takeRefusal() { refused(refusal) }
         let verdicts = heartbeats.takeVerdicts()
         if verdicts.isEmpty { return }
         for verdict in verdicts {
-            logger.log(level: verdict.isTrouble ? .warning : .info, "\(verdict.message(naming: name(of:)))")
+            logger.log(level: verdict.isFault ? .warning : .info, "\(verdict.message(naming: name(of:)))")
         }
         delegate?.livenessChanged(verdicts)
         for verdict in verdicts {
@@ -152,9 +152,9 @@ extension PeerLinks: PeerConnectionOwner {
         if let index = index(of: node), let linked = peers[index].link?.peer?.identity,
             linked.incarnation < incarnation
         {
-            close(index, .newIncarnation(incarnation), farewell: nil)
+            close(index, .newIncarnation(incarnation), closeReason: nil)
         }
-        kick(node)
+        dialNow(node)
     }
 
     /// Gives up the link of a suspected node that stays silent. TCP would keep it, and be slow to use it when the
@@ -169,7 +169,7 @@ extension PeerLinks: PeerConnectionOwner {
                 case .suspected = self.heartbeats.status(of: node)
             else { return }
             guard self.heartbeats.silence(of: node) >= limit else { return self.watchSilence(of: node) }
-            self.close(index, .silent, farewell: .closing)
+            self.close(index, .silent, closeReason: .closing)
             if let index = self.index(of: node) { self.dial(index) }
         }
     }

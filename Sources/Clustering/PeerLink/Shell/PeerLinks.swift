@@ -29,7 +29,7 @@ package struct PeerStatus: Hashable, Sendable {
     /// Of the open link.
     package var traffic: PeerTraffic
     /// Why the last attempt to connect failed, while there is no link.
-    package var trouble: String?
+    package var lastError: String?
     /// The peer's `cluster.failure_timeout`, if its heartbeats report it.
     package var failureTimeout: Interval?
 }
@@ -55,7 +55,7 @@ package final class PeerLinks {
         var redial: Scheduled<Void>?
         /// Looks from time to time, while the node is suspected, whether it has become silent.
         var watch: Scheduled<Void>?
-        var trouble: String?
+        var lastError: String?
     }
 
     /// What the links were made with; from `start` on with the port that is listened on.
@@ -76,7 +76,7 @@ package final class PeerLinks {
     /// Sorted by node.
     var peers: [Peer] = []
     /// Accepted connections that have not proved who they are.
-    var strangers: [PeerChannelHandler] = []
+    var unauthenticated: [PeerChannelHandler] = []
     var randomness = SystemRandomNumberGenerator()
     var order = ConnectionOrder()
     var isStopped = false
@@ -103,8 +103,8 @@ package final class PeerLinks {
         guard endpoint.node != configuration.identity.node, index(of: endpoint.node) == nil else { return }
         let limits = configuration.limits
         let backoff = Backoff(minimum: limits.minimumBackoff, maximum: limits.maximumBackoff)
-        let place = peers.firstIndex { $0.endpoint.node > endpoint.node } ?? peers.count
-        peers.insert(Peer(endpoint: endpoint, backoff: backoff), at: place)
+        let position = peers.firstIndex { $0.endpoint.node > endpoint.node } ?? peers.count
+        peers.insert(Peer(endpoint: endpoint, backoff: backoff), at: position)
     }
 
     /// Listens, and begins to dial.
@@ -137,14 +137,14 @@ package final class PeerLinks {
             return promise.futureResult
         }
         isStopped = true
-        for handler in strangers { handler.close(nil) }
-        strangers.removeAll()
+        for handler in unauthenticated { handler.close(nil) }
+        unauthenticated.removeAll()
         for node in peers.map(\.endpoint.node) {
             guard let index = index(of: node) else { continue }
             peers[index].redial?.cancel()
             peers[index].watch?.cancel()
             peers[index].attempt?.close(nil)
-            close(index, .shutdown, farewell: .stopping)
+            close(index, .shutdown, closeReason: .stopping)
         }
         heartbeats.stop { promise.succeed() }
         return promise.futureResult
@@ -181,7 +181,7 @@ package final class PeerLinks {
     }
 
     /// Whether more than `PeerLinkLimits.backedUpBytes` wait for the node's socket: time to send only what is small and
-    /// urgent. `linkDrained` tells when it is over.
+    /// urgent. `peerLinkDrained` tells when it is over.
     package func isBackedUp(_ node: NodeID) -> Bool {
         guard let index = index(of: node), let link = peers[index].link else { return false }
         return link.isBackedUp
@@ -193,7 +193,7 @@ package final class PeerLinks {
         eventLoop.execute {
             let (links, link) = bound.value
             guard let index = links.index(of: node), links.peers[index].link === link else { return }
-            links.close(index, .overflow, farewell: nil)
+            links.close(index, .overflow, closeReason: nil)
             links.dial(index)
         }
     }
@@ -244,7 +244,8 @@ package final class PeerLinks {
             PeerStatus(
                 endpoint: peer.endpoint, liveness: heartbeats.status(of: peer.endpoint.node),
                 silence: heartbeats.silence(of: peer.endpoint.node),
-                linked: peer.link?.peer?.identity, traffic: peer.link?.traffic ?? PeerTraffic(), trouble: peer.trouble,
+                linked: peer.link?.peer?.identity, traffic: peer.link?.traffic ?? PeerTraffic(),
+                lastError: peer.lastError,
                 failureTimeout: lastHeartbeat(of: peer.endpoint.node)?.failureTimeout)
         }
     }
@@ -266,7 +267,7 @@ package final class PeerLinks {
         peers[index].watch?.cancel()
         peers[index].attempt?.close(nil)
         heartbeats.remove(node)
-        close(index, .closed, farewell: .closing)
+        close(index, .closed, closeReason: .closing)
         if let index = self.index(of: node) { peers.remove(at: index) }
     }
 

@@ -31,7 +31,7 @@ struct SocketAddressBytes: Sendable {
     /// Where the dials of a node leave from that listens at `listen`, so that one firewall rule cuts a pair of nodes;
     /// nil where that is up to the system.
     init?(sourceOf listen: PeerAddress) {
-        guard listen.isNumeric, !listen.isEverywhere, let own = SocketAddressBytes(resolving: listen, numericOnly: true)
+        guard listen.isNumeric, !listen.isWildcard, let own = SocketAddressBytes(resolving: listen, numericOnly: true)
         else { return nil }
         self = own.withPort(0)
     }
@@ -58,9 +58,9 @@ struct SocketAddressBytes: Sendable {
     /// The far side of a connection.
     init?(connectedTo descriptor: CInt) { self.init(of: descriptor, getpeername) }
 
-    private typealias Question = (CInt, UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> CInt
+    private typealias AddressGetter = (CInt, UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> CInt
 
-    private init?(of descriptor: CInt, _ ask: Question) {
+    private init?(of descriptor: CInt, _ ask: AddressGetter) {
         var storage = sockaddr_storage()
         var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
         let result = withUnsafeMutablePointer(to: &storage) {

@@ -31,7 +31,7 @@ enum SystemSocket {
 
     /// Listens where a node with this address does: there, or for a host name on all interfaces.
     static func listen(for address: PeerAddress) throws(SocketFailure) -> CInt {
-        if address.isListenedOnAlone { return try listen(on: address) }
+        if address.bindsOnlyThisHost { return try listen(on: address) }
         do throws(SocketFailure) {
             return try listen(on: PeerAddress(host: "::", port: address.port))
         } catch {
@@ -41,18 +41,20 @@ enum SystemSocket {
         }
     }
 
-    private static func listen(on place: PeerAddress) throws(SocketFailure) -> CInt {
-        guard let address = SocketAddressBytes(resolving: place) else {
-            throw SocketFailure(operation: "resolve \(place)", errno: EADDRNOTAVAIL)
+    private static func listen(on endpoint: PeerAddress) throws(SocketFailure) -> CInt {
+        guard let address = SocketAddressBytes(resolving: endpoint) else {
+            throw SocketFailure(operation: "resolve \(endpoint)", errno: EADDRNOTAVAIL)
         }
         let descriptor = try make(address.family)
         set(descriptor, SOL_SOCKET, SO_REUSEADDR)
         // What is for all addresses is for those of IPv4 as well, whatever the system's default.
-        if place.isEverywhere && address.family == AF_INET6 { set(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, to: 0) }
+        if endpoint.isWildcard && address.family == AF_INET6 {
+            set(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, to: 0)
+        }
         var result = address.withSockaddr { Glibc.bind(descriptor, $0, $1) }
         if result == 0 { result = Glibc.listen(descriptor, 128) }
         guard result == 0 else {
-            let failure = SocketFailure(operation: "listen on \(place)", errno: errno)
+            let failure = SocketFailure(operation: "listen on \(endpoint)", errno: errno)
             close(descriptor)
             throw failure
         }

@@ -8,7 +8,7 @@ package protocol WorkerConnectionsDelegate: AnyObject {
     /// The connection can take more data again.
     func drained(_ route: PeerRoute)
     /// The connection has failed or could not be opened. Nothing more is sent or received over this route.
-    func lost(_ route: PeerRoute, _ reason: LinkDownReason)
+    func lost(_ route: PeerRoute, _ reason: PeerLinkDownReason)
 }
 
 /// One worker's data connections, to the worker with the same number on each peer.
@@ -40,7 +40,7 @@ package final class WorkerConnections {
     private let eventLoop: any EventLoop
     private var connections: [Connection] = []
     /// Accepted connections that have not proved who they are.
-    private var strangers: [PeerChannelHandler] = []
+    private var unauthenticated: [PeerChannelHandler] = []
     private var isStopped = false
 
     package init(
@@ -80,18 +80,18 @@ package final class WorkerConnections {
 
     /// Takes over an accepted connection whose preamble has named this worker.
     package func adopt(_ descriptor: CInt) {
-        guard !isStopped, strangers.count < configuration.limits.unauthenticatedConnections else {
+        guard !isStopped, unauthenticated.count < configuration.limits.unauthenticatedConnections else {
             return SystemSocket.close(descriptor)
         }
         let handler = makeHandler(dialling: nil)
-        strangers.append(handler)
+        unauthenticated.append(handler)
         PeerConnector(configuration: configuration, eventLoop: eventLoop).adopt(descriptor, for: handler)
     }
 
     package func shutdown() {
         isStopped = true
-        for handler in strangers { handler.close(nil) }
-        strangers = []
+        for handler in unauthenticated { handler.close(nil) }
+        unauthenticated = []
         for connection in connections { close(connection, .stopping) }
     }
 
@@ -116,14 +116,14 @@ package final class WorkerConnections {
         return PeerChannelHandler(owner: self, number: 0, target: target, handshake: handshake, remoteHost: nil)
     }
 
-    private func close(_ connection: Connection, _ farewell: PeerFarewell = .closing) {
+    private func close(_ connection: Connection, _ closeReason: PeerCloseReason = .closing) {
         connections.removeAll { $0 === connection }
         connection.timeout?.cancel()
         connection.attempt?.close(nil)
-        connection.open?.close(farewell)
+        connection.open?.close(closeReason)
     }
 
-    private func fail(_ connection: Connection, _ reason: LinkDownReason) {
+    private func fail(_ connection: Connection, _ reason: PeerLinkDownReason) {
         guard connections.contains(where: { $0 === connection }) else { return }
         close(connection)
         eventLoop.assumeIsolated().execute { self.delegate?.lost(connection.route, reason) }
@@ -177,7 +177,7 @@ extension WorkerConnections: PeerConnectionOwner {
     func refused(_ refusal: PeerRefusal) {}
 
     func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String) {
-        strangers.removeAll { $0 === handler }
+        unauthenticated.removeAll { $0 === handler }
         guard let connection = connections.first(where: { $0.attempt === handler }) else { return }
         connection.attempt = nil
         eventLoop.assumeIsolated().scheduleTask(in: connection.redialDelay) { [weak self] in self?.dial(connection) }
@@ -185,7 +185,7 @@ extension WorkerConnections: PeerConnectionOwner {
     }
 
     func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes) {
-        strangers.removeAll { $0 === handler }
+        unauthenticated.removeAll { $0 === handler }
         // The link may have been replaced during the handshake.
         guard refusal(of: peer, on: handler) == nil, let connection = connection(to: peer.identity.node) else {
             return handler.close(.closing)
@@ -198,7 +198,7 @@ extension WorkerConnections: PeerConnectionOwner {
         if !handler.isBackedUp { delegate?.drained(connection.route) }
     }
 
-    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: LinkDownReason) {
+    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: PeerLinkDownReason) {
         if let connection = connections.first(where: { $0.open === handler }) { fail(connection, reason) }
     }
 
@@ -208,7 +208,7 @@ extension WorkerConnections: PeerConnectionOwner {
 
     func receivedAll(from node: NodeID) {}
 
-    func linkDrained(_ node: NodeID) {
+    func peerLinkDrained(_ node: NodeID) {
         if let route = connection(to: node)?.route { delegate?.drained(route) }
     }
 }

@@ -35,8 +35,8 @@ struct LoggedAppends {
 
     /// Returns the first appends, at most `limit`, with records in a range.
     func appends(in offsets: Range<UInt64>, limit: Int) -> [StreamAppend] {
-        let place = (0..<appends.count).partitioningIndex { appends[$0].chunk.endOffset > offsets.lowerBound }
-        return (place..<min(appends.count, place + limit)).map { appends[$0] }.filter {
+        let position = (0..<appends.count).partitioningIndex { appends[$0].chunk.endOffset > offsets.lowerBound }
+        return (position..<min(appends.count, position + limit)).map { appends[$0] }.filter {
             $0.chunk.firstOffset < offsets.upperBound
         }
     }

@@ -15,7 +15,7 @@ final class StreamLagCheck {
     /// The end of the stream in the leader's last answer.
     private var leaderEnd: UInt64 = 0
     /// The request that the leader has not answered yet.
-    private var question: UInt64?
+    private var requestID: UInt64?
     /// The next check, and the replica's end when it was scheduled; nil while no reader waits.
     private var next: (time: Instant, end: UInt64)?
 
@@ -39,7 +39,7 @@ final class StreamLagCheck {
             stream.wake(at: time)
             return false
         }
-        let isUnanswered = question.take() != nil
+        let isUnanswered = requestID.take() != nil
         next = nil
         guard hasReaders else { return false }
         start()
@@ -47,13 +47,13 @@ final class StreamLagCheck {
         guard let leader = stream.host.leaderHint(for: stream.group).node, leader != stream.host.node else {
             return true
         }
-        question = stream.service.ask(leader, .read(from: 0, byteLimit: 0), group: stream.group)
+        requestID = stream.service.ask(leader, .read(from: 0, byteLimit: 0), group: stream.group)
         return isUnanswered
     }
 
     func receive(_ answer: StreamAnswer) {
-        guard answer.id == question, case .chunks(_, let status) = answer.reply else { return }
-        (question, leaderEnd) = (nil, status.nextOffset)
+        guard answer.id == requestID, case .chunks(_, let status) = answer.reply else { return }
+        (requestID, leaderEnd) = (nil, status.nextOffset)
         if isBehind { stream.server.refuseWaiting() }
     }
 }

@@ -149,12 +149,12 @@ final class StreamReplica {
     private func reportEvictions() {
         guard let counts = state({ ($0.storedOffsets.evictedCount, $0.sequences.evictedCount) }), counts != evicted
         else { return }
-        let news = [
+        let evictions = [
             (counts.0 - evicted.offsets, "stored offsets of consumers"),
             (counts.1 - evicted.sequences, "sequences of publishers"),
         ]
         evicted = counts
-        for (count, kind) in news where count > 0 && queue?.replica.isReplaying == false {
+        for (count, kind) in evictions where count > 0 && queue?.replica.isReplaying == false {
             host.report(
                 "the stream has too many names, and forgot the \(count) \(kind) that were written longest ago",
                 about: group, isFault: true)

@@ -16,7 +16,7 @@ final class StreamResponder {
     /// A consumer tries another replica if the files take this long. It still accepts the late answer.
     private static let fileTimeout = Interval.seconds(2)
 
-    private typealias Waiting = (question: StreamReplicaRequest, expiry: Instant)
+    private typealias Waiting = (query: StreamReplicaRequest, expiry: Instant)
 
     private unowned let stream: StreamReplica
     /// The reads and the watches that cannot be answered yet, oldest first. They are kept apart, so that an append
@@ -39,55 +39,55 @@ final class StreamResponder {
     /// Whether consumers have read in the last seconds.
     var hasReaders: Bool { lastRead.map { now - $0 < .seconds(2) } ?? false }
 
-    private func reply(_ reply: StreamReply, to question: StreamReplicaRequest) {
-        stream.service.reply(reply, to: question, group: stream.group)
+    private func reply(_ reply: StreamReply, to query: StreamReplicaRequest) {
+        stream.service.reply(reply, to: query, group: stream.group)
     }
 
-    private func refuse(_ question: StreamReplicaRequest) { stream.service.refuse(question, group: stream.group) }
+    private func refuse(_ query: StreamReplicaRequest) { stream.service.refuse(query, group: stream.group) }
 
     /// Answers a request, now or later. For those that need the leader, a quorum has confirmed this one.
-    func answer(_ question: StreamReplicaRequest) {
-        guard !answersNow(question) else { return }
+    func answer(_ query: StreamReplicaRequest) {
+        guard !answersNow(query) else { return }
         guard !stream.repair.isInstalling, !stream.lag.isBehind,
             reads.count + watches.count < StreamResponder.limits.waiting
-        else { return refuse(question) }
+        else { return refuse(query) }
         let expiry = now + StreamRequest.pollTime
-        if case .watch = question.request {
-            watches.append((question, expiry))
+        if case .watch = query.request {
+            watches.append((query, expiry))
         } else {
-            reads.append((question, expiry))
+            reads.append((query, expiry))
             stream.lag.start()
         }
         stream.wake(at: expiry)
     }
 
     /// Returns false if the request has to wait for the stream.
-    private func answersNow(_ question: StreamReplicaRequest) -> Bool {
-        switch question.request {
-        case .read(_, 0): reply(.chunks([], stream.status), to: question)
+    private func answersNow(_ query: StreamReplicaRequest) -> Bool {
+        switch query.request {
+        case .read(_, 0): reply(.chunks([], stream.status), to: query)
         case .read(let offset, let limit):
             lastRead = now
-            return read(from: firstReadable(from: offset), byteLimit: limit, for: question)
-        case .fetch(let offset): fetch(from: offset, for: question)
+            return read(from: firstReadable(from: offset), byteLimit: limit, for: query)
+        case .fetch(let offset): fetch(from: offset, for: query)
         case .watch(let group, let version):
             guard let status = stream.state({ $0.groups.status(of: group) }) ?? nil, status.version > version else {
                 return false
             }
-            reply(.group(status), to: question)
-        case .resolve(let position): resolve(position, for: question)
+            reply(.group(status), to: query)
+        case .resolve(let position): resolve(position, for: query)
         case .storedOffset(let name):
-            reply(.number(stream.state { $0.storedOffsets[Bytes(name)] } ?? nil), to: question)
+            reply(.number(stream.state { $0.storedOffsets[Bytes(name)] } ?? nil), to: query)
         case .sequence where stream.state({ $0.copying?.takesSequences == true }) == true:
             // A copy must not raise a sequence that a publisher has read. The gateway asks again.
             stream.queue?.propose { $0.stream(.copy(.freezeSequences), isLeaderOnly: true) }
-            refuse(question)
-        case .sequence(let name): reply(.number(stream.state { $0.sequences[Bytes(name)] } ?? nil), to: question)
+            refuse(query)
+        case .sequence(let name): reply(.number(stream.state { $0.sequences[Bytes(name)] } ?? nil), to: query)
         case .checkpoint(let withNames):
             let checkpoint = stream.state { StreamCheckpoint($0, withNames: withNames) }
-            if let checkpoint { reply(.checkpoint(checkpoint), to: question) } else { refuse(question) }
+            if let checkpoint { reply(.checkpoint(checkpoint), to: query) } else { refuse(query) }
         case .tracking:
             let (offsets, sequences) = stream.state { ($0.storedOffsets.all, $0.sequences.all) } ?? ([], [])
-            reply(.tracking(offsets: offsets, sequences: sequences), to: question)
+            reply(.tracking(offsets: offsets, sequences: sequences), to: query)
         }
         return true
     }
@@ -99,39 +99,39 @@ final class StreamResponder {
         return stream.givenUp.range(from: offset).flatMap { $0.contains(offset) ? $0.upperBound : nil } ?? offset
     }
 
-    private func read(from wanted: UInt64, byteLimit: Int, for question: StreamReplicaRequest) -> Bool {
+    private func read(from wanted: UInt64, byteLimit: Int, for query: StreamReplicaRequest) -> Bool {
         let offset = max(wanted, stream.firstOffset)
         guard offset < stream.writer.availableEnd else { return false }
         if let chunks = stream.writer.chunks(from: offset, byteLimit: byteLimit) {
-            send(chunks, from: offset, to: question)
+            send(chunks, from: offset, to: query)
             return true
         }
         // Files may hold more than this replica has applied, from before a restart.
-        readFiles(offset..<stream.writer.writtenEnd, byteLimit: byteLimit, for: question)
+        readFiles(offset..<stream.writer.writtenEnd, byteLimit: byteLimit, for: query)
         return true
     }
 
-    private func fetch(from offset: UInt64, for question: StreamReplicaRequest) {
+    private func fetch(from offset: UInt64, for query: StreamReplicaRequest) {
         let (first, status) = (stream.firstOffset, stream.status)
         guard offset >= first else {
             let extent = StreamStatus(
                 firstOffset: first, nextOffset: max(first, status.nextOffset),
                 lastChunkOffset: max(first, status.lastChunkOffset))
-            return reply(.chunks([], extent), to: question)
+            return reply(.chunks([], extent), to: query)
         }
-        guard !read(from: offset, byteLimit: StreamResponder.fetchSize, for: question) else { return }
+        guard !read(from: offset, byteLimit: StreamResponder.fetchSize, for: query) else { return }
         // Applied records that wait for a full or slow disk are not lost, even if this replica is leaving.
-        guard offset >= stream.writer.nextOffset else { return refuse(question) }
+        guard offset >= stream.writer.nextOffset else { return refuse(query) }
         // The log may still bring the records, unless a snapshot replaces it or the group goes on without this replica.
         let isLogApplied = host.progress(of: stream.group).map { $0.applied >= $0.lastIndex } ?? false
         let hasOnlyFiles = stream.isLeaving || isLogApplied && stream.queue == nil
         let end = hasOnlyFiles ? StreamChunk.offsetLimit : stream.repair.fetchedEnd
         if offset < end {
-            readFiles(offset..<end, byteLimit: StreamResponder.fetchSize, for: question)
+            readFiles(offset..<end, byteLimit: StreamResponder.fetchSize, for: query)
         } else if isLogApplied {
-            reply(.missing(until: StreamChunk.offsetLimit), to: question)
+            reply(.missing(until: StreamChunk.offsetLimit), to: query)
         } else {
-            refuse(question)
+            refuse(query)
         }
     }
 
@@ -143,53 +143,53 @@ final class StreamResponder {
         return StreamChunk.offsetLimit
     }
 
-    private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for question: StreamReplicaRequest) {
+    private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for query: StreamReplicaRequest) {
         // A gateway repeats a late read. Reading twice would make slow files slower still.
         let isUnderWay = (0..<fileReads.count).contains {
-            fileReads[$0].question.id == question.id && fileReads[$0].question.gateway == question.gateway
+            fileReads[$0].query.id == query.id && fileReads[$0].query.gateway == query.gateway
         }
-        guard fileReads.count < StreamResponder.limits.reading, !isUnderWay else { return refuse(question) }
-        fileReads.append((question, now + StreamResponder.fileTimeout))
+        guard fileReads.count < StreamResponder.limits.reading, !isUnderWay else { return refuse(query) }
+        fileReads.append((query, now + StreamResponder.fileTimeout))
         stream.wake(at: now + StreamResponder.fileTimeout)
         let offset = offsets.lowerBound
         stream.submit(.read(from: offset, byteLimit: byteLimit)) { [unowned self] result in
             fileReads.popFirst()
             lateCount = max(0, lateCount - 1)
-            guard offset >= stream.firstOffset else { return answer(question) }
+            guard offset >= stream.firstOffset else { return answer(query) }
             var chunks = Array(result.chunks.prefix { $0.endOffset <= offsets.upperBound })
             // A reader with a small share of its gateway's memory must not hold whole blocks.
             if byteLimit < StreamRequest.readLimit { chunks = chunks.map(\.withOwnMemory) }
-            guard chunks.isEmpty else { return send(chunks, from: offset, to: question) }
+            guard chunks.isEmpty else { return send(chunks, from: offset, to: query) }
             guard result.failure == nil, let gap = result.inventory?.firstGap(in: offsets), gap.lowerBound == offset
-            else { return refuse(question) }
-            if stream.service.planted(.readsPastGaps), read(from: gap.upperBound, byteLimit: byteLimit, for: question) {
+            else { return refuse(query) }
+            if stream.service.planted(.readsPastGaps), read(from: gap.upperBound, byteLimit: byteLimit, for: query) {
                 return
             }
             // Records that the log still has are not lost. A reader waits only for those that need no restart.
             var start = stream.writer.syncedEnd
-            if case .read = question.request { start = stream.writer.logged.start ?? stream.writer.availableEnd }
+            if case .read = query.request { start = stream.writer.logged.start ?? stream.writer.availableEnd }
             let logged = start..<max(start, loggedEnd)
-            guard !logged.contains(offset) else { return refuse(question) }
+            guard !logged.contains(offset) else { return refuse(query) }
             let end = gap.overlaps(logged) ? logged.lowerBound : gap.upperBound
-            reply(.missing(until: end), to: question)
+            reply(.missing(until: end), to: query)
         }
     }
 
-    private func send(_ chunks: [StreamChunk], from offset: UInt64, to question: StreamReplicaRequest) {
+    private func send(_ chunks: [StreamChunk], from offset: UInt64, to query: StreamReplicaRequest) {
         // Records that were given up stay so, even if a disk can read them again.
         let end = stream.givenUp.range(from: offset)?.lowerBound ?? .max
         var chunks = chunks
         while chunks.count > 1, chunks[chunks.count - 1].firstOffset >= end { chunks.removeLast() }
         chunks[0] = chunks[0].dropping(before: offset)
-        reply(.chunks(chunks, stream.status), to: question)
+        reply(.chunks(chunks, stream.status), to: query)
     }
 
-    private func resolve(_ position: StreamPosition, for question: StreamReplicaRequest) {
+    private func resolve(_ position: StreamPosition, for query: StreamReplicaRequest) {
         let status = stream.status
         func found(_ offset: UInt64) {
             // A reader that stops at the end must not wait for last records that were given up.
             let isAtEnd = firstReadable(from: offset) == status.nextOffset
-            reply(.position(isAtEnd ? status.nextOffset : max(offset, status.firstOffset), status), to: question)
+            reply(.position(isAtEnd ? status.nextOffset : max(offset, status.firstOffset), status), to: query)
         }
         switch position {
         case .first: found(status.firstOffset)
@@ -202,11 +202,11 @@ final class StreamResponder {
             let inMemory = stream.writer.firstUnwritten(from: time)?.offset ?? status.nextOffset
             let end = stream.writer.writtenEnd
             stream.submit(.findTime(time)) { [unowned self] result in
-                guard result.failure == nil, let files = result.inventory else { return refuse(question) }
+                guard result.failure == nil, let files = result.inventory else { return refuse(query) }
                 // Records that are missing at the end of the files may qualify too.
                 let held = max(files.ranges.last?.upperBound ?? 0, stream.firstOffset)
                 let offset = min(result.offset ?? (held < end ? held : .max), inMemory)
-                reply(.position(max(offset, status.firstOffset), status), to: question)
+                reply(.position(max(offset, status.firstOffset), status), to: query)
             }
         }
     }
@@ -228,7 +228,7 @@ final class StreamResponder {
     private func retry(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>) {
         var requests = self[keyPath: list]
         self[keyPath: list] = []
-        requests.removeAll { answersNow($0.question) }
+        requests.removeAll { answersNow($0.query) }
         self[keyPath: list] = requests
     }
 
@@ -237,10 +237,10 @@ final class StreamResponder {
         expire(\.reads, with: .chunks([], stream.status))
         expire(\.watches, with: .group(nil))
         while lateCount < fileReads.count {
-            let (question, expiry) = fileReads[lateCount]
+            let (query, expiry) = fileReads[lateCount]
             guard expiry <= now else { return stream.wake(at: expiry) }
             // A replica that fetches adapts its own timeout, and would drop the late answer.
-            if case .read = question.request { refuse(question) }
+            if case .read = query.request { refuse(query) }
             lateCount += 1
         }
     }
@@ -249,8 +249,8 @@ final class StreamResponder {
         let count = self[keyPath: list].partitioningIndex { $0.expiry > now }
         // Without a leader this replica may be cut off, and the gateway should try another.
         let isCutOff = stream.queue?.replica.leader == nil
-        for (question, _) in self[keyPath: list][..<count] {
-            if isCutOff { refuse(question) } else { reply(answer, to: question) }
+        for (query, _) in self[keyPath: list][..<count] {
+            if isCutOff { refuse(query) } else { reply(answer, to: query) }
         }
         self[keyPath: list].removeFirst(count)
         if let next = self[keyPath: list].first { stream.wake(at: next.expiry) }
@@ -263,7 +263,7 @@ final class StreamResponder {
     }
 
     private func refuseAll(_ list: ReferenceWritableKeyPath<StreamResponder, [Waiting]>) {
-        for (question, _) in self[keyPath: list] { refuse(question) }
+        for (query, _) in self[keyPath: list] { refuse(query) }
         self[keyPath: list] = []
     }
 }

@@ -74,37 +74,37 @@ package final class StreamService {
 
     // MARK: Requests
 
-    func receive(_ question: StreamReplicaRequest, group: GroupID) {
+    func receive(_ query: StreamReplicaRequest, group: GroupID) {
         // A replica without a state has to say what it lacks too, because other replicas wait for its answer.
-        if case .fetch = question.request, host.hasReplica(of: group) {
-            return replica(of: group).server.answer(question)
+        if case .fetch = query.request, host.hasReplica(of: group) {
+            return replica(of: group).server.answer(query)
         }
-        guard let queue = queues.queues[group] else { return refuse(question, group: group) }
-        if question.request.needsLeader {
-            if queue.leadership != nil { queue.beginRead(.stream(question)) } else { refuse(question, group: group) }
+        guard let queue = queues.queues[group] else { return refuse(query, group: group) }
+        if query.request.needsLeader {
+            if queue.leadership != nil { queue.beginRead(.stream(query)) } else { refuse(query, group: group) }
         } else if let stream = queue.stream {
-            stream.server.answer(question)
+            stream.server.answer(query)
         } else {
-            refuse(question, group: group)
+            refuse(query, group: group)
         }
     }
 
     /// Sends a replica's request to another replica, and returns the number of its answer.
     func ask(_ peer: NodeID, _ request: StreamRequest, group: GroupID) -> UInt64 {
-        let question = StreamReplicaRequest(
+        let query = StreamReplicaRequest(
             request, from: GatewayID(node: host.node, loop: StreamRepair.loop),
             host.incarnation(of: host.node) ?? Incarnation(0), serial: host.nextRequestID())
-        queues.send(.stream(question), group: group, to: peer, now: host.now)
-        return question.id
+        queues.send(.stream(query), group: group, to: peer, now: host.now)
+        return query.id
     }
 
-    func refuse(_ question: StreamReplicaRequest, group: GroupID) {
+    func refuse(_ query: StreamReplicaRequest, group: GroupID) {
         host.expediteElection(of: group)
-        reply(.unavailable(leader: host.leaderHint(for: group).node), to: question, group: group)
+        reply(.unavailable(leader: host.leaderHint(for: group).node), to: query, group: group)
     }
 
-    func reply(_ reply: StreamReply, to question: StreamReplicaRequest, group: GroupID) {
-        queues.deliver([(question.gateway, .stream(StreamAnswer(reply, to: question)))], group: group)
+    func reply(_ reply: StreamReply, to query: StreamReplicaRequest, group: GroupID) {
+        queues.deliver([(query.gateway, .stream(StreamAnswer(reply, to: query)))], group: group)
     }
 
     // MARK: Timers

@@ -106,7 +106,7 @@ final class StreamWriter {
                 ? current : source.entries[index] ?? queue.replica.cachedEntry(at: index),
                 let chunk = next.chunk(from: entry, in: queue)
             {
-                take(chunk)
+                buffer(chunk)
                 logged.add(next)
             } else if source.failures < 3 {
                 readEntries(for: queue)
@@ -127,7 +127,7 @@ final class StreamWriter {
         queue.replica.pauseApplying(isBehind)
     }
 
-    private func take(_ chunk: StreamChunk) {
+    private func buffer(_ chunk: StreamChunk) {
         if bytes.unwritten == 0 && !isFailing { writeAt = now + StreamWriter.batch.delay }
         recent.append(chunk)
         availableEnd = chunk.endOffset
@@ -140,8 +140,8 @@ final class StreamWriter {
         guard source.read == nil else { return }
         var (locations, size) = ([LogIndex: EntryLocation](), 0)
         // After a failure, only the first is read, so that no other entry's damage is held against it.
-        for place in 0..<min(waiting.count, source.failures == 0 ? 1_024 : 1) where size < EntryHeader.sizeLimit {
-            guard let location = queue.replica.location(of: waiting[place].index) else { break }
+        for position in 0..<min(waiting.count, source.failures == 0 ? 1_024 : 1) where size < EntryHeader.sizeLimit {
+            guard let location = queue.replica.location(of: waiting[position].index) else { break }
             if locations.updateValue(location, forKey: location.index) == nil { size += Int(location.length) }
         }
         guard !locations.isEmpty else {
@@ -260,21 +260,21 @@ final class StreamWriter {
     /// Returns about `byteLimit` bytes of chunks from an offset below `availableEnd`; nil if they have left memory.
     func chunks(from offset: UInt64, byteLimit: Int) -> [StreamChunk]? {
         guard let first = recent.first, first.firstOffset <= offset else { return nil }
-        var place = (0..<recent.count).partitioningIndex { recent[$0].endOffset > offset }
+        var position = (0..<recent.count).partitioningIndex { recent[$0].endOffset > offset }
         var (chunks, size) = ([StreamChunk](), 0)
-        while place < recent.count && size < byteLimit {
-            chunks.append(recent[place])
-            size += recent[place].footprint
-            place += 1
+        while position < recent.count && size < byteLimit {
+            chunks.append(recent[position])
+            size += recent[position].footprint
+            position += 1
         }
         return chunks
     }
 
     /// Returns the oldest chunk that is not in the files and whose time is not before `time`.
     func firstUnwritten(from time: WallTime) -> (offset: UInt64, time: WallTime)? {
-        let place = (writtenCount..<recent.count).partitioningIndex { recent[$0].time >= time }
+        let position = (writtenCount..<recent.count).partitioningIndex { recent[$0].time >= time }
         let later = (0..<waiting.count).partitioningIndex { waiting[$0].chunk.time >= time }
-        let chunk = place < recent.count ? recent[place] : later < waiting.count ? waiting[later].chunk : nil
+        let chunk = position < recent.count ? recent[position] : later < waiting.count ? waiting[later].chunk : nil
         return chunk.map { ($0.firstOffset, $0.time) }
     }
 }

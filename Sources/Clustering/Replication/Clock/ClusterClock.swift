@@ -43,7 +43,7 @@ package struct ClusterClock {
     }
 
     /// Records a reading of this node's wall clock.
-    package mutating func note(_ wall: WallTime, at now: Instant) {
+    package mutating func record(_ wall: WallTime, at now: Instant) {
         let lead = ClusterClock.lead(of: wall, at: now)
         guard abs(lead - own) > ClusterClock.tolerance else { return }
         own = lead
@@ -51,7 +51,7 @@ package struct ClusterClock {
     }
 
     /// Records a reading of a peer's wall clock. `wall` is nil if the peer sends no time.
-    package mutating func note(_ wall: WallTime?, of node: NodeID, sequence: UInt64, at now: Instant) {
+    package mutating func record(_ wall: WallTime?, of node: NodeID, sequence: UInt64, at now: Instant) {
         guard others[node]?.sequence != sequence else { return }
         let lead = wall.map { ClusterClock.lead(of: $0, at: now) }
         let known = others.updateValue(Reading(lead: lead, sequence: sequence), forKey: node)

@@ -13,7 +13,7 @@ package final class EntryClock {
     init(_ shard: any ShardContext) { self.shard = shard }
 
     /// Records a reading of this node's wall clock.
-    func note(_ wall: WallTime, at now: Instant) { cluster.note(wall, at: now) }
+    func record(_ wall: WallTime, at now: Instant) { cluster.record(wall, at: now) }
 
     func setClusterSize(_ size: Int) { cluster.size = size }
 
@@ -24,9 +24,9 @@ package final class EntryClock {
     package func receive(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard shard.peers[node] != nil else { return }
-        shard.workers.tell(.clock(node, wall, sequence: sequence))
+        shard.workers.enqueue(.clock(node, wall, sequence: sequence))
         let wasKnown = cluster.isKnown
-        cluster.note(wall, of: node, sequence: sequence, at: now)
+        cluster.record(wall, of: node, sequence: sequence, at: now)
         if !wasKnown && cluster.isKnown { proposeWaiting() }
     }
 
@@ -65,7 +65,7 @@ package final class EntryClock {
     }
 
     /// Whether some group's timestamps come from the local clock alone, because no majority has reported its clocks.
-    package var goesByOwnClock: Bool {
+    package var usesLocalClock: Bool {
         !cluster.isKnown && shard.allReplicas.contains { $0.isLeader && knowsTime($0, now: shard.now) }
     }
 

@@ -1,7 +1,7 @@
 import Primitives
 
 /// The groups for which a shard has pending work.
-struct Agenda {
+struct PendingWork {
     /// Groups with commands to propose or entries to apply in this tick.
     var queued = Ring<GroupID>()
     /// Groups that accepted a suspected node as their leader during a Raft step.
@@ -13,9 +13,9 @@ struct Agenda {
     /// Groups whose commands or incoming snapshot wait for the disk backlog to shrink.
     var awaitingDisk: Set<GroupID> = []
     /// Active groups, which the next sweep visits.
-    var sweep = GroupRound()
-    /// Groups that this node leads and that have deferred appends; see `Thrift`.
-    var spares = GroupRound()
+    var sweep = GroupBatchTimer()
+    /// Groups that this node leads and that have deferred appends; see `ThriftyReplication`.
+    var spares = GroupBatchTimer()
     /// Groups that this node leads, ordered by the next timeout of their state machines.
     var timeouts = DeadlineQueue<GroupID>()
 
@@ -23,7 +23,7 @@ struct Agenda {
 }
 
 /// Groups that are all processed when the first of them is due, so that one timer serves thousands.
-struct GroupRound {
+struct GroupBatchTimer {
     private(set) var next = Instant.distantFuture
     private var groups: [GroupID] = []
 
@@ -38,7 +38,7 @@ struct GroupRound {
 
     mutating func take(due now: Instant) -> [GroupID] {
         guard next <= now else { return [] }
-        defer { self = GroupRound() }
+        defer { self = GroupBatchTimer() }
         return groups
     }
 }

@@ -8,7 +8,7 @@ package import Raft
 /// of its tick and of all earlier ticks are durable.
 package struct DurabilityBarriers {
     /// A notification that the shard handles once the tick's records are durable.
-    package enum Fact {
+    package enum Notice {
         case entries(GroupID, term: Term, through: LogIndex)
         case hardState(GroupID, HardState)
         /// The record that drops these entries is durable, so their space can be released.
@@ -34,7 +34,7 @@ package struct DurabilityBarriers {
         var ticket: UInt64
         var submittedAt = Instant.zero
         var entryBytes = 0
-        var facts: [Fact] = []
+        var notices: [Notice] = []
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
     }
 
@@ -53,7 +53,7 @@ package struct DurabilityBarriers {
 
     package init(firstTicket: UInt64 = 1) { current = Barrier(ticket: firstTicket) }
 
-    package mutating func add(_ fact: Fact) { current.facts.append(fact) }
+    package mutating func add(_ notice: Notice) { current.notices.append(notice) }
 
     /// Counts an entry of this tick's records.
     package mutating func add(entryBytes count: Int) {
@@ -71,12 +71,12 @@ package struct DurabilityBarriers {
     package mutating func forget(_ group: GroupID) {
         func forget(in barrier: inout Barrier) -> Int {
             let count = barrier.messages.count
-            barrier.facts.removeAll { $0.group == group }
+            barrier.notices.removeAll { $0.group == group }
             barrier.messages.removeAll { $0.group == group }
             return count - barrier.messages.count
         }
         messageCount -= forget(in: &current)
-        for place in 0..<waiting.count { messageCount -= forget(in: &waiting[place]) }
+        for position in 0..<waiting.count { messageCount -= forget(in: &waiting[position]) }
     }
 
     /// Whether all submitted records are durable.
@@ -115,16 +115,16 @@ package struct DurabilityBarriers {
     /// Removes and returns everything that waited for `ticket` or an earlier one to become durable.
     package mutating func complete(
         through ticket: UInt64
-    ) -> (facts: [Fact], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {
-        var facts: [Fact] = []
+    ) -> (facts: [Notice], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {
+        var notices: [Notice] = []
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
         while let first = waiting.first, first.ticket <= ticket {
-            facts += first.facts
+            notices += first.notices
             messages += first.messages
             entryBytes -= first.entryBytes
             messageCount -= first.messages.count
             waiting.popFirst()
         }
-        return (facts, messages)
+        return (notices, messages)
     }
 }

@@ -6,17 +6,17 @@ package struct HeldRecords {
     /// Deferred records are written once their entries reach this size.
     private static let bytesLimit = 1 << 20
 
-    private var unhurried = 0
+    private var deferrable = 0
     /// The deadline for writing the deferred records.
     package private(set) var until = Instant.distantFuture
 
     package init() {}
 
-    package mutating func addUnhurried() { unhurried += 1 }
+    package mutating func addDeferrable() { deferrable += 1 }
 
     /// Returns whether all `count` unwritten records can wait for a later tick. If not, the caller must write them.
     package mutating func holds(_ count: Int, bytes: Int, now: Instant, delay: Interval) -> Bool {
-        if count == unhurried && bytes < HeldRecords.bytesLimit {
+        if count == deferrable && bytes < HeldRecords.bytesLimit {
             if until == .distantFuture { until = now + delay }
             if now < until { return true }
         }

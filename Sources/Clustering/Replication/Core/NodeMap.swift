@@ -5,16 +5,16 @@ struct NodeMap<Value> {
     /// In insertion order. Removing a value leaves an empty slot.
     private var slots: [(node: NodeID, value: Value?)] = []
 
-    private func place(of node: NodeID) -> Int? {
-        for place in slots.indices where slots[place].node == node { return place }
+    private func slot(of node: NodeID) -> Int? {
+        for slot in slots.indices where slots[slot].node == node { return slot }
         return nil
     }
 
     subscript(node: NodeID) -> Value? {
-        get { place(of: node).flatMap { slots[$0].value } }
+        get { slot(of: node).flatMap { slots[$0].value } }
         _modify {
-            if let place = place(of: node) {
-                yield &slots[place].value
+            if let slot = slot(of: node) {
+                yield &slots[slot].value
             } else {
                 var value: Value?
                 defer { if value != nil { slots.append((node, value)) } }

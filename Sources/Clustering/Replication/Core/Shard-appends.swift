@@ -15,7 +15,7 @@ extension Shard {
         var waiting = Ring<OutgoingAppend>()
         waiting.append(rest)
         replica.leadership?.waitingAppends[order.to] = waiting
-        goOn(with: rest, of: replica)
+        postpone(with: rest, of: replica)
     }
 
     /// No further entries are added to a message once it holds this many bytes.
@@ -60,7 +60,7 @@ extension Shard {
             replica.leadership?.waitingAppends[node]?.popFirst()
             guard let rest = sendAvailable(order, of: replica) else { continue }
             replica.leadership?.waitingAppends[node]?.prepend(rest)
-            goOn(with: rest, of: replica)
+            postpone(with: rest, of: replica)
             return
         }
     }
@@ -71,19 +71,19 @@ extension Shard {
     }
 
     /// Queues an append that could not be sent: for a read of its entries, or for a later tick if the link is full.
-    private func goOn(with rest: OutgoingAppend, of replica: Replica) {
+    private func postpone(with rest: OutgoingAppend, of replica: Replica) {
         guard isFull(rest.to) else { return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next) }
-        agenda.postponedAppends.append((replica.group, rest.to))
+        pendingWork.postponedAppends.append((replica.group, rest.to))
     }
 
     /// Resumes the appends that waited for the peer link or a new tick.
     func sendPostponedAppends() {
-        guard !agenda.postponedAppends.isEmpty else { return }
-        let due = agenda.postponedAppends
-        agenda.postponedAppends = []
+        guard !pendingWork.postponedAppends.isEmpty else { return }
+        let due = pendingWork.postponedAppends
+        pendingWork.postponedAppends = []
         for (group, node) in due {
             if peers[node]?.isBackedUp ?? false {
-                agenda.postponedAppends.append((group, node))
+                pendingWork.postponedAppends.append((group, node))
             } else if let replica = replicas[group] {
                 sendWaitingAppends(replica, to: node)
             }
@@ -92,10 +92,10 @@ extension Shard {
 
     /// Reserves every second tick for appends while some are postponed. Client commands are sent first in a tick, and
     /// could otherwise starve them.
-    func takeTurns() {
+    func alternateWithCommands() {
         for peer in peerNodes {
             guard let state = peers[peer], !state.isBackedUp else { continue }
-            let isNext = !state.isAppendsTurn && agenda.postponedAppends.contains { $0.to == peer }
+            let isNext = !state.isAppendsTurn && pendingWork.postponedAppends.contains { $0.to == peer }
             // The flag rarely changes, and a write costs more than a read.
             if isNext != state.isAppendsTurn { peers[peer]?.isAppendsTurn = isNext }
         }

@@ -10,13 +10,13 @@ extension Shard {
         // The nodes' data directories must be registered before any queue is declared in this term.
         guard replica.group != .topology || replica.isServing else { return }
         guard replica.hasPending, !clock.awaitsTime(replica, now: now) else { return }
-        while let leadership = replica.leadership, !leadership.pending.isEmpty, hasWindow(replica) {
+        while let leadership = replica.leadership, !leadership.pending.isEmpty, mayProposeEntry(replica) {
             guard proposeEntry(replica, leadership) else { return }
         }
     }
 
     /// Whether a leader may propose another entry.
-    private func hasWindow(_ replica: Replica) -> Bool {
+    private func mayProposeEntry(_ replica: Replica) -> Bool {
         // Entries stay in memory until this node's disk has them, even if the followers have committed them.
         guard barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology else {
             awaitDisk(replica)
@@ -43,13 +43,13 @@ extension Shard {
     }
 
     /// Has the replica wait until the backlog of the disk has shrunk.
-    func awaitDisk(_ replica: Replica) { agenda.awaitingDisk.insert(replica.group) }
+    func awaitDisk(_ replica: Replica) { pendingWork.awaitingDisk.insert(replica.group) }
 
     /// Lets the groups continue that were waiting for the disk, in random order so that none is always last.
     func resumeAwaitingDisk() {
-        guard !agenda.awaitingDisk.isEmpty, barriers.entryBytes < configuration.backlogLimit else { return }
-        let waiting = agenda.awaitingDisk.sorted().shuffled(using: &random)
-        agenda.awaitingDisk.removeAll()
+        guard !pendingWork.awaitingDisk.isEmpty, barriers.entryBytes < configuration.backlogLimit else { return }
+        let waiting = pendingWork.awaitingDisk.sorted().shuffled(using: &random)
+        pendingWork.awaitingDisk.removeAll()
         for group in waiting {
             guard let replica = replicas[group] else { continue }
             snapshotReceiver.resume(replica)
@@ -77,7 +77,7 @@ extension Shard {
             }
         }
         perform(replica, incoming: [entry])
-        noteSpares(replica, entry)
+        deferAppend(replica, entry)
         return true
     }
 
@@ -110,7 +110,7 @@ extension Shard {
             budget -= 1
             apply(entry, to: replica)
         }
-        if replica.applied == replica.raft.commit { replica.windows[.apply] = nil }
+        if replica.applied == replica.raft.commit { replica.readBuffers[.apply] = nil }
     }
 
     /// Applies committed metadata entries now instead of at the end of the tick.

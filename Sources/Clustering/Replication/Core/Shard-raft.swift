@@ -15,18 +15,18 @@ extension Shard {
         body(&replica.raft, &ready)
         perform(replica, incoming: incoming)
         if readiness.hasLate { readiness.noteProgress(replica) }
-        while let group = agenda.suspectedAgain.popLast() {
+        while let group = pendingWork.suspectedAgain.popLast() {
             if let replica = replicas[group] { leaderSuspected(replica) }
         }
         reportEligibility()
     }
 
     /// The replica may now vote or lead, which its leader has to be told.
-    func eligibilityChanged(_ replica: Replica) { agenda.permitted.append(replica.group) }
+    func eligibilityChanged(_ replica: Replica) { pendingWork.permitted.append(replica.group) }
 
     /// Repeats the acknowledgement of followers that may now vote or lead. An idle leader would not ask again.
     func reportEligibility() {
-        while let group = agenda.permitted.popLast() {
+        while let group = pendingWork.permitted.popLast() {
             guard let replica = replicas[group], let leader = replica.knownLeader, leader != node else { continue }
             step(replica) { $0.retransmit(leader, into: &$1) }
         }
@@ -39,9 +39,10 @@ extension Shard {
             barriers.add(.hardState(replica.group, state))
         }
         if let from = ready.truncateFrom { truncate(replica, from: from) }
-        if let range = ready.persist { takeConfigurations(in: incoming, range, replica) }
-        if replica.isNoteStale || replica.configurationIndex != inPlace(&replica.raft, { $0.configurationIndex }) {
-            if replica.isNoteStale { writeNote(replica) }
+        if let range = ready.persist { recordConfigurations(in: incoming, range, replica) }
+        if replica.needsMetadataWrite || replica.configurationIndex != inPlace(&replica.raft, { $0.configurationIndex })
+        {
+            if replica.needsMetadataWrite { writeReplicaMetadata(replica) }
             configurationChanged(replica)
         }
         if let role = ready.role { roleChanged(replica, to: role) }
@@ -76,27 +77,27 @@ extension Shard {
         if ready.snapshotInstalled != nil { snapshotReceiver.completeInstallation(replica) }
         if isCommitNew {
             if replica.reception.isActive { snapshotReceiver.abandonIfOvertaken(replica) }
-            if replica.doubt != .none { doubts.resolveIfPossible(replica) }
+            if replica.unverified != .none { logVerifier.resolveIfPossible(replica) }
             noteCommit(replica)
             enqueue(replica)
             activate(replica)
-        } else if persisted != nil && replica.doubtWatch.isWaiting {
-            doubts.resolveIfPossible(replica)
+        } else if persisted != nil && replica.verification.isWaiting {
+            logVerifier.resolveIfPossible(replica)
         }
         if !readable.isEmpty || !failedReads.isEmpty {
             linearizableReads.readIndexAnswered(
                 replica, readable: readable.map { ($0.context, $0.index) }, failed: failedReads)
         }
         for violation in violations {
-            if case .forgotAcknowledged(let peer, _) = violation { rollbacks.forgotAcknowledged(peer) }
+            if case .forgotAcknowledged(let peer, _) = violation { rollbacks.lostAcknowledged(peer) }
             output.events.append(.violation(replica.group, violation))
         }
         if replica.leadership?.traced.isEmpty == false { tracer.follow(replica) }
-        if replica.isVolatile { countAtOnce(replica, hardState, persisted) }
+        if replica.isVolatile { treatAsDurable(replica, hardState, persisted) }
     }
 
     /// A volatile group does not wait for the disk, because it does not have to survive its node.
-    private func countAtOnce(_ replica: Replica, _ hardState: HardState?, _ entries: ClosedRange<LogIndex>?) {
+    private func treatAsDurable(_ replica: Replica, _ hardState: HardState?, _ entries: ClosedRange<LogIndex>?) {
         guard hardState != nil || entries != nil else { return }
         step(replica) { core, ready in
             if let hardState { core.durable(hardState: hardState, into: &ready) }
@@ -125,10 +126,10 @@ extension Shard {
         barriers.add(.unneeded(replica.locations.truncate(from: index)))
         replica.damaged.forget { $0 >= index }
         if replica.damaged.isEmpty { repair.finish(replica) }
-        replica.windows.removeAll()
+        replica.readBuffers.removeAll()
         guard replica.descriptors.keys.contains(where: { $0 >= index }) else { return }
         replica.descriptors = replica.descriptors.filter { $0.key < index }
-        replica.isNoteStale = true
+        replica.needsMetadataWrite = true
     }
 
     // MARK: Sending
@@ -168,9 +169,9 @@ extension Shard {
     private func stoppedLeading(_ replica: Replica) {
         replica.machine?.didStepDown()
         membership.end(replica)
-        repair.endCaretaking(replica)
+        repair.stopLeadingDamaged(replica)
         replica.leadership = nil
-        replica.windows = replica.windows.filter { $0.key == .apply }
+        replica.readBuffers = replica.readBuffers.filter { $0.key == .apply }
         output.events.append(.steppedDown(replica.group, replica.raft.term))
         note(.steppedDown(replica.group, replica.raft.term))
     }
@@ -191,7 +192,7 @@ extension Shard {
         if replica.group == .topology { metadataProposer.leaderChanged(leader) }
         // An append that was in flight when its sender died must not restore that node as the leader.
         if let leader, leader != node, peers[leader]?.isSuspected ?? false {
-            agenda.suspectedAgain.append(replica.group)
+            pendingWork.suspectedAgain.append(replica.group)
         }
     }
 
@@ -201,7 +202,7 @@ extension Shard {
     package func logCompleted(_ completions: [LogCompletion], now: Instant) {
         self.now = now
         for completion in completions {
-            for location in completion.locations { note(location) }
+            for location in completion.locations { recordLocation(location) }
             let (facts, messages) = barriers.complete(through: completion.ticket)
             for fact in facts {
                 switch fact {
@@ -228,7 +229,7 @@ extension Shard {
         resumeAwaitingDisk()
     }
 
-    private func note(_ location: EntryLocation) {
+    private func recordLocation(_ location: EntryLocation) {
         // An entry that was truncated while being written must not displace the entry that replaced it.
         guard let replica = replicas[location.group] else { return release(location) }
         if replica.reception.claim(location) { return }

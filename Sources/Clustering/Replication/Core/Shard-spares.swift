@@ -9,47 +9,51 @@ extension Shard {
     func recipients(_ replica: Replica) -> RaftCore.Recipients {
         let isLarge = replica.leadership?.pending.byteCount ?? 0 >= configuration.spareBytesLimit / 2
         guard replica.machine?.isUrgent == false, replica.isServing, !isLarge else { return .all }
-        return replica.thrift.recipients(at: now)
+        return replica.thrifty.recipients(at: now)
     }
 
     /// Accounts for an entry that the spares were not sent, and sends their backlog at `spareBytesLimit`.
-    func noteSpares(_ replica: Replica, _ entry: Entry) {
+    func deferAppend(_ replica: Replica, _ entry: Entry) {
         guard inPlace(&replica.raft, { $0.hasDeferredAppends }) else { return }
-        if replica.thrift.heldSince == nil { awaitSpares(of: replica) }
-        replica.thrift.hold(bytes: entry.bytes.count, at: now)
-        guard replica.thrift.heldBytes >= configuration.spareBytesLimit else { return }
-        serveSpares(replica)
-        if !isQuorumLate(replica) { replica.thrift.quorumWasQuick() }
+        if replica.thrifty.heldSince == nil { scheduleDeferred(of: replica) }
+        replica.thrifty.hold(bytes: entry.bytes.count, at: now)
+        guard replica.thrifty.heldBytes >= configuration.spareBytesLimit else { return }
+        flushDeferred(replica)
+        if !isQuorumLate(replica) { replica.thrifty.quorumWasQuick() }
     }
 
     private func isQuorumLate(_ replica: Replica) -> Bool {
-        now - (replica.leadership?.lastProgress ?? now) >= configuration.quorumPatience
+        now - (replica.leadership?.lastProgress ?? now) >= configuration.slowQuorumDelay
     }
 
-    func runSpares() {
-        for group in agenda.spares.take(due: now) {
+    func sendDeferredAppends() {
+        for group in pendingWork.spares.take(due: now) {
             guard let replica = replicas[group] else { continue }
-            replica.listed.isSpared = false
-            guard let since = replica.thrift.heldSince else { continue }
+            replica.listed.hasDeferred = false
+            guard let since = replica.thrifty.heldSince else { continue }
             let isSlow = replica.raft.hasUncommitted && isQuorumLate(replica)
             guard isSlow || now - since >= configuration.spareDelay else {
-                awaitSpares(of: replica)
+                scheduleDeferred(of: replica)
                 continue
             }
-            serveSpares(replica)
-            if isSlow { replica.thrift.quorumWasSlow(at: now, configuration) } else { replica.thrift.quorumWasQuick() }
+            flushDeferred(replica)
+            if isSlow {
+                replica.thrifty.quorumWasSlow(at: now, configuration)
+            } else {
+                replica.thrifty.quorumWasQuick()
+            }
         }
     }
 
-    private func awaitSpares(of replica: Replica) {
-        guard !replica.listed.isSpared else { return }
-        replica.listed.isSpared = true
-        agenda.spares.add(replica.group, by: now + configuration.quorumPatience)
+    private func scheduleDeferred(of replica: Replica) {
+        guard !replica.listed.hasDeferred else { return }
+        replica.listed.hasDeferred = true
+        pendingWork.spares.add(replica.group, by: now + configuration.slowQuorumDelay)
     }
 
     /// Sends the deferred appends to the spares.
-    func serveSpares(_ replica: Replica) {
-        replica.thrift.release()
+    func flushDeferred(_ replica: Replica) {
+        replica.thrifty.release()
         step(replica) { $0.sendDeferredAppends(into: &$1) }
         // The sweep retransmits the appends if they are lost.
         activate(replica)

@@ -32,14 +32,14 @@ extension Shard {
     func stayActive(_ replica: Replica) {
         guard !replica.listed.isActive else { return }
         replica.listed.isActive = true
-        agenda.sweep.add(replica.group, by: now + configuration.sweepInterval)
+        pendingWork.sweep.add(replica.group, by: now + configuration.sweepInterval)
     }
 
     func sweep() {
-        guard agenda.sweep.next <= now else { return }
-        let groups = agenda.sweep.take(due: now)
+        guard pendingWork.sweep.next <= now else { return }
+        let groups = pendingWork.sweep.take(due: now)
         let timeouts = SweepTimeouts(activeGroups: groups.count, configuration)
-        defer { agenda.sweep.postpone(by: timeouts.pause) }
+        defer { pendingWork.sweep.postpone(by: timeouts.pause) }
         for group in groups {
             guard let replica = replicas[group] else { continue }
             replica.listed.isActive = false
@@ -48,9 +48,9 @@ extension Shard {
             snapshotTaker.takeIfWorthwhile(replica)
             if !replica.damaged.isEmpty {
                 repair.requestEntries(replica)
-                repair.considerCaretaking(replica)
+                repair.considerLeadingDamaged(replica)
             }
-            doubts.renewTermIfDue(replica)
+            logVerifier.renewTermIfDue(replica)
             if replica.snapshots.isDamaged { snapshotTaker.renew(replica) }
         }
         logBudget.enforce(activeGroups: groups.count)

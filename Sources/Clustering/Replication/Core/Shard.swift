@@ -30,12 +30,12 @@ package final class Shard {
     var peers = Peers()
 
     // A tick's work.
-    var agenda = Agenda()
+    var pendingWork = PendingWork()
     var ready = RaftReady()
     var output = ShardOutput()
 
     // Workers only: the state received from the main shard, and the requests to send it at the end of the tick.
-    var standing = NodeStanding()
+    var mainState = MainShardState()
     var requests: [WorkerRequest] = []
 
     // The entry cache, and the records that are not durable yet.
@@ -47,8 +47,8 @@ package final class Shard {
     private(set) var components: ShardComponents!
     /// The members of the metadata group have changed since `followMembers` last ran.
     var areMembersNew = false
-    /// See `nextQuestion`.
-    private var lastQuestion: UInt64
+    /// See `nextRequestID`.
+    private var lastRequestID: UInt64
     /// The registered kinds of state machines. Set once, by the initializer.
     private(set) var services: [(kind: GroupKind, service: any MachineService)] = []
     var reports = Reports()
@@ -90,7 +90,7 @@ package final class Shard {
             number, node: main.node, recovered, main.configuration, services: main.services.map { type(of: $1) },
             seed: main.random.next(), now: main.now)
         topology = main.topology
-        standing = NodeStanding(of: main)
+        mainState = MainShardState(of: main)
         for peer in main.peerNodes { addPeer(peer) }
         for group in recovered.groups where hosts(group.group) { lifecycle.restore(group) }
     }
@@ -103,7 +103,7 @@ package final class Shard {
         self.configuration = configuration
         self.layout = ShardLayout(shards: configuration.shards)
         self.number = number
-        self.lastQuestion = UInt64(number)
+        self.lastRequestID = UInt64(number)
         self.barriers = DurabilityBarriers(firstTicket: ShardLayout.firstTicket(of: number))
         self.random = SeededRandom(seed: seed)
         self.cache = EntryCacheBudget(limit: configuration.cacheLimit)
@@ -135,12 +135,12 @@ package final class Shard {
     package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// The members that founded the cluster; empty before that.
-    package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? standing.founders }
+    package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? mainState.founders }
 
     /// Returns a number that no other request of this process has, whether to the disk, to followers or to a machine.
-    func nextQuestion() -> UInt64 {
-        lastQuestion += UInt64(layout.workers + 1)
-        return lastQuestion
+    func nextRequestID() -> UInt64 {
+        lastRequestID += UInt64(layout.workers + 1)
+        return lastRequestID
     }
 
     // MARK: Replicas
@@ -150,14 +150,14 @@ package final class Shard {
 
     func addReplica(_ replica: Replica) {
         replicas[replica.group] = replica
-        groups.insert(replica.group, at: place(of: replica.group))
+        groups.insert(replica.group, at: position(of: replica.group))
         lossRecovery.replicaAdded(replica)
         readiness.replicaAdded(replica)
-        if rollbacks.isHeldBack { rollbacks.holdBack(replica) }
+        if rollbacks.isVotingSuspended { rollbacks.suspendVoting(replica) }
     }
 
     /// Returns the position in `groups` at which a group is or would be inserted.
-    func place(of group: GroupID) -> Int { groups.partitioningIndex { $0 >= group } }
+    func position(of group: GroupID) -> Int { groups.partitioningIndex { $0 >= group } }
 
     /// Returns the leader of a group and its term, as far as this node knows. For a group without a replica here and
     /// without an announced leader, returns a member that is up and can redirect, with term 0.
@@ -195,7 +195,7 @@ package final class Shard {
         replica.locations.forEach { locations.append($0) }
         barriers.add(.unneeded(locations))
         snapshotReceiver.abandon(replica)
-        groups.remove(at: place(of: group))
+        groups.remove(at: position(of: group))
         write(.groupRemoved(group: group, at: index), of: replica)
         output.events.append(.replicaRemoved(group))
     }
@@ -203,7 +203,7 @@ package final class Shard {
     func enqueue(_ replica: Replica) {
         guard !replica.listed.isQueued else { return }
         replica.listed.isQueued = true
-        agenda.queued.append(replica.group)
+        pendingWork.queued.append(replica.group)
     }
 
     /// Records activity of the replica, and includes it in the next sweep.
@@ -217,12 +217,12 @@ package final class Shard {
     /// Ends the tick: applies, proposes, and returns all work.
     package func flush(now: Instant, wall: WallTime) -> ShardOutput {
         self.now = now
-        clock.note(wall, at: now)
+        clock.record(wall, at: now)
         if areMembersNew { followMembers() }
         sendPostponedAppends()
         var budget = configuration.applyLimit
         var postponed: [GroupID] = []
-        while let group = agenda.queued.popFirst() {
+        while let group = pendingWork.queued.popFirst() {
             guard let replica = replicas[group] else { continue }
             replica.listed.isQueued = false
             apply(replica, budget: &budget)
@@ -241,7 +241,7 @@ package final class Shard {
                 postponed.append(group)
             }
         }
-        for group in postponed { agenda.queued.append(group) }
+        for group in postponed { pendingWork.queued.append(group) }
         reportEligibility()
         catchUps.serveWaiting()
         evict()
@@ -255,7 +255,7 @@ package final class Shard {
             guard let box = peers.outboxes[peer] else { continue }
             for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
         }
-        takeTurns()
+        alternateWithCommands()
         output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now)
         defer {
             output = ShardOutput()
@@ -267,7 +267,7 @@ package final class Shard {
     /// Adds a record to this tick's output.
     func write(_ record: LogRecord, of replica: Replica) {
         output.records.append(record)
-        if replica.isVolatile { heldRecords.addUnhurried() }
+        if replica.isVolatile { heldRecords.addDeferrable() }
     }
 
     /// Removes and returns the records that can wait for a later tick.
@@ -282,13 +282,13 @@ package final class Shard {
 
     /// Whether work is left for another tick. If so, call `flush` again soon, even without new input.
     package var hasPostponedWork: Bool {
-        !agenda.queued.isEmpty || workers.hasUnposted
-            || agenda.postponedAppends.contains { !(peers[$0.to]?.isBackedUp ?? false) }
+        !pendingWork.queued.isEmpty || workers.hasUnposted
+            || pendingWork.postponedAppends.contains { !(peers[$0.to]?.isBackedUp ?? false) }
     }
 
     /// The earliest time at which a timer is due.
     package var nextDeadline: Instant {
-        var next = min(min(agenda.next, heldRecords.until), components.nextDeadline)
+        var next = min(min(pendingWork.next, heldRecords.until), components.nextDeadline)
         for (_, service) in services { next = min(next, service.nextDeadline) }
         return next
     }
@@ -301,7 +301,7 @@ package final class Shard {
         for (_, service) in services { service.runTimers() }
         runTimeouts()
         metadataProposer.runTimers()
-        runSpares()
+        sendDeferredAppends()
         for (_, service) in services { service.runLateTimers() }
         absences.runTimers()
         balancer.runTimers()

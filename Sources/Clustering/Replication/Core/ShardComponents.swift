@@ -11,8 +11,8 @@ final class ShardComponents {
     let snapshotSender: SnapshotSender
     let snapshotReceiver: SnapshotReceiver
     let repair: EntryRepair
-    let doubts: DoubtResolver
-    let histories: HistoryExchange
+    let logVerifier: LogVerifier
+    let histories: StartHistoryExchange
     let rollbacks: RollbackDetector
     let stores: StoreRegistry
     let lossRecovery: LossRecovery
@@ -39,8 +39,8 @@ final class ShardComponents {
         snapshotSender = SnapshotSender(shard)
         snapshotReceiver = SnapshotReceiver(shard)
         repair = EntryRepair(shard)
-        doubts = DoubtResolver(shard)
-        histories = HistoryExchange(shard)
+        logVerifier = LogVerifier(shard)
+        histories = StartHistoryExchange(shard)
         rollbacks = RollbackDetector(shard)
         stores = StoreRegistry(shard)
         lossRecovery = LossRecovery(shard)
@@ -79,8 +79,8 @@ extension Shard {
     var snapshotSender: SnapshotSender { components.snapshotSender }
     var snapshotReceiver: SnapshotReceiver { components.snapshotReceiver }
     package var repair: EntryRepair { components.repair }
-    var doubts: DoubtResolver { components.doubts }
-    package var histories: HistoryExchange { components.histories }
+    var logVerifier: LogVerifier { components.logVerifier }
+    package var histories: StartHistoryExchange { components.histories }
     package var rollbacks: RollbackDetector { components.rollbacks }
     package var stores: StoreRegistry { components.stores }
     package var lossRecovery: LossRecovery { components.lossRecovery }
@@ -101,7 +101,7 @@ extension Shard {
 }
 
 extension Shard: MembershipReconcilerHost, ReplicaReadinessHost, SnapshotTakerHost, SnapshotJobsHost,
-    SnapshotSenderHost, SnapshotReceiverHost, EntryRepairHost, DoubtResolverHost, HistoryExchangeHost,
+    SnapshotSenderHost, SnapshotReceiverHost, EntryRepairHost, LogVerifierHost, StartHistoryExchangeHost,
     RollbackDetectorHost, StoreRegistryHost, LossRecoveryHost, CampaignSchedulerHost, LeadershipBalancerHost,
     LeaderDirectoryHost, AbsenceDetectorHost, MetadataQueriesHost, MetadataProposerHost, ReplicaLifecycleHost,
     EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost, LogBudgetHost

@@ -38,9 +38,9 @@ package struct ShardConfiguration: Sendable {
     /// Deferred appends are sent early once they reach this size.
     package var spareBytesLimit = 256 << 10
     /// Deferred appends are sent early if the quorum makes no progress for this long.
-    package var quorumPatience = Interval.milliseconds(2)
+    package var slowQuorumDelay = Interval.milliseconds(2)
     /// The longest time for which a repeatedly slow quorum suspends thrifty replication.
-    static let thriftPauseLimit = Interval.seconds(1)
+    static let thriftyPauseLimit = Interval.seconds(1)
     /// Interval of the sweep over active groups; followers learn the last commit index from it.
     package var sweepInterval = Interval.milliseconds(20)
     /// A silent node's sessions are closed, and its node-local queues deleted, after this time

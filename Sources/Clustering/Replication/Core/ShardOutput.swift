@@ -42,9 +42,9 @@ package struct ShardOutput: Sendable {
     /// The counters of this node's metadata requests that timed out.
     package var topologyExpired: [UInt64] = []
     /// The results of requests to `MetadataQueries`. `isSo` is true if confirmed, and false after a timeout.
-    package var metadataAnswers: [(question: UInt64, isSo: Bool)] = []
+    package var metadataAnswers: [(requestID: UInt64, isConfirmed: Bool)] = []
     /// Peers' requests whose metadata has been applied here. Each is answered with `MetadataQueries.answer`.
-    package var metadataInquiries: [MetadataInquiry] = []
+    package var metadataSyncRequests: [MetadataSyncRequest] = []
     /// Messages from other nodes to a gateway of this node.
     package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
     /// Entries to read back; each is answered by `EntryLoader.readCompleted`.
@@ -66,7 +66,7 @@ package struct ShardOutput: Sendable {
         records.isEmpty && payloads.isEmpty && leaderChanges.isEmpty
             && topologyApplied.isEmpty && topologyExpired.isEmpty && gatewayMessages.isEmpty && reads.isEmpty
             && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
-            && metadataAnswers.isEmpty && metadataInquiries.isEmpty && serviceOutputs.isEmpty
+            && metadataAnswers.isEmpty && metadataSyncRequests.isEmpty && serviceOutputs.isEmpty
     }
 }
 

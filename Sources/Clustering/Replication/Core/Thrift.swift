@@ -3,7 +3,7 @@ package import Raft
 
 /// A group's state for thrifty replication: which followers are sent entries immediately, and how much is deferred for
 /// the others. It outlives a leadership, because a slow follower is likely to stay slow.
-package struct Thrift {
+package struct ThriftyReplication {
     /// When the oldest deferred entry was appended; nil if none is deferred.
     package private(set) var heldSince: Instant?
     package private(set) var heldBytes = 0
@@ -30,7 +30,7 @@ package struct Thrift {
 
     package mutating func quorumWasSlow(at now: Instant, _ configuration: ShardConfiguration) {
         turn += 1
-        pause = min(max(pause * 2, configuration.spareDelay), ShardConfiguration.thriftPauseLimit)
+        pause = min(max(pause * 2, configuration.spareDelay), ShardConfiguration.thriftyPauseLimit)
         pausedUntil = now + pause
     }
 }

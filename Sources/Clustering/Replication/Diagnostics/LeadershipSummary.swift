@@ -32,7 +32,7 @@ package struct LeadershipSummary: Sendable {
     /// A line is due after this long without another change.
     private static let quiet = Interval.milliseconds(500)
     /// A line is due at the latest this long after its first change.
-    private static let patience = Interval.seconds(5)
+    private static let maximumDelay = Interval.seconds(5)
 
     /// The open lines, oldest first. There is at most one for each `Reason`: two for each node, plus two.
     private var lines: [Line] = []
@@ -40,29 +40,31 @@ package struct LeadershipSummary: Sendable {
     package init() {}
 
     /// Adds the event if it is a queue's leadership change. Those of the metadata group are logged separately.
-    package mutating func take(_ event: ShardEvent, at now: Instant) {
+    package mutating func add(_ event: ShardEvent, at now: Instant) {
         switch event {
         case .becameLeader(let group, let term, let before) where group != .topology:
             let reason = before.map { Reason.succeeded($0.node, isUp: $0.isUp) } ?? .elected
-            note(reason, group, term, gap: before?.gap, at: now)
+            append(reason, group, term, gap: before?.gap, at: now)
         case .steppedDown(let group, let term) where group != .topology:
-            note(.steppedDown, group, term, gap: nil, at: now)
+            append(.steppedDown, group, term, gap: nil, at: now)
         default: break
         }
     }
 
-    private mutating func note(_ reason: Reason, _ group: GroupID, _ term: Term, gap: Interval?, at now: Instant) {
-        let place = lines.firstIndex { $0.reason == reason } ?? lines.count
-        if place == lines.count { lines.append(Line(reason: reason, group: group, term: term, began: now, last: now)) }
-        lines[place].last = now
-        lines[place].groups.insert(group)
-        if let gap { lines[place].gaps.append(gap) }
+    private mutating func append(_ reason: Reason, _ group: GroupID, _ term: Term, gap: Interval?, at now: Instant) {
+        let position = lines.firstIndex { $0.reason == reason } ?? lines.count
+        if position == lines.count {
+            lines.append(Line(reason: reason, group: group, term: term, began: now, last: now))
+        }
+        lines[position].last = now
+        lines[position].groups.insert(group)
+        if let gap { lines[position].gaps.append(gap) }
     }
 
     /// Removes and returns the lines that are ready to be logged.
     package mutating func takeDue(at now: Instant) -> [Line] {
         func isDue(_ line: Line) -> Bool {
-            now - line.last >= LeadershipSummary.quiet || now - line.began >= LeadershipSummary.patience
+            now - line.last >= LeadershipSummary.quiet || now - line.began >= LeadershipSummary.maximumDelay
         }
         let due = lines.filter(isDue)
         lines.removeAll(where: isDue)

@@ -46,7 +46,7 @@ package struct ShardMemoryUse: Hashable, Sendable {
     /// Entries that are being read back.
     package var reading: Int
     /// Entries that were read back.
-    package var windows = 0
+    package var readBuffers = 0
 }
 
 /// A group's membership, in effect from the entry at `index` on.
@@ -66,7 +66,7 @@ extension Shard {
             leader: replica.knownLeader, lastIndex: replica.raft.lastIndex, commit: replica.raft.commit,
             applied: replica.applied, isServing: replica.isServing, configurationIndex: replica.configurationIndex,
             isVoter: replica.isVoter, durable: replica.raft.durableIndex, mayVote: replica.raft.mayVoteNow,
-            isJoined: !replica.doubtWatch.isWaiting, isVolatile: replica.isVolatile)
+            isJoined: !replica.verification.isWaiting, isVolatile: replica.isVolatile)
     }
 }
 

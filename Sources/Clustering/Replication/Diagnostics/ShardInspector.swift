@@ -65,8 +65,8 @@ package struct ShardInspector {
     }
 
     /// Whether the replica may still have to read the entry.
-    package func isOwed(_ location: EntryLocation) -> Bool {
-        shard.replicas[location.group]?.isOwed(location.index) ?? false
+    package func mayBeRead(_ location: EntryLocation) -> Bool {
+        shard.replicas[location.group]?.mayBeRead(location.index) ?? false
     }
 
     /// Returns the damaged entries of a group, with their terms where these are known.
@@ -80,7 +80,7 @@ package struct ShardInspector {
         var use = ShardMemoryUse(undurable: shard.barriers.entryBytes, reading: shard.entryLoader.readingBytes)
         for replica in shard.allReplicas {
             use.cached += replica.tail.byteCount
-            for window in replica.windows.values { use.windows += window.byteCount }
+            for window in replica.readBuffers.values { use.readBuffers += window.byteCount }
         }
         return use
     }

@@ -4,12 +4,12 @@ import Raft
 
 /// The local state of a group that has permanently lost members, and what the group needs to recover.
 ///
-/// Survivors that are not a majority cannot elect a leader. Their replica notes (`ReplicaNote.losses`) then demote just
+/// Survivors that are not a majority cannot elect a leader. Their replica notes (`ReplicaMetadata.losses`) then demote just
 /// enough lost voters to make the survivors a majority. The first election therefore needs every survivor, and Raft's
 /// election restriction selects the most up-to-date log. No log entry is changed.
 package struct GroupLosses: Sendable {
     /// Whether the group can elect a leader.
-    package enum Prospect: Hashable, Sendable {
+    package enum QuorumState: Hashable, Sendable {
         /// The survivors are a majority, and hold elections as usual.
         case goesOn
         /// The survivors become a majority once ``GroupLosses/record`` has been written on each of them.
@@ -30,7 +30,7 @@ package struct GroupLosses: Sendable {
     package let lastIndex: LogIndex
     /// The snapshot index, up to which the log is known to be committed. Later entries may be committed too.
     package let committed: LogIndex
-    package let prospect: Prospect
+    package let quorumState: QuorumState
     /// The replica note that declares the losses, to be written while the node is stopped; nil if none is needed.
     package let record: LogRecord?
 
@@ -45,19 +45,19 @@ package struct GroupLosses: Sendable {
         else { return nil }
         let restored = RestoredLog(recovered)
         let log = TermLog(restored)
-        let known = recovered.configuration.map { try? ReplicaNote(decoding: $0) }
-        var note = (known ?? ReplicaNote(.none)) ?? ReplicaNote(.everything)
-        let configurations = note.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
-        let descriptor = (configurations.last?.descriptor ?? founding).after(note.losses)
+        let known = recovered.configuration.map { try? ReplicaMetadata(decoding: $0) }
+        var metadata = (known ?? ReplicaMetadata(.none)) ?? ReplicaMetadata(.everything)
+        let configurations = metadata.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
+        let descriptor = (configurations.last?.descriptor ?? founding).after(metadata.losses)
         // Discard the losses of a completed recovery, because those nodes may have returned on new directories.
         let inForce = configurations.isEmpty ? [founding] : configurations.suffix(2).map(\.descriptor)
         let named = Set(inForce.flatMap(\.members).map(\.store))
-        if !note.losses.contains(where: { named.contains($0.store) }) { note.losses = [] }
+        if !metadata.losses.contains(where: { named.contains($0.store) }) { metadata.losses = [] }
         let voters = descriptor.members.filter { $0.role == .voter }
         let left = voters.filter { !lost.contains($0.node) }
         // An operator may declare further losses while an earlier recovery still waits for survivors.
-        let isTold = !note.losses.isEmpty && !lost.isSubset(of: note.losses.map(\.node))
-        guard left.count < voters.count || isTold, left.contains(where: { $0.store == store }) else { return nil }
+        let hasNewLosses = !metadata.losses.isEmpty && !lost.isSubset(of: metadata.losses.map(\.node))
+        guard left.count < voters.count || hasNewLosses, left.contains(where: { $0.store == store }) else { return nil }
         group = recovered.group
         members = voters.map(\.node)
         survivors = left.map(\.node)
@@ -65,29 +65,29 @@ package struct GroupLosses: Sendable {
         lastIndex = restored.lastIndex
         committed = restored.snapshotIndex
         let losses = descriptor.losses(of: lost) ?? []
-        guard !losses.isEmpty || isTold else {
-            prospect = .goesOn
+        guard !losses.isEmpty || hasNewLosses else {
+            quorumState = .goesOn
             record = nil
             return
         }
         // Keep an earlier loss only if the current configuration names its directory, or if it covers a whole node.
-        note.losses.removeAll { loss in
-            loss.store != .whole(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
+        metadata.losses.removeAll { loss in
+            loss.store != .anyStore(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
         }
-        note.losses += losses
+        metadata.losses += losses
         // Record the remaining lost nodes too, so that the replica does not wait for them as survivors.
-        let unnamed = lost.filter { node in !note.losses.contains { $0.node == node } }.sorted()
-        note.losses += unnamed.map { GroupDescriptor.Member(node: $0, store: .whole(of: $0), role: .learner) }
-        let doubted = max(note.doubt.through, recovered.strayThrough)
-        let isWhole = restored.mayVote && restored.mayLead && doubted <= restored.snapshotIndex
-        prospect = isWhole ? .needsRecovery : .isDamaged
-        record = .configuration(group: recovered.group, note.encoded())
+        let unnamed = lost.filter { node in !metadata.losses.contains { $0.node == node } }.sorted()
+        metadata.losses += unnamed.map { GroupDescriptor.Member(node: $0, store: .anyStore(of: $0), role: .learner) }
+        let unverifiedEnd = max(metadata.unverified.through, recovered.strayThrough)
+        let isWhole = restored.mayVote && restored.mayLead && unverifiedEnd <= restored.snapshotIndex
+        quorumState = isWhole ? .needsRecovery : .isDamaged
+        record = .configuration(group: recovered.group, metadata.encoded())
     }
 }
 
 extension StoreID {
     /// A wildcard that stands for any data directory of a node.
-    static func whole(of node: NodeID) -> StoreID { StoreID(high: .max, low: .max - UInt64(node.rawValue)) }
+    static func anyStore(of node: NodeID) -> StoreID { StoreID(high: .max, low: .max - UInt64(node.rawValue)) }
 }
 
 extension GroupDescriptor {
@@ -98,7 +98,7 @@ extension GroupDescriptor {
         var gone = voters.filter { lost.contains($0.node) }
         let survivors = voters.count - gone.count
         guard survivors > 0, gone.count >= survivors else { return nil }
-        for place in gone.indices.dropLast(survivors - 1) { gone[place].role = .learner }
+        for position in gone.indices.dropLast(survivors - 1) { gone[position].role = .learner }
         return gone
     }
 
@@ -106,10 +106,10 @@ extension GroupDescriptor {
     package func after(_ losses: [Member]) -> GroupDescriptor {
         guard !losses.isEmpty else { return self }
         var next = self
-        for place in next.members.indices {
-            let member = next.members[place]
+        for position in next.members.indices {
+            let member = next.members[position]
             for loss in losses where loss.node == member.node && loss.store == member.store && loss.role == .learner {
-                next.members[place].role = .learner
+                next.members[position].role = .learner
             }
         }
         return next

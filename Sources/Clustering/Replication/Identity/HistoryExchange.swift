@@ -4,8 +4,8 @@ package import Primitives
 import Raft
 import Topology
 
-/// What `HistoryExchange` needs of its shard.
-protocol HistoryExchangeHost: ShardContext {
+/// What `StartHistoryExchange` needs of its shard.
+protocol StartHistoryExchangeHost: ShardContext {
     var identity: PeerIdentity { get }
     var incarnation: Incarnation { get }
     var store: StoreID { get }
@@ -13,29 +13,29 @@ protocol HistoryExchangeHost: ShardContext {
     var planted: BugSwitch<ShardBug> { get }
     var rollbacks: RollbackDetector { get }
     var campaigns: CampaignScheduler { get }
-    var standing: NodeStanding { get }
+    var mainState: MainShardState { get }
 
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
-    func linkDown(_ node: NodeID, now: Instant)
-    func overrule(_ node: NodeID)
-    func writeNote(_ replica: Replica)
+    func peerLinkDown(_ node: NodeID, now: Instant)
+    func distrust(_ node: NodeID)
+    func writeReplicaMetadata(_ replica: Replica)
 }
 
 /// Compares the histories of the data directories on every link, so that two branches of a restored directory never
 /// merge. See the page "Lost disks".
 ///
-/// Only the main shard holds the histories. A worker requests history writes and messages through `HistoryNeeds`.
-package final class HistoryExchange {
+/// Only the main shard holds the histories. A worker requests history writes and messages through `StartHistoryNeeds`.
+package final class StartHistoryExchange {
     /// The interval at which new frame numbers are sent to peers.
     private static let messageInterval = Interval.seconds(1)
     /// The minimum interval between writes of new frame numbers. They are written only together with entries.
     private static let recordInterval = Interval.milliseconds(100)
 
-    private unowned let shard: any HistoryExchangeHost
+    private unowned let shard: any StartHistoryExchangeHost
     /// The followed starts of all directories, and this directory's pending ones; see `StoreStart.isFollowed`.
-    private var known = StoreHistories()
+    private var known = StartHistories()
     /// The histories of linked peers that include pending starts. The next entry marks those starts as followed.
-    private var offered: [NodeID: StoreHistories] = [:]
+    private var offered: [NodeID: StartHistories] = [:]
     /// Processes that the handshake found suspicious and admitted only for the comparison.
     private var suspectedProcesses: Set<PeerIdentity> = []
     /// The metadata group's replica note already contains histories, so all nodes can read that format.
@@ -49,21 +49,21 @@ package final class HistoryExchange {
     /// A peer knows that this directory was rolled back.
     private var isContradicted = false
     private var hasNewStarts = false
-    private var needs = HistoryNeeds()
+    private var needs = StartHistoryNeeds()
 
-    init(_ shard: any HistoryExchangeHost) { self.shard = shard }
+    init(_ shard: any StartHistoryExchangeHost) { self.shard = shard }
 
     var nextDeadline: Instant { nextMessage }
     /// Whether this node must stay out of every group that has other members.
-    var isIsolated: Bool { verifiers != nil || isContradicted || shard.standing.isIsolated }
+    var isIsolated: Bool { verifiers != nil || isContradicted || shard.mainState.isIsolated }
     /// Whether the next entry has to wait for a record of the histories, however recent the last one is.
     var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !offered.isEmpty) }
 
     /// Why the history of this node's directory keeps it from serving; nil if it does not.
     package var obstacle: ServiceObstacle? {
-        if shard.rollbacks.isHeldBack || isContradicted { return .olderCopy }
+        if shard.rollbacks.isVotingSuspended || isContradicted { return .olderCopy }
         if verifiers != nil { return .unverifiedCopy(missingVerifiers) }
-        let diverged = shard.peerNodes.filter { shard.peers[$0]?.history == .diverged }
+        let diverged = shard.peerNodes.filter { shard.peers[$0]?.historyCheck == .diverged }
         return diverged.isEmpty || shard.rollbacks.hasMetadataMajority(without: diverged[0]) ? nil : .diverged(diverged)
     }
 
@@ -71,8 +71,8 @@ package final class HistoryExchange {
 
     /// Loads the histories. Must be called before anything can write the metadata group's replica note.
     func restore(_ recovered: RecoveredStore) {
-        let note = recovered.groups.first { $0.group == .topology }?.configuration
-        if let recorded = note.flatMap({ try? ReplicaNote(decoding: $0) })?.histories {
+        let storedMetadata = recovered.groups.first { $0.group == .topology }?.configuration
+        if let recorded = storedMetadata.flatMap({ try? ReplicaMetadata(decoding: $0) })?.histories {
             (known, isRecorded) = (recorded, true)
         }
         let found = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
@@ -84,7 +84,7 @@ package final class HistoryExchange {
     func acceptOwnStart() {
         guard var start = known[shard.store].last else { return }
         start.isAccepted = true
-        known = StoreHistories()
+        known = StartHistories()
         known.add(start, on: shard.store)
         write()
     }
@@ -123,14 +123,14 @@ package final class HistoryExchange {
 
     /// Records that the log of `process` is durable up to `frame`.
     func noteFrame(_ frame: UInt64, of process: PeerIdentity) {
-        guard known.note(frame: frame, of: process) else { return }
+        guard known.raise(frame: frame, of: process) else { return }
         needsRecord = true
         nextMessage = min(nextMessage, shard.now + Self.messageInterval)
     }
 
     /// Merges the frame numbers saved before this node restarted. They may be newer than the recorded histories.
     func remember(_ frames: [StoreID: ProcessFrame]) {
-        for (store, last) in frames { _ = known.note(frame: last.frame, of: last.incarnation, on: store) }
+        for (store, last) in frames { _ = known.raise(frame: last.frame, of: last.incarnation, on: store) }
     }
 
     // MARK: Suspects
@@ -150,14 +150,14 @@ package final class HistoryExchange {
     // MARK: Recording
 
     /// The histories for the metadata group's replica note; nil while an older release might have to read the note.
-    var recordable: StoreHistories? {
+    var recordable: StartHistories? {
         isRecorded || shard.topology.isEnabled(.storeHistories) ? known : nil
     }
 
     /// Writes the metadata group's replica note with the current histories.
     func write() {
         guard recordable != nil, let metadata = shard.replicas[.topology] else { return }
-        shard.writeNote(metadata)
+        shard.writeReplicaMetadata(metadata)
     }
 
     /// Called before entries of a shared group are written. The log keeps its order, so it never holds an entry without
@@ -175,20 +175,20 @@ package final class HistoryExchange {
     }
 
     private func askForRecord(isNewTerm: Bool) {
-        guard isNewTerm || shard.now >= nextRecord || shard.standing.hasUnrecordedStarts else { return }
+        guard isNewTerm || shard.now >= nextRecord || shard.mainState.hasUnrecordedStarts else { return }
         nextRecord = shard.now + Self.recordInterval
         needs.hasEntries = true
         needs.isNewTerm = needs.isNewTerm || isNewTerm
     }
 
     /// On a worker, returns the history writes and messages that must precede the tick's output; nil if there are none.
-    func takeNeeds() -> HistoryNeeds? {
-        defer { needs = HistoryNeeds() }
-        return needs == HistoryNeeds() ? nil : needs
+    func takeNeeds() -> StartHistoryNeeds? {
+        defer { needs = StartHistoryNeeds() }
+        return needs == StartHistoryNeeds() ? nil : needs
     }
 
     /// Writes and sends the histories for a worker.
-    func meet(_ needs: HistoryNeeds) {
+    func meet(_ needs: StartHistoryNeeds) {
         if needs.hasEntries && needsRecord { recordBeforeEntries(isNewTerm: needs.isNewTerm || hasUnrecordedStarts) }
         for peer in needs.voters { send(beforeVoteTo: peer) }
     }
@@ -200,7 +200,7 @@ package final class HistoryExchange {
                 continue
             }
             known = merged
-            if let process = process(on: peer), let reach = shard.rollbacks.reach(of: process.store),
+            if let process = process(on: peer), let reach = shard.rollbacks.highWaterMark(of: process.store),
                 reach.incarnation == process.incarnation
             {
                 noteFrame(reach.frame, of: process)
@@ -221,20 +221,20 @@ package final class HistoryExchange {
 
     /// Whether a peer's link has passed the comparison, or needs none.
     func hasAdmitted(_ peer: NodeID) -> Bool {
-        shard.peers[peer].map { $0.isLinked && !$0.isOverruled && $0.history.admitsMessages } ?? false
+        shard.peers[peer].map { $0.isLinked && !$0.isDistrusted && $0.historyCheck.admitsMessages } ?? false
     }
 
     /// Starts the comparison on a new link. A peer of an older release has only the handshake's check.
-    func linkUp(_ peer: NodeID) {
+    func peerLinkUp(_ peer: NodeID) {
         guard shard.linkedPeer(peer, knows: .storeHistories), !shard.planted(.mergesHistories) else {
             return verifyCopy(by: peer)
         }
-        shard.peers[peer]?.history = .awaited
+        shard.peers[peer]?.historyCheck = .awaited
         send(to: peer)
     }
 
-    func linkDown(_ peer: NodeID) {
-        shard.peers[peer]?.history = .unchecked
+    func peerLinkDown(_ peer: NodeID) {
+        shard.peers[peer]?.historyCheck = .unchecked
         offered[peer] = nil
         // The peer's process may have ended. All nodes should know its last frame before another process takes over.
         nextMessage = shard.now
@@ -243,7 +243,9 @@ package final class HistoryExchange {
     /// Sends the number of the frame that stores a vote before the vote itself, so the winner can detect its rollback.
     func send(beforeVoteTo peer: NodeID) {
         guard shard.isMain else { return needs.voters.contains(peer) ? () : needs.voters.append(peer) }
-        guard shard.peers[peer]?.history == .compatible, shard.peers[peer]?.toldFrame != ownFrame else { return }
+        guard shard.peers[peer]?.historyCheck == .compatible, shard.peers[peer]?.reportedFrame != ownFrame else {
+            return
+        }
         send(to: peer)
     }
 
@@ -251,18 +253,18 @@ package final class HistoryExchange {
 
     private func sendToAll() {
         nextMessage = .distantFuture
-        for peer in shard.peerNodes where shard.peers[peer]?.history != .unchecked { send(to: peer) }
+        for peer in shard.peerNodes where shard.peers[peer]?.historyCheck != .unchecked { send(to: peer) }
     }
 
     private func send(to peer: NodeID) {
-        var message = HistoryMessage(known)
+        var message = StartHistoryMessage(known)
         message.isUnverified = verifiers != nil
         message.suspectsReceiver = process(on: peer).map(suspects) ?? false
-        if shard.peers[peer]?.history == .diverged {
+        if shard.peers[peer]?.historyCheck == .diverged {
             message.replacesReceiver = shard.rollbacks.canReplace(peer)
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
-        shard.peers[peer]?.toldFrame = ownFrame
+        shard.peers[peer]?.reportedFrame = ownFrame
         shard.peers.outboxes[peer]?.outbox.append(.storeHistories, group: .topology, sizeHint: 1_024) {
             message.encode(into: &$0)
         }
@@ -274,13 +276,13 @@ package final class HistoryExchange {
 
     /// Compares a peer's histories with the local ones, and admits or refuses the peer accordingly.
     func receive(histories content: Bytes, from peer: NodeID) throws(DecodingFailure) {
-        let message = try HistoryMessage(decoding: content)
-        guard let process = process(on: peer), shard.peers[peer]?.history != .unchecked else { return }
+        let message = try StartHistoryMessage(decoding: content)
+        guard let process = process(on: peer), shard.peers[peer]?.historyCheck != .unchecked else { return }
         let acceptances = ([known, message.histories] + offered.values)
             .reduce(into: [:]) { $0.merge($1.acceptances, uniquingKeysWith: max) }
         let own = known.dropping(before: acceptances)
         let theirs = message.histories.dropping(before: acceptances)
-        guard shard.peers[peer]?.history != .diverged, own.followed.merged(with: theirs.followed) != nil else {
+        guard shard.peers[peer]?.historyCheck != .diverged, own.followed.merged(with: theirs.followed) != nil else {
             return diverge(from: peer, isReplaced: message.replacesReceiver)
         }
         let merged = message.suspectsReceiver ? nil : own.merged(with: theirs.followed)
@@ -289,13 +291,13 @@ package final class HistoryExchange {
             return refuseRollback(of: peer)
         }
         guard let merged else { return }
-        shard.peers[peer]?.history = .compatible
+        shard.peers[peer]?.historyCheck = .compatible
         offered[peer] = theirs.hasPending && !message.isUnverified ? theirs : nil
         adopt(merged)
         verifyCopy(by: peer)
     }
 
-    private func adopt(_ merged: StoreHistories) {
+    private func adopt(_ merged: StartHistories) {
         let previous = known
         known = merged
         if merged != previous {
@@ -321,16 +323,16 @@ package final class HistoryExchange {
         // The peer must learn the reason before the link is reset, or it could go on with other nodes.
         send(to: peer)
         offered[peer] = nil
-        shard.overrule(peer)
-        shard.rollbacks.forgotAcknowledged(peer)
+        shard.distrust(peer)
+        shard.rollbacks.lostAcknowledged(peer)
     }
 
     /// This node and a peer have appended entries on different branches. They exchange only histories from now on,
     /// until the side with a majority tells the other one to set its data aside.
     private func diverge(from peer: NodeID, isReplaced: Bool) {
-        if shard.peers[peer]?.history != .diverged {
-            shard.linkDown(peer, now: shard.now)
-            shard.peers[peer]?.history = .diverged
+        if shard.peers[peer]?.historyCheck != .diverged {
+            shard.peerLinkDown(peer, now: shard.now)
+            shard.peers[peer]?.historyCheck = .diverged
             shard.output.events.append(.historiesDiverged(from: peer))
             send(to: peer)
         }

@@ -7,7 +7,7 @@ protocol LossRecoveryHost: ShardContext {
     var isMetadataCurrent: Bool { get }
     var clusterMembers: [NodeID] { get }
     var readiness: ReplicaReadiness { get }
-    var histories: HistoryExchange { get }
+    var histories: StartHistoryExchange { get }
 
     func clusterStore(of node: NodeID) -> StoreID?
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
@@ -35,7 +35,7 @@ package final class LossRecovery {
     /// Records the lost directories listed in the replica's note.
     func replicaAdded(_ replica: Replica) {
         let isOver = !hasOpenLosses(replica)
-        for member in replica.losses where !isOver || member.store != .whole(of: member.node) {
+        for member in replica.losses where !isOver || member.store != .anyStore(of: member.node) {
             lostStores[member.store] = member.node
         }
     }
@@ -51,14 +51,14 @@ package final class LossRecovery {
     private func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
         // A queue waits for the metadata, which knows each node's directory. The metadata group uses its own members.
         guard replica.group == .topology else {
-            if lostStores[.whole(of: peer)] == peer { return true }
+            if lostStores[.anyStore(of: peer)] == peer { return true }
             guard let store = shard.clusterStore(of: peer), !store.isAwaited else {
                 return lostStores.values.contains(peer)
             }
             return lostStores[store] == peer
         }
         let losses = replica.losses.filter { $0.node == peer }.map(\.store)
-        guard !losses.isEmpty, !losses.contains(.whole(of: peer)) else { return !losses.isEmpty }
+        guard !losses.isEmpty, !losses.contains(.anyStore(of: peer)) else { return !losses.isEmpty }
         return replica.descriptor.member(peer).map { losses.contains($0.store) } ?? true
     }
 
@@ -86,7 +86,7 @@ package final class LossRecovery {
     /// Records that an operator accepted an older copy of this node's directory, so nodes with newer data should lead.
     package func startsOnAcceptedCopy() {
         isOnAcceptedCopy = true
-        shard.workers.tell(.acceptedCopy)
+        shard.workers.enqueue(.acceptedCopy)
         shard.histories.acceptOwnStart()
         shard.readiness.markAllLate()
     }
@@ -138,14 +138,14 @@ package final class LossRecovery {
     // MARK: Messages
 
     /// Asks a newly linked peer where its logs end, if this node is recovering from a loss.
-    func linkUp(_ peer: NodeID) {
+    func peerLinkUp(_ peer: NodeID) {
         guard !lostStores.isEmpty || isOnAcceptedCopy,
             shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
         else { return }
-        shard.peers.outboxes[peer]?.outbox.append(.logInquiry, group: .topology) { _ in }
+        shard.peers.outboxes[peer]?.outbox.append(.logEndsRequest, group: .topology) { _ in }
     }
 
-    func linkDown(_ peer: NodeID) { logEnds[peer] = nil }
+    func peerLinkDown(_ peer: NodeID) { logEnds[peer] = nil }
 
     /// Sends for each group: u64 group, u64 term, u64 index, and a u8 that is 1 if this node could lead.
     func sendLogEnds(to peer: NodeID) {

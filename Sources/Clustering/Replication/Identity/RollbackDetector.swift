@@ -7,11 +7,11 @@ package import Topology
 protocol RollbackDetectorHost: ShardContext {
     var membership: MembershipReconciler { get }
     var readiness: ReplicaReadiness { get }
-    var histories: HistoryExchange { get }
+    var histories: StartHistoryExchange { get }
 
     func reachableVoters(of replica: Replica) -> [NodeID]
     func reaches(_ other: NodeID) -> Bool
-    func overrule(_ node: NodeID)
+    func distrust(_ node: NodeID)
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
@@ -25,7 +25,7 @@ package enum StoreVerdict: Hashable, Sendable {
     /// The directory was rolled back, and some group has no majority without it. The node must not vote.
     case isOlder
     /// The directory appears rolled back, but a majority may have committed entries with it since. The node is admitted
-    /// only to compare `StoreHistories`, and its other messages are ignored until then.
+    /// only to compare `StartHistories`, and its other messages are ignored until then.
     case awaitsHistory
     /// A higher incarnation has used the directory, so the node's own cannot show whether it has that process's writes.
     case isOutrun(by: Incarnation)
@@ -39,10 +39,10 @@ package final class RollbackDetector {
     private static let acceptanceDelay = Interval.seconds(1)
 
     private unowned let shard: any RollbackDetectorHost
-    private var memory = StoreMemory()
+    private var marks = StoreHighWaterMarks()
     private var nextReport: Instant
-    /// This node's own directory was rolled back; see `holdBack(now:)`.
-    package private(set) var isHeldBack = false
+    /// This node's own directory was rolled back; see `suspendVoting(now:)`.
+    package private(set) var isVotingSuspended = false
 
     init(_ shard: any RollbackDetectorHost) {
         self.shard = shard
@@ -54,23 +54,25 @@ package final class RollbackDetector {
     // MARK: Log positions
 
     /// Whether the cluster tracks data directories. After a start, the local metadata may not show that yet.
-    private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || memory.isRemembering }
+    private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || marks.isRestored }
 
     /// Records the last durable frame from a peer's heartbeat.
     package func heard(_ identity: PeerIdentity, frame: UInt64) {
-        memory.heard(identity, frame: frame)
+        marks.heard(identity, frame: frame)
         shard.histories.noteFrame(frame, of: identity)
     }
 
     /// Returns the last durable frame of a directory, and the process that reported it.
-    func reach(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? { memory.reach(of: store) }
+    func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
+        marks.highWaterMark(of: store)
+    }
 
     /// The other directories' log positions, to be saved across a restart. Empty until the cluster tracks directories.
-    package var knownStores: [StoreID: ProcessFrame] { isEnabled ? memory.known : [:] }
+    package var knownStores: [StoreID: ProcessFrame] { isEnabled ? marks.known : [:] }
 
     /// Restores the `knownStores` that an earlier process of this node saved.
-    package func remember(_ known: [StoreID: ProcessFrame]) {
-        memory.remember(known)
+    package func restore(_ known: [StoreID: ProcessFrame]) {
+        marks.restore(known)
         shard.histories.remember(known)
     }
 
@@ -78,7 +80,7 @@ package final class RollbackDetector {
     package func accepted(_ identity: PeerIdentity) {
         // The metadata must learn this before the node starts again.
         shard.histories.clearSuspicion(of: identity.store)
-        if memory.accept(identity) {
+        if marks.accept(identity) {
             nextReport = min(nextReport, shard.now + Self.acceptanceDelay)
         }
     }
@@ -90,12 +92,12 @@ package final class RollbackDetector {
         guard shard.topology.isEnabled(.returningStores), shard.replicas[.topology]?.isServing ?? false else { return }
         let reports = shard.peerNodes.compactMap { peer -> StoreHighWaterMark? in
             // Skip a process that was not admitted: its position does not show what its directory held before.
-            guard let store = shard.topology.store(of: peer), let (incarnation, frame) = memory.reach(of: store),
+            guard let store = shard.topology.store(of: peer), let (incarnation, frame) = marks.highWaterMark(of: store),
                 shard.peers[peer]?.process == incarnation, !shard.histories.hasSuspect(on: store),
-                !memory.isKnownToHaveForgotten(PeerIdentity(node: peer, store: store, incarnation: incarnation))
+                !marks.isMarkedRolledBack(PeerIdentity(node: peer, store: store, incarnation: incarnation))
             else { return nil }
-            let reach = StoreHighWaterMark(node: peer, store: store, incarnation: incarnation, frame: frame)
-            return shard.topology.highWaterMark(of: peer) == reach ? nil : reach
+            let highWaterMark = StoreHighWaterMark(node: peer, store: store, incarnation: incarnation, frame: frame)
+            return shard.topology.highWaterMark(of: peer) == highWaterMark ? nil : highWaterMark
         }
         if !reports.isEmpty { _ = shard.propose(.storesReached(reports), now: shard.now) }
     }
@@ -114,14 +116,14 @@ package final class RollbackDetector {
         on identity: PeerIdentity, found: StoreMark?, knowing level: FeatureLevel = .first
     ) -> StoreVerdict {
         guard isEnabled else { return .welcome }
-        if let known = memory.reach(of: identity.store)?.incarnation, known > identity.incarnation {
+        if let known = marks.highWaterMark(of: identity.store)?.incarnation, known > identity.incarnation {
             return .isOutrun(by: known)
         }
-        guard memory.hasGoneBack(identity, found: found) || isBehindRecord(identity, found) else {
+        guard marks.hasRolledBack(identity, found: found) || isBehindRecord(identity, found) else {
             return .welcome
         }
-        shard.overrule(identity.node)
-        if level >= ClusterFeature.storeHistories.level && !memory.isKnownToHaveForgotten(identity) {
+        shard.distrust(identity.node)
+        if level >= ClusterFeature.storeHistories.level && !marks.isMarkedRolledBack(identity) {
             shard.histories.suspect(identity)
             return .awaitsHistory
         }
@@ -131,7 +133,7 @@ package final class RollbackDetector {
     /// Whether this node would notice that a process found less in its directory than earlier ones had written.
     package func wouldNotice(_ identity: PeerIdentity, finding mark: StoreMark) -> Bool {
         shard.topology.isEnabled(.returningStores)
-            && (memory.hasGoneBack(identity, found: mark) || isBehindRecord(identity, mark))
+            && (marks.hasRolledBack(identity, found: mark) || isBehindRecord(identity, mark))
     }
 
     /// Whether a process started with less in its directory than the metadata records for an earlier process.
@@ -143,25 +145,25 @@ package final class RollbackDetector {
     }
 
     /// A peer lacks entries that an earlier process on its directory acknowledged to this leader.
-    func forgotAcknowledged(_ peer: NodeID) {
+    func lostAcknowledged(_ peer: NodeID) {
         guard let store = shard.peers[peer]?.store, let process = shard.peers[peer]?.process else { return }
-        forgot(PeerIdentity(node: peer, store: store, incarnation: process))
+        lostWrites(PeerIdentity(node: peer, store: store, incarnation: process))
     }
 
-    func forgot(_ process: PeerIdentity) {
+    func lostWrites(_ process: PeerIdentity) {
         guard shard.isMain else { return shard.requests.append(.forgot(process)) }
-        memory.forgot(process)
+        marks.markRolledBack(process)
         shard.output.events.append(.wentBack(node: process.node, store: process.store))
     }
 
     /// Handles a process whose durable position has decreased, because its machine was restored with its memory.
     package func rewound(_ process: PeerIdentity) {
         guard isEnabled else { return }
-        memory.forgot(process)
-        guard let peer = shard.peers[process.node], peer.isLinked, !peer.isOverruled,
+        marks.markRolledBack(process)
+        guard let peer = shard.peers[process.node], peer.isLinked, !peer.isDistrusted,
             peer.process == process.incarnation
         else { return }
-        shard.peers[process.node]?.isOverruled = true
+        shard.peers[process.node]?.isDistrusted = true
         shard.output.events.append(.wentBack(node: process.node, store: process.store))
     }
 
@@ -197,18 +199,18 @@ package final class RollbackDetector {
 
     /// Stops this node from voting until the process ends, because its directory was rolled back and the other nodes
     /// are not known to be a majority.
-    package func holdBack(now: Instant) {
+    package func suspendVoting(now: Instant) {
         shard.now = now
-        isHeldBack = true
-        shard.workers.tell(.holdBack)
-        for replica in shard.allReplicas { holdBack(replica) }
+        isVotingSuspended = true
+        shard.workers.enqueue(.suspendVoting)
+        for replica in shard.allReplicas { suspendVoting(replica) }
     }
 
-    func holdBack(_ replica: Replica) {
+    func suspendVoting(_ replica: Replica) {
         guard !replica.isVolatile else { return }
         replica.raft.forbidVoting()
         // After a rollback, later commits must not restore the replica's right to vote.
-        replica.doubtWatch.stopWaiting()
+        replica.verification.stopWaiting()
         shard.readiness.voteLost(replica.group)
         if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
     }

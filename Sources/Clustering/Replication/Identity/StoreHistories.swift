@@ -36,7 +36,7 @@ package struct StoreStart: Hashable, Sendable {
 ///
 /// Encoding: a varint count of directories; for each its identity and a varint count of starts; for each start the u32
 /// incarnation, u32 nonce, u32 previous incarnation, varint found frame, varint highest frame and u8 flags.
-package struct StoreHistories: Hashable, Sendable {
+package struct StartHistories: Hashable, Sendable {
     package static let startLimit = 32
     private static let storeLimit = 24
 
@@ -50,12 +50,12 @@ package struct StoreHistories: Hashable, Sendable {
     package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
 
     /// Whether both histories list the same starts. Frame numbers and flags are ignored.
-    func hasSameStarts(as other: StoreHistories) -> Bool {
+    func hasSameStarts(as other: StartHistories) -> Bool {
         starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
     }
 
     /// The histories without the pending starts.
-    package var followed: StoreHistories { filter { _, start in start.isFollowed } }
+    package var followed: StartHistories { filter { _, start in start.isFollowed } }
 
     /// Each directory's latest pending start that an operator has accepted. It invalidates all earlier starts.
     package var acceptances: [StoreID: Incarnation] {
@@ -63,12 +63,12 @@ package struct StoreHistories: Hashable, Sendable {
     }
 
     /// Returns the histories without the starts that precede the given incarnations.
-    package func dropping(before acceptances: [StoreID: Incarnation]) -> StoreHistories {
+    package func dropping(before acceptances: [StoreID: Incarnation]) -> StartHistories {
         filter { store, start in acceptances[store].map { start.incarnation >= $0 } ?? true }
     }
 
-    private func filter(_ isKept: (StoreID, StoreStart) -> Bool) -> StoreHistories {
-        var result = StoreHistories()
+    private func filter(_ isKept: (StoreID, StoreStart) -> Bool) -> StartHistories {
+        var result = StartHistories()
         for (store, known) in starts {
             let kept = known.filter { isKept(store, $0) }
             if !kept.isEmpty { result.starts[store] = kept }
@@ -79,7 +79,7 @@ package struct StoreHistories: Hashable, Sendable {
     /// Adds this node's own start.
     package mutating func add(_ start: StoreStart, on store: StoreID) {
         let earlier = self[store].filter { $0.incarnation < start.incarnation }
-        starts[store] = Array((earlier + [start]).suffix(StoreHistories.startLimit))
+        starts[store] = Array((earlier + [start]).suffix(StartHistories.startLimit))
     }
 
     package mutating func followAll() {
@@ -95,28 +95,28 @@ package struct StoreHistories: Hashable, Sendable {
     /// Raises the highest frame of a known start.
     ///
     /// - Returns: whether the frame number increased.
-    package mutating func note(frame: UInt64, of process: PeerIdentity) -> Bool {
-        note(frame: frame, of: process.incarnation, on: process.store)
+    package mutating func raise(frame: UInt64, of process: PeerIdentity) -> Bool {
+        raise(frame: frame, of: process.incarnation, on: process.store)
     }
 
-    mutating func note(frame: UInt64, of incarnation: Incarnation, on store: StoreID) -> Bool {
-        guard let place = starts[store]?.lastIndex(where: { $0.incarnation == incarnation }),
-            frame > self[store][place].frame
+    mutating func raise(frame: UInt64, of incarnation: Incarnation, on store: StoreID) -> Bool {
+        guard let position = starts[store]?.lastIndex(where: { $0.incarnation == incarnation }),
+            frame > self[store][position].frame
         else { return false }
-        starts[store]?[place].frame = frame
+        starts[store]?[position].frame = frame
         return true
     }
 
     /// Returns the union of both histories, or nil if they contradict each other.
-    package func merged(with other: StoreHistories) -> StoreHistories? {
+    package func merged(with other: StartHistories) -> StartHistories? {
         var result = self
         for (store, theirs) in other.starts {
-            guard let chain = StoreHistories.chain(of: self[store] + theirs) else { return nil }
-            result.starts[store] = Array(chain.suffix(StoreHistories.startLimit))
+            guard let chain = StartHistories.chain(of: self[store] + theirs) else { return nil }
+            result.starts[store] = Array(chain.suffix(StartHistories.startLimit))
         }
         // Directories that were replaced long ago are forgotten first.
         let byAge = result.starts.map { ($0.value[$0.value.count - 1].incarnation, $0.key) }.sorted { $0 < $1 }
-        for (_, store) in byAge.dropLast(StoreHistories.storeLimit) { result.starts[store] = nil }
+        for (_, store) in byAge.dropLast(StartHistories.storeLimit) { result.starts[store] = nil }
         return result
     }
 
@@ -153,15 +153,15 @@ package struct StoreHistories: Hashable, Sendable {
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let count = try reader.readVarint()
         // The limit may be exceeded by one, for the node's own directory.
-        guard count <= StoreHistories.storeLimit + 1 else { throw .invalid("directory count") }
+        guard count <= StartHistories.storeLimit + 1 else { throw .invalid("directory count") }
         for _ in 0..<count {
             let store = try reader.readStore()
             let length = try reader.readVarint()
-            guard (1...UInt64(StoreHistories.startLimit)).contains(length), starts[store] == nil else {
+            guard (1...UInt64(StartHistories.startLimit)).contains(length), starts[store] == nil else {
                 throw .invalid("start count")
             }
             for _ in 0..<length {
-                let start = try StoreHistories.start(from: &reader)
+                let start = try StartHistories.start(from: &reader)
                 guard self[store].last.map({ $0.incarnation < start.incarnation }) ?? true else {
                     throw .invalid("order of starts")
                 }
@@ -181,9 +181,9 @@ package struct StoreHistories: Hashable, Sendable {
     }
 }
 
-/// The first message on a link, repeated when it changes: u8 flags and the sender's `StoreHistories`.
-package struct HistoryMessage: Hashable, Sendable {
-    package var histories: StoreHistories
+/// The first message on a link, repeated when it changes: u8 flags and the sender's `StartHistories`.
+package struct StartHistoryMessage: Hashable, Sendable {
+    package var histories: StartHistories
     /// The sender's directory is a copy that not all nodes have verified. Its start must not be followed.
     package var isUnverified = false
     /// The sender has other evidence that the receiver's directory was rolled back.
@@ -191,7 +191,7 @@ package struct HistoryMessage: Hashable, Sendable {
     /// The histories diverged and the sender's side can serve without the receiver, which must set its data aside.
     package var replacesReceiver = false
 
-    package init(_ histories: StoreHistories) { self.histories = histories }
+    package init(_ histories: StartHistories) { self.histories = histories }
 
     package func encode(into writer: inout ByteWriter) {
         writer.write(UInt8(isUnverified ? 1 : 0) | (suspectsReceiver ? 2 : 0) | (replacesReceiver ? 4 : 0))
@@ -202,7 +202,7 @@ package struct HistoryMessage: Hashable, Sendable {
         self = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             let flags = try reader.read(UInt8.self)
-            var message = HistoryMessage(try StoreHistories(decoding: &reader))
+            var message = StartHistoryMessage(try StartHistories(decoding: &reader))
             message.isUnverified = flags & 1 != 0
             message.suspectsReceiver = flags & 2 != 0
             message.replacesReceiver = flags & 4 != 0

@@ -6,8 +6,8 @@ package import Primitives
 ///
 /// The frame numbers of a node log never decrease. If a log ends before a frame that an earlier process reported as
 /// durable, the directory was rolled back or its disk lost synced writes, so votes and acknowledgements may be lost.
-package struct StoreMemory {
-    private struct Reach {
+package struct StoreHighWaterMarks {
+    private struct DurableMark {
         var incarnation: Incarnation
         /// The highest durable frame reported by `incarnation`.
         var frame: UInt64
@@ -15,69 +15,69 @@ package struct StoreMemory {
         var earlier: UInt64 = 0
     }
 
-    private var reaches: [StoreID: Reach] = [:]
+    private var marks: [StoreID: DurableMark] = [:]
     /// For each directory that has lost acknowledged writes, the process that was last found to lack them.
-    private var forgetful: [StoreID: Incarnation] = [:]
+    private var rolledBack: [StoreID: Incarnation] = [:]
 
     /// Saved positions were restored at startup, which implies that the cluster tracks data directories.
-    package private(set) var isRemembering = false
+    package private(set) var isRestored = false
 
     package init() {}
 
     /// Restores the positions that earlier processes of this node saved.
-    package mutating func remember(_ stores: [StoreID: ProcessFrame]) {
-        isRemembering = !stores.isEmpty
-        for (store, last) in stores { reaches[store] = Reach(incarnation: last.incarnation, frame: last.frame) }
+    package mutating func restore(_ stores: [StoreID: ProcessFrame]) {
+        isRestored = !stores.isEmpty
+        for (store, last) in stores { marks[store] = DurableMark(incarnation: last.incarnation, frame: last.frame) }
     }
 
     /// The positions to save for this node's next start.
     package var known: [StoreID: ProcessFrame] {
-        reaches.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
+        marks.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
     }
 
     /// Discards a directory's earlier positions, because an operator has accepted it as the process found it.
     /// - Returns: whether there was anything to discard.
     package mutating func accept(_ identity: PeerIdentity) -> Bool {
-        guard let known = reaches[identity.store],
-            known.incarnation < identity.incarnation || known.earlier > 0 || forgetful[identity.store] != nil
+        guard let known = marks[identity.store],
+            known.incarnation < identity.incarnation || known.earlier > 0 || rolledBack[identity.store] != nil
         else { return false }
-        reaches[identity.store] = Reach(incarnation: identity.incarnation, frame: 0)
-        forgetful[identity.store] = nil
+        marks[identity.store] = DurableMark(incarnation: identity.incarnation, frame: 0)
+        rolledBack[identity.store] = nil
         return true
     }
 
     /// Records a process's report that its log is durable up to `frame`.
     package mutating func heard(_ identity: PeerIdentity, frame: UInt64) {
-        guard var known = reaches[identity.store] else {
-            reaches[identity.store] = Reach(incarnation: identity.incarnation, frame: frame)
+        guard var known = marks[identity.store] else {
+            marks[identity.store] = DurableMark(incarnation: identity.incarnation, frame: frame)
             return
         }
         guard identity.incarnation >= known.incarnation else { return }
         if identity.incarnation > known.incarnation {
-            known = Reach(incarnation: identity.incarnation, frame: 0, earlier: max(known.earlier, known.frame))
+            known = DurableMark(incarnation: identity.incarnation, frame: 0, earlier: max(known.earlier, known.frame))
         }
         known.frame = max(known.frame, frame)
-        reaches[identity.store] = known
+        marks[identity.store] = known
     }
 
     /// Records that a process lacks writes that were acknowledged from its directory.
-    package mutating func forgot(_ identity: PeerIdentity) { forgetful[identity.store] = identity.incarnation }
+    package mutating func markRolledBack(_ identity: PeerIdentity) { rolledBack[identity.store] = identity.incarnation }
 
-    /// Whether `forgot` was called for this process.
-    package func isKnownToHaveForgotten(_ identity: PeerIdentity) -> Bool {
-        forgetful[identity.store] == identity.incarnation
+    /// Whether `markRolledBack` was called for this process.
+    package func isMarkedRolledBack(_ identity: PeerIdentity) -> Bool {
+        rolledBack[identity.store] == identity.incarnation
     }
 
     /// Returns a directory's last durable frame and the process that reported it; nil if there was no report.
-    package func reach(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
-        reaches[store].map { ($0.incarnation, $0.frame) }
+    package func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
+        marks[store].map { ($0.incarnation, $0.frame) }
     }
 
     /// Whether a process lacks writes that were reported as durable in its directory.
     /// - Parameter found: the directory's state when the process started; nil if its release does not report it.
-    package func hasGoneBack(_ identity: PeerIdentity, found: StoreMark?) -> Bool {
-        if isKnownToHaveForgotten(identity) { return true }
-        guard let found, let known = reaches[identity.store], known.incarnation <= identity.incarnation else {
+    package func hasRolledBack(_ identity: PeerIdentity, found: StoreMark?) -> Bool {
+        if isMarkedRolledBack(identity) { return true }
+        guard let found, let known = marks[identity.store], known.incarnation <= identity.incarnation else {
             return false
         }
         let before = known.incarnation < identity.incarnation ? max(known.earlier, known.frame) : known.earlier

@@ -19,7 +19,7 @@ protocol StoreRegistryHost: ShardContext {
 package final class StoreRegistry {
     private static let reviewInterval = Interval.seconds(1)
     /// How long a link is distrusted after its node's directory was replaced; longer than a failure takes to detect.
-    private static let linkDoubt = Interval.seconds(2)
+    private static let distrustPeriod = Interval.seconds(2)
     /// The most queues that one command names.
     private static let batchLimit = 4_096
 
@@ -34,7 +34,7 @@ package final class StoreRegistry {
     // MARK: The status of a directory
 
     /// The node that this data directory belongs to, according to its own metadata; nil if it belongs to none yet.
-    package var ownerOfLocalStore: NodeID? {
+    package var nodeOfLocalStore: NodeID? {
         let members = (shard.replicas[.topology]?.configurations ?? []).flatMap(\.descriptor.members) + shard.founders
         return shard.topology.owner(of: shard.store) ?? members.first { $0.store == shard.store }?.node
     }
@@ -66,7 +66,7 @@ package final class StoreRegistry {
         // A connection can stay open long after the process behind it has ended.
         guard let state = shard.peers[peer], state.isLinked, state.isUp, state.process == state.incarnation,
             !state.isForeign,
-            state.storeDoubtedUntil <= shard.now
+            state.storeDistrustedUntil <= shard.now
         else { return nil }
         return state.store
     }
@@ -112,14 +112,14 @@ package final class StoreRegistry {
         if nextReview == .distantFuture { nextReview = shard.now + Self.reviewInterval }
         // The node may be on a third directory by now, which could not be recorded during this change. It is also
         // possible that the change is newer than the link, which will then fail.
-        shard.peers[peer]?.storeDoubtedUntil = shard.now + Self.linkDoubt
+        shard.peers[peer]?.storeDistrustedUntil = shard.now + Self.distrustPeriod
         checkStore(of: peer)
     }
 
     // MARK: Directories that may return
 
     /// Schedules a review if a newly linked peer uses a replaced directory.
-    func linkUp(_ peer: NodeID, on store: StoreID) {
+    func peerLinkUp(_ peer: NodeID, on store: StoreID) {
         if isReplaced(store, of: peer) { nextReview = min(nextReview, shard.now + Self.reviewInterval) }
     }
 
@@ -137,7 +137,7 @@ package final class StoreRegistry {
             checkForeign(peer)
             checkStore(of: peer)
         }
-        let isAnyDoubted = shard.peerNodes.contains { (shard.peers[$0]?.storeDoubtedUntil ?? .zero) > shard.now }
+        let isAnyDoubted = shard.peerNodes.contains { (shard.peers[$0]?.storeDistrustedUntil ?? .zero) > shard.now }
         let isOver = returning.isEmpty && !isAnyBack && !isAnyDoubted
         nextReview = isOver ? .distantFuture : shard.now + Self.reviewInterval
         for (store, queues) in returning {

@@ -5,7 +5,7 @@ import Raft
 protocol CampaignSchedulerHost: ShardContext {
     var random: SeededRandom { get set }
     var reports: Reports { get set }
-    var histories: HistoryExchange { get }
+    var histories: StartHistoryExchange { get }
     var lossRecovery: LossRecovery { get }
     var balancer: LeadershipBalancer { get }
     var planted: BugSwitch<ShardBug> { get }
@@ -42,7 +42,7 @@ package final class CampaignScheduler {
     /// Idle groups that another node should lead.
     private var standby = Ring<(group: GroupID, since: Instant)>()
     private var standbyUntil = Instant.zero
-    private var window = CampaignWindow()
+    private var active = ActiveCampaigns()
     private var electionTime = ElectionTime()
     private var leaderless = LeaderlessGroups()
 
@@ -118,21 +118,21 @@ package final class CampaignScheduler {
     /// When the next replica asks for votes.
     var nextDeadline: Instant {
         if urgent.isEmpty && idle.isEmpty && standby.isEmpty { return deadlines.next }
-        let room = max(window.nextRoom(below: urgent.isEmpty ? idleLimit.value : limit), shard.now)
-        return min(deadlines.next, urgent.isEmpty && idle.isEmpty ? max(room, standbyEnd) : room)
+        let slotAt = max(active.nextFreeSlot(below: urgent.isEmpty ? idleLimit.value : limit), shard.now)
+        return min(deadlines.next, urgent.isEmpty && idle.isEmpty ? max(slotAt, standbyEnd) : slotAt)
     }
 
     func runTimers() {
-        window.expire(now: shard.now)
+        active.expire(now: shard.now)
         while let group = deadlines.pop(due: shard.now) {
             if let replica = dueReplica(group) { enqueue(replica) }
         }
-        while window.count < limit, let group = urgent.popFirst() {
+        while active.count < limit, let group = urgent.popFirst() {
             if let replica = dueReplica(group) { run(replica) }
         }
         // The retries of idle groups must not keep these waiting for ever.
         runStandby { $0 + Self.standbyLimit <= shard.now }
-        while window.count < idleLimit.value, let group = idle.popFirst() {
+        while active.count < idleLimit.value, let group = idle.popFirst() {
             guard let replica = dueReplica(group) else { continue }
             if isFirstChoice(replica) {
                 run(replica)
@@ -145,7 +145,7 @@ package final class CampaignScheduler {
     }
 
     private func runStandby(while isDue: (_ since: Instant) -> Bool) {
-        while window.count < idleLimit.value, let next = standby.first, isDue(next.since) {
+        while active.count < idleLimit.value, let next = standby.first, isDue(next.since) {
             standby.popFirst()
             if let replica = dueReplica(next.group) { run(replica) }
         }
@@ -158,10 +158,10 @@ package final class CampaignScheduler {
     private func enqueue(_ replica: Replica) {
         // The metadata group does not wait for room, because everything else depends on it.
         guard replica.group != .topology else { return run(replica) }
-        if isMassElection, window.contains(replica.group), awaitsAnswer(replica) {
+        if isMassElection, active.contains(replica.group), awaitsAnswer(replica) {
             return schedule(replica, campaignAfter: retryDelay(replica))
         }
-        window.end(replica.group)
+        active.end(replica.group)
         if !isMassElection || isUrgent(replica) { urgent.append(replica.group) } else { idle.append(replica.group) }
     }
 
@@ -204,7 +204,7 @@ package final class CampaignScheduler {
         replica.election.roundBegan = shard.now
         shard.step(replica) { $0.campaign(into: &$1) }
         guard !replica.isLeader else { return }
-        window.begin(replica.group, until: shard.now + Self.answerTimeout + loadDelay)
+        active.begin(replica.group, until: shard.now + Self.answerTimeout + loadDelay)
         schedule(replica, campaignAfter: retryDelay(replica))
     }
 
@@ -250,7 +250,7 @@ package final class CampaignScheduler {
             }
             if replica.election.campaignAt ?? .zero < shard.now + delay { schedule(replica, campaignAfter: delay) }
         case .preVoteReply, .voteReply:
-            if window.contains(replica.group), !awaitsAnswer(replica) { window.end(replica.group) }
+            if active.contains(replica.group), !awaitsAnswer(replica) { active.end(replica.group) }
         default: break
         }
     }
@@ -273,7 +273,7 @@ package final class CampaignScheduler {
 
     /// The group knows its leader, or was removed.
     func noteLed(_ replica: Replica) {
-        window.end(replica.group)
+        active.end(replica.group)
         replica.election.campaignAt = nil
         replica.election.isExpedited = false
         if let began = replica.election.roundBegan.take() {

@@ -2,7 +2,7 @@ import Primitives
 
 /// The groups whose elections are under way. Their number is limited: if thousands of groups asked for votes at once,
 /// the answers would arrive after the next attempts had begun, and nobody would be elected.
-struct CampaignWindow {
+struct ActiveCampaigns {
     /// The deadline of each election.
     private var open: [GroupID: Instant] = [:]
     private var ends = DeadlineQueue<GroupID>()
@@ -12,7 +12,7 @@ struct CampaignWindow {
     func contains(_ group: GroupID) -> Bool { open[group] != nil }
 
     /// Returns when there may next be fewer than `limit` elections, unless one ends earlier.
-    func nextRoom(below limit: Int) -> Instant { count < limit ? .zero : ends.next }
+    func nextFreeSlot(below limit: Int) -> Instant { count < limit ? .zero : ends.next }
 
     mutating func begin(_ group: GroupID, until end: Instant) {
         open[group] = end

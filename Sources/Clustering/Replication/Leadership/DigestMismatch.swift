@@ -17,12 +17,12 @@ package struct DigestMismatch: Sendable {
     package init() {}
 
     /// Records the latest difference, 0 for none. Returns whether the groups should be compared one by one, and
-    /// restarts the timeout (`patience`) if so.
-    package mutating func lasts(_ newest: UInt64, patience: Interval, now: Instant) -> Bool {
+    /// restarts the timeout (`timeout`) if so.
+    package mutating func lasts(_ newest: UInt64, timeout: Interval, now: Instant) -> Bool {
         if difference == 0 { began = now }
         if difference != newest { since = now }
         difference = newest
-        guard newest != 0, now - since >= patience || now - began >= patience * DigestMismatch.changingFactor else {
+        guard newest != 0, now - since >= timeout || now - began >= timeout * DigestMismatch.changingFactor else {
             return false
         }
         since = now

@@ -38,7 +38,7 @@ package final class LeaderDirectory {
     /// Tells the nodes without a replica that this node leads a queue.
     func announce(_ replica: Replica) {
         guard !replica.isVolatile, replica.machine?.servesOtherNodes == true else { return }
-        for peer in shard.peerNodes where replica.descriptor.member(peer) == nil { tell(peer, of: [replica]) }
+        for peer in shard.peerNodes where replica.descriptor.member(peer) == nil { notify(peer, of: [replica]) }
     }
 
     /// Tells a peer of all queues that this node leads and the peer has no replica of.
@@ -47,16 +47,16 @@ package final class LeaderDirectory {
             replica.isServing && !replica.isVolatile && replica.machine?.servesOtherNodes == true
                 && replica.descriptor.member(peer) == nil
         }
-        tell(peer, of: led)
+        notify(peer, of: led)
     }
 
-    private func tell(_ peer: NodeID, of led: [Replica]) {
+    private func notify(_ peer: NodeID, of led: [Replica]) {
         // An older release does not accept the message. The local metadata cannot tell, as it may still be behind.
         guard !led.isEmpty, shard.linkedPeer(peer, knows: .membership) else { return }
-        send(.leadershipNews, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
+        send(.leaderAnnouncement, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
     }
 
-    func receive(news content: Bytes, from node: NodeID) throws(DecodingFailure) {
+    func receive(announcement content: Bytes, from node: NodeID) throws(DecodingFailure) {
         // An empty announcement asks for the sender's preferred leaderships.
         if content.isEmpty { shard.balancer.scheduleReturn(of: node) }
         for (group, term) in try Self.decodeLeaderships(content)
@@ -100,14 +100,14 @@ package final class LeaderDirectory {
         let size = UInt64(1 + (shard.replicas.count + shard.workers.leaders.replicaCount) / 5_000)
         let timeout = Self.mismatchTimeout * max(size, peer.isLinked ? 1 : 8)
         let difference = digest ^ nodeDigests(for: node).believed
-        if shard.peers[node]?.mismatch.lasts(difference, patience: timeout, now: now) ?? false {
+        if shard.peers[node]?.mismatch.lasts(difference, timeout: timeout, now: now) ?? false {
             compareGroups(with: node)
         }
     }
 
     func compareGroups(with node: NodeID) {
-        shard.workers.tell(.digestsDiffer(node))
-        if shard.isLinked(node) { return inquire(of: node) }
+        shard.workers.enqueue(.digestsDiffer(node))
+        if shard.isLinked(node) { return verifyLeaderships(of: node) }
         // The peer is up but cannot be asked. Without the link, it may have stepped down unnoticed.
         for replica in shard.allReplicas where replica.knownLeader == node { shard.leaderSuspected(replica) }
     }
@@ -148,14 +148,14 @@ package final class LeaderDirectory {
         shard.peers[peer]?.digests.believed ^= Self.digest(replica.group, replica.election.term)
     }
 
-    private func inquire(of node: NodeID) {
+    private func verifyLeaderships(of node: NodeID) {
         let believed = shard.allReplicas.filter { $0.knownLeader == node }
-        send(.leadershipInquiry, leaderships: believed.map { ($0.group, $0.election.term) }, to: node)
+        send(.leadershipRequest, leaderships: believed.map { ($0.group, $0.election.term) }, to: node)
     }
 
     /// Answers a peer's list of the groups that it believes this node to lead. Wrong ones are denied, and missing ones
     /// are sent an append.
-    func receive(inquiry content: Bytes, from node: NodeID) throws(DecodingFailure) {
+    func receive(request content: Bytes, from node: NodeID) throws(DecodingFailure) {
         let believed = try Self.decodeLeaderships(content)
         var named: Set<GroupID> = []
         var denied: [(GroupID, Term)] = []

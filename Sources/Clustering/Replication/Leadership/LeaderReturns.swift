@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Schedules leadership transfers to preferred leaders, in batches.
-package struct LeaderReturns {
+package struct PreferredLeaderTransfers {
     private static let atOnce = 16
 
     /// Nodes that have returned, ordered by when their transfers may start.
@@ -31,7 +31,7 @@ package struct LeaderReturns {
 
     var hasGroups: Bool { !groups.isEmpty }
     /// Whether more than one round of groups is waiting. A search for further groups would find these again.
-    var isBusy: Bool { groups.count > LeaderReturns.atOnce }
+    var isBusy: Bool { groups.count > PreferredLeaderTransfers.atOnce }
 
     package mutating func add(_ due: [GroupID], now: Instant) {
         for group in due { groups.append(group) }
@@ -43,7 +43,7 @@ package struct LeaderReturns {
     /// - Parameter underWay: the unfinished transfers. They shorten the round, so that a slow target sets the pace.
     package mutating func takeGroups(due now: Instant, pause: Interval, underWay: Int = 0) -> [GroupID] {
         guard nextGroups <= now else { return [] }
-        let due = (0..<max(0, LeaderReturns.atOnce - underWay)).compactMap { _ in groups.popFirst() }
+        let due = (0..<max(0, PreferredLeaderTransfers.atOnce - underWay)).compactMap { _ in groups.popFirst() }
         nextGroups = groups.isEmpty ? .distantFuture : now + pause
         return due
     }

@@ -40,7 +40,7 @@ final class Leadership {
 }
 
 /// What a replica has observed of the other members while it led. It stays valid for its next leadership.
-struct FollowerNotes {
+struct FollowerObservations {
     /// Since when each follower has had an unanswered append.
     var heard = NodeMap<Instant>()
     /// The least time until the next retransmission to a follower that has not answered the last one.

@@ -26,13 +26,13 @@ package final class LeadershipBalancer {
     private static let partitionTimeout = Interval.seconds(5)
 
     private unowned let shard: any LeadershipBalancerHost
-    private var returns = LeaderReturns()
+    private var returns = PreferredLeaderTransfers()
     private var claims = LeadershipClaims()
     private var connectivity = Connectivity()
     /// The leaderships that a draining node has yet to hand over.
     private var undrained = Ring<GroupID>()
     /// The transfers whose elections are under way.
-    private var transfers = CampaignWindow()
+    private var transfers = ActiveCampaigns()
     /// The node hands its leaderships over, and takes new ones only if no other node does.
     package private(set) var isDraining = false
 
@@ -41,7 +41,7 @@ package final class LeadershipBalancer {
     var nextDeadline: Instant {
         let next = min(returns.next, min(claims.next, connectivity.nextReview))
         guard !undrained.isEmpty else { return next }
-        return min(next, max(transfers.nextRoom(below: shard.configuration.shardCampaignLimit), shard.now))
+        return min(next, max(transfers.nextFreeSlot(below: shard.configuration.shardCampaignLimit), shard.now))
     }
 
     /// Returns due leaderships to their preferred leaders, or moves them to better connected voters.
@@ -130,7 +130,7 @@ package final class LeadershipBalancer {
     package func handOver(now: Instant) {
         shard.now = now
         isDraining = true
-        shard.workers.tell(.handOver)
+        shard.workers.enqueue(.handOver)
         claims.isSuspended = true
         guard undrained.isEmpty else { return }
         let led = shard.allReplicas.filter(\.isLeader)
@@ -164,7 +164,7 @@ package final class LeadershipBalancer {
         guard isDraining else { return }
         isDraining = false
         undrained = Ring()
-        shard.workers.tell(.revive)
+        shard.workers.enqueue(.revive)
         for replica in shard.allReplicas where replica.knownLeader == nil { shard.campaigns.scheduleFirst(replica) }
     }
 
@@ -177,7 +177,7 @@ package final class LeadershipBalancer {
     package func reclaimLeaderships(now: Instant) {
         shard.now = now
         claims.isSuspended = false
-        shard.workers.tell(.task { $0.balancer.claims.isSuspended = false })
+        shard.workers.enqueue(.task { $0.balancer.claims.isSuspended = false })
         requestLeaderships(from: shard.peerNodes)
     }
 
@@ -216,7 +216,7 @@ package final class LeadershipBalancer {
         // The request is an empty announcement, which older releases ignore.
         guard shard.topology.isEnabled(.membership) else { return }
         for peer in peers where shard.isLinked(peer) {
-            shard.peers.outboxes[peer]?.outbox.append(.leadershipNews, group: .topology) { _ in }
+            shard.peers.outboxes[peer]?.outbox.append(.leaderAnnouncement, group: .topology) { _ in }
         }
     }
 
@@ -228,7 +228,7 @@ package final class LeadershipBalancer {
     /// Returns the leaderships that a node should have without the usual delay, at an operator's request.
     package func returnLeaderships(to peer: NodeID, now: Instant) {
         shard.now = now
-        shard.workers.tell(.task { $0.balancer.returnLeaderships(to: peer, now: $0.now) })
+        shard.workers.enqueue(.task { $0.balancer.returnLeaderships(to: peer, now: $0.now) })
         if peer != shard.node { returns.expect(peer, at: now) } else if !isDraining { claims.isSuspended = false }
     }
 
@@ -286,7 +286,7 @@ package final class LeadershipBalancer {
         }
     }
 
-    func linkDown(_ peer: NodeID) {
+    func peerLinkDown(_ peer: NodeID) {
         connectivity.forget(peer)
         updateConnectivity()
     }

@@ -74,7 +74,7 @@ package enum PeerChange: Sendable {
     /// The node's heartbeats have resumed, or it has a new data connection.
     case returned
     /// The data connection is closed, and messages in flight are lost.
-    case linkLost
+    case peerLinkLost
     /// The node's heartbeats have stopped.
     case suspected
     /// The node's process has certainly ended.

@@ -20,7 +20,7 @@ package final class MachineHost {
     }
 
     /// Returns a number that no other request of this process has.
-    package func nextRequestID() -> UInt64 { shard.nextQuestion() }
+    package func nextRequestID() -> UInt64 { shard.nextRequestID() }
 
     package var workers: WorkerShards { shard.workers }
 
@@ -37,8 +37,8 @@ package final class MachineHost {
 
     /// Returns the lowest group ID at or above `group` that has a replica on this shard.
     package func firstGroup(from group: GroupID) -> GroupID? {
-        let place = shard.place(of: group)
-        return place < shard.groups.count ? shard.groups[place] : nil
+        let position = shard.position(of: group)
+        return position < shard.groups.count ? shard.groups[position] : nil
     }
 
     /// Whether this shard is the one that would host a group's replica.

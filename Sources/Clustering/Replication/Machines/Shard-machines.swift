@@ -70,11 +70,11 @@ extension Shard {
         deadline = min(deadline, machine.checkIn(now: now))
         guard deadline < replica.listed.timeoutAt else { return }
         replica.listed.timeoutAt = deadline
-        agenda.timeouts.insert(replica.group, at: deadline)
+        pendingWork.timeouts.insert(replica.group, at: deadline)
     }
 
     func runTimeouts() {
-        while let group = agenda.timeouts.pop(due: now) {
+        while let group = pendingWork.timeouts.pop(due: now) {
             guard let replica = replicas[group], replica.listed.timeoutAt <= now else { continue }
             replica.listed.timeoutAt = .distantFuture
             guard replica.isServing else { continue }

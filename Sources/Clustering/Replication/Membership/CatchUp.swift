@@ -10,7 +10,7 @@ package struct CatchUp: Sendable {
     private static let distance: UInt64 = 16
     private static let roundLimit = Interval.seconds(1)
     /// After this long without progress, the learner's group yields its reconciliation slot to waiting groups.
-    private static let patience = Interval.seconds(5)
+    private static let timeout = Interval.seconds(5)
 
     /// The index that the learner must reach to complete the round.
     private var goal: LogIndex
@@ -18,7 +18,7 @@ package struct CatchUp: Sendable {
     private var progress: LogIndex
     private var grewAt: Instant
     /// The leader has repeated the configuration entry, in case the learner has lost it.
-    var isTold = false
+    var isReminded = false
 
     /// - Parameters:
     ///   - counted: the learner's match index, as far as it was acknowledged while the learner was eligible to vote.
@@ -56,6 +56,6 @@ package struct CatchUp: Sendable {
         index > .zero && index.rawValue + CatchUp.distance >= commit.rawValue
     }
 
-    /// Whether the learner has made no progress for `patience`.
-    package func isStuck(now: Instant) -> Bool { now - grewAt >= CatchUp.patience }
+    /// Whether the learner has made no progress for `timeout`.
+    package func isStuck(now: Instant) -> Bool { now - grewAt >= CatchUp.timeout }
 }

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Replicas that may lack what was committed while this node was down.
-package struct LateCopies {
+package struct LaggingReplicas {
     package private(set) var groups: Set<GroupID> = []
     /// The first commit index received from each group's leader. A busy group's current one would be a moving target.
     private var goals: [GroupID: LogIndex] = [:]
@@ -20,7 +20,7 @@ package struct LateCopies {
     }
 
     /// Records the durable index of a late replica and the commit index of its leader.
-    package mutating func note(_ group: GroupID, has durable: LogIndex, of commit: LogIndex) {
+    package mutating func update(_ group: GroupID, has durable: LogIndex, of commit: LogIndex) {
         let goal = goals[group] ?? commit
         if durable >= goal { remove(group) } else { goals[group] = goal }
     }

@@ -9,25 +9,25 @@ package struct MembershipPlanner {
     private let target: GroupDescriptor
     private let isReplaced: (GroupDescriptor.Member) -> Bool
     private let canSpare: (NodeID) -> Bool
-    private let keepsSeat: (GroupDescriptor.Member) -> Bool
+    private let staysVoter: (GroupDescriptor.Member) -> Bool
     private let hasCaughtUp: (NodeID) -> Bool
 
     /// - Parameters:
     ///   - isReplaced: whether another data directory has replaced the member's.
     ///   - canSpare: whether the other voters form a working quorum without the node.
-    ///   - keepsSeat: whether a replaced voter has to stay until its successor has the log.
+    ///   - staysVoter: whether a replaced voter has to stay until its successor has the log.
     ///   - hasCaughtUp: whether the node has nearly the whole log.
     package init(
         leader: NodeID, current: GroupDescriptor, target: GroupDescriptor,
         isReplaced: @escaping (GroupDescriptor.Member) -> Bool, canSpare: @escaping (NodeID) -> Bool,
-        keepsSeat: @escaping (GroupDescriptor.Member) -> Bool, hasCaughtUp: @escaping (NodeID) -> Bool
+        staysVoter: @escaping (GroupDescriptor.Member) -> Bool, hasCaughtUp: @escaping (NodeID) -> Bool
     ) {
         self.leader = leader
         self.current = current
         self.target = target
         self.isReplaced = isReplaced
         self.canSpare = canSpare
-        self.keepsSeat = keepsSeat
+        self.staysVoter = staysVoter
         self.hasCaughtUp = hasCaughtUp
     }
 
@@ -35,7 +35,7 @@ package struct MembershipPlanner {
     package func next() -> GroupDescriptor? {
         let others = current.members.filter { $0.node != leader }
         for member in others where isSuperseded(member) {
-            if member.role == .learner || canSpare(member.node) && !keepsSeat(member) { return step(without: member) }
+            if member.role == .learner || canSpare(member.node) && !staysVoter(member) { return step(without: member) }
         }
         if let unwanted = others.first(where: { $0.role == .learner && target.member($0.node) == nil }) {
             return step(without: unwanted)

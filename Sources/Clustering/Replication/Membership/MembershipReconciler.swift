@@ -25,7 +25,7 @@ protocol MembershipReconcilerHost: ShardContext {
 struct Reconciliation {
     fileprivate(set) var isRunning = false
     /// Nodes on new data directories have not been sent anything yet.
-    fileprivate var mustGreet = false
+    fileprivate var needsFirstAppend = false
     /// The revision that was last reported to the metadata as settled, and when the report is repeated.
     fileprivate var dismissal = (revision: UInt64(0), again: Instant.zero)
 }
@@ -47,7 +47,7 @@ private struct VotelessMember {
     var process: Incarnation
     var since: Instant
     /// The leader has repeated the configuration entry for this member.
-    var isTold = false
+    var isReminded = false
 }
 
 /// Changes the members of the groups that this node leads until they match the metadata.
@@ -99,11 +99,11 @@ final class MembershipReconciler {
     /// to commit its own return. Meanwhile the node's new directory receives the metadata without a vote.
     private func keepingReturningStores(_ target: GroupDescriptor, of replica: Replica) -> GroupDescriptor {
         var next = target
-        for place in next.members.indices {
-            guard let member = replica.descriptor.member(next.members[place].node), member.role == .voter,
-                member.store != next.members[place].store, shard.topology.isDependedOn(member.store)
+        for position in next.members.indices {
+            guard let member = replica.descriptor.member(next.members[position].node), member.role == .voter,
+                member.store != next.members[position].store, shard.topology.isDependedOn(member.store)
             else { continue }
-            next.members[place] = member
+            next.members[position] = member
         }
         return next
     }
@@ -137,7 +137,7 @@ final class MembershipReconciler {
         replica.followers.membership.catchUps = [:]
         running += 1
         // Nothing is sent here, because another group may have freed its slot in the middle of a Raft step.
-        replica.leadership?.reconciliation.mustGreet = true
+        replica.leadership?.reconciliation.needsFirstAppend = true
         shard.activate(replica)
         shard.enqueue(replica)
     }
@@ -182,7 +182,7 @@ final class MembershipReconciler {
             shard.leaders.announce(replica)
             return shard.balancer.returnLeadership(of: replica)
         }
-        greet(replica)
+        sendFirstAppends(replica)
         guard replica.raft.configurationIndex <= replica.raft.commit || replica.raft.planted(.changesTwice) else {
             return
         }
@@ -211,14 +211,14 @@ final class MembershipReconciler {
             leader: shard.node, current: replica.descriptor, target: target,
             isReplaced: { self.shard.stores.isReplaced($0.store, of: $0.node) },
             canSpare: { self.canSpare($0, replica) },
-            keepsSeat: { self.keepsSeat($0, replica, after: target) },
+            staysVoter: { self.staysVoter($0, replica, after: target) },
             hasCaughtUp: { self.hasCaughtUp($0, replica) })
     }
 
     /// Starts to send the log to nodes on new data directories.
-    private func greet(_ replica: Replica) {
-        guard replica.leadership?.reconciliation.mustGreet ?? false else { return }
-        replica.leadership?.reconciliation.mustGreet = false
+    private func sendFirstAppends(_ replica: Replica) {
+        guard replica.leadership?.reconciliation.needsFirstAppend ?? false else { return }
+        replica.leadership?.reconciliation.needsFirstAppend = false
         for peer in replica.peers where !shard.isMember(peer, of: replica) && isFollowing(peer, replica) {
             shard.retransmit(replica, to: peer)
         }
@@ -241,7 +241,7 @@ final class MembershipReconciler {
 
     /// Whether a replaced data directory that may return stays a voter until its successor has the log. With an odd
     /// number of voters this costs no fault tolerance, because removing one voter would not reduce the quorum.
-    private func keepsSeat(_ member: GroupDescriptor.Member, _ replica: Replica, after target: GroupDescriptor) -> Bool
+    private func staysVoter(_ member: GroupDescriptor.Member, _ replica: Replica, after target: GroupDescriptor) -> Bool
     {
         guard shard.topology.isEnabled(.returningStores), member.role == .voter,
             !shard.lossRecovery.isLost(member.store),
@@ -259,14 +259,14 @@ final class MembershipReconciler {
     /// damaged, it has lost the configuration and waits for an entry that contains it.
     private func remindStuckMember(_ replica: Replica) {
         let member = replica.followers.membership.catchUps.keys.sorted().first { member in
-            guard let catchUp = replica.followers.membership.catchUps[member], !catchUp.isTold,
+            guard let catchUp = replica.followers.membership.catchUps[member], !catchUp.isReminded,
                 catchUp.isStuck(now: shard.now),
                 isFollowing(member, replica), let progress = replica.raft.progress(of: member)
             else { return false }
             return catchUp.isNear(progress.match, commit: replica.raft.commit) && progress.counted < progress.match
         }
         guard let member else { return }
-        if repeatConfiguration(replica) { replica.followers.membership.catchUps[member]?.isTold = true }
+        if repeatConfiguration(replica) { replica.followers.membership.catchUps[member]?.isReminded = true }
     }
 
     /// Proposes the current configuration again, and returns whether that was possible.
@@ -284,7 +284,7 @@ final class MembershipReconciler {
         if replica.followers.membership.voteless[member]?.process != process {
             replica.followers.membership.voteless[member] = VotelessMember(process: process, since: shard.now)
         }
-        if replica.followers.membership.voteless[member]?.isTold == false { shard.stayActive(replica) }
+        if replica.followers.membership.voteless[member]?.isReminded == false { shard.stayActive(replica) }
     }
 
     /// Does the same as `remindStuckMember` in a group whose members are settled.
@@ -292,7 +292,7 @@ final class MembershipReconciler {
         guard !replica.followers.membership.voteless.isEmpty else { return }
         guard replica.isServing, !replica.isReconciling else { return shard.stayActive(replica) }
         for member in replica.followers.membership.voteless.keys.sorted() {
-            guard let known = replica.followers.membership.voteless[member], !known.isTold else { continue }
+            guard let known = replica.followers.membership.voteless[member], !known.isReminded else { continue }
             guard shard.peers[member]?.process == known.process, let progress = replica.raft.progress(of: member),
                 progress.counted < progress.match
             else {
@@ -303,7 +303,7 @@ final class MembershipReconciler {
             guard shard.now - known.since >= VotelessMember.timeout, progress.match >= replica.raft.commit else {
                 continue
             }
-            if repeatConfiguration(replica) { replica.followers.membership.voteless[member]?.isTold = true }
+            if repeatConfiguration(replica) { replica.followers.membership.voteless[member]?.isReminded = true }
         }
     }
 

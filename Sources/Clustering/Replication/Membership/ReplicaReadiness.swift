@@ -5,7 +5,7 @@ import Topology
 /// What `ReplicaReadiness` needs of its shard.
 protocol ReplicaReadinessHost: ShardContext {
     var store: StoreID { get }
-    var histories: HistoryExchange { get }
+    var histories: StartHistoryExchange { get }
     var balancer: LeadershipBalancer { get }
     var lifecycle: ReplicaLifecycle { get }
 
@@ -22,8 +22,8 @@ package final class ReplicaReadiness {
     /// Replicas that may not vote because their logs are in doubt.
     private var voteless: Set<GroupID> = []
     /// Replicas that are not voters in their group's configuration.
-    private var outsiders: Set<GroupID> = []
-    private var late = LateCopies()
+    private var nonVoters: Set<GroupID> = []
+    private var late = LaggingReplicas()
     /// When the node returned without its data; nil once the rejoin is complete.
     private var rejoiningSince: Instant?
 
@@ -32,18 +32,18 @@ package final class ReplicaReadiness {
     // MARK: Changes of replicas
 
     func replicaAdded(_ replica: Replica) {
-        if !replica.isVoter { outsiders.insert(replica.group) }
+        if !replica.isVoter { nonVoters.insert(replica.group) }
         if !replica.raft.mayVoteNow && !replica.isVolatile { voteless.insert(replica.group) }
     }
 
     func replicaRemoved(_ group: GroupID) {
         voteless.remove(group)
-        outsiders.remove(group)
+        nonVoters.remove(group)
         late.remove(group)
     }
 
     func configurationChanged(_ replica: Replica) {
-        if replica.isVoter { outsiders.remove(replica.group) } else { outsiders.insert(replica.group) }
+        if replica.isVoter { nonVoters.remove(replica.group) } else { nonVoters.insert(replica.group) }
     }
 
     func voteLost(_ group: GroupID) { voteless.insert(group) }
@@ -59,15 +59,15 @@ package final class ReplicaReadiness {
 
     /// Called when the replicas are restored. Continues a rejoin that the previous process did not finish.
     func replicasRestored() {
-        if !outsiders.isEmpty { beginRejoining() }
+        if !nonVoters.isEmpty { beginRejoining() }
         for replica in shard.allReplicas { noteMissed(replica) }
     }
 
     /// Ends the rejoin once the node is a voter wherever it should be.
     func checkRejoined() {
-        guard let since = rejoiningSince, outsiders.isEmpty, shard.topology.store(of: shard.node) == shard.store,
+        guard let since = rejoiningSince, nonVoters.isEmpty, shard.topology.store(of: shard.node) == shard.store,
             let replica = shard.replicas[.topology], replica.applied == replica.raft.commit,
-            shard.workers.sum(\.readiness.outsiders.count) == 0
+            shard.workers.sum(\.readiness.nonVoters.count) == 0
         else { return }
         rejoiningSince = nil
         shard.output.events.append(.rejoined(queues: shard.workers.sum(\.groups.count) - 1, after: shard.now - since))
@@ -75,8 +75,8 @@ package final class ReplicaReadiness {
 
     /// Nil unless replicas that were in an earlier data directory are still missing.
     private var rejoinProgress: RejoinProgress? {
-        let outsiders = shard.workers.fromAll(\.readiness.outsiders).joined()
-        let missing = outsiders.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
+        let nonVoters = shard.workers.fromAll(\.readiness.nonVoters).joined()
+        let missing = nonVoters.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
         guard !missing.isEmpty else { return nil }
         let whole = shard.workers.sum { $0.allReplicas.count { $0.group != .topology && $0.isVoter && !$0.isVolatile } }
         let orphans = missing.filter { queue in queue.replicas.allSatisfy { $0.node == shard.node } }
@@ -86,10 +86,10 @@ package final class ReplicaReadiness {
     /// Whether the node had its replica of a queue in an earlier data directory. Nothing depends on a replica that was
     /// assigned later, because the previous members keep the queue until it is complete.
     private func wasLost(_ queue: QueueRecord) -> Bool {
-        guard let copy = queue.replica(on: shard.node), !copy.isLeaving else { return false }
+        guard let assigned = queue.replica(on: shard.node), !assigned.isLeaving else { return false }
         // One counter numbers queues, membership changes and data directories. A directory that returns counts as a new
         // one, because it lacks what was confirmed in its absence.
-        return shard.topology.stores(of: shard.node).dropFirst().contains { $0.since >= max(queue.id, copy.since) }
+        return shard.topology.stores(of: shard.node).dropFirst().contains { $0.since >= max(queue.id, assigned.since) }
     }
 
     // MARK: Late replicas
@@ -115,7 +115,7 @@ package final class ReplicaReadiness {
         guard late.contains(replica.group) else { return }
         if replica.isServing { return late.remove(replica.group) }
         guard !replica.isCatchingUp, let commit = replica.raft.knownLeaderCommit else { return }
-        late.note(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
+        late.update(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
     }
 
     /// The number of replicas that are late (see `noteProgress`) or far behind. Groups without a majority are excluded,

@@ -29,7 +29,7 @@ package enum ServiceObstacle: Hashable, Sendable {
     case diverged([NodeID])
 
     /// Whether the condition may be transient, and end with an election or a reconnection.
-    package var mayPass: Bool {
+    package var isTransient: Bool {
         switch self {
         case .noMetadataLeader, .cutOff, .partitioned: true
         case .metadataBehind, .notTakenIn, .refilling, .late, .voteless, .recordsLost, .olderCopy, .unverifiedCopy,

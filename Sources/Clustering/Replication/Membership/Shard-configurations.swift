@@ -58,10 +58,10 @@ extension Shard {
     }
 
     /// Records the configurations that are new to the log, before their entries are written.
-    func takeConfigurations(in entries: [Entry], _ range: ClosedRange<LogIndex>, _ replica: Replica) {
+    func recordConfigurations(in entries: [Entry], _ range: ClosedRange<LogIndex>, _ replica: Replica) {
         for (index, descriptor) in Shard.configurations(in: entries) where range.contains(index) {
             replica.descriptors[index] = descriptor
-            replica.isNoteStale = true
+            replica.needsMetadataWrite = true
         }
     }
 
@@ -75,7 +75,7 @@ extension Shard {
         }
         for peer in before where replica.descriptor.member(peer) == nil {
             replica.leadership?.waitingAppends[peer] = nil
-            replica.windows[.follower(peer)] = nil
+            replica.readBuffers[.follower(peer)] = nil
             replica.followers.heard[peer] = nil
         }
         if replica.group == .topology { areMembersNew = true }
@@ -106,18 +106,18 @@ extension Shard {
         perform(replica, incoming: [entry])
     }
 
-    /// Writes the replica's `ReplicaNote`, which the next start needs in addition to the log.
-    func writeNote(_ replica: Replica) {
-        replica.isNoteStale = false
-        var note = ReplicaNote(replica.doubt)
-        note.losses = replica.losses
-        if replica.group == .topology { note.histories = histories.recordable }
+    /// Writes the replica's `ReplicaMetadata`, which the next start needs in addition to the log.
+    func writeReplicaMetadata(_ replica: Replica) {
+        replica.needsMetadataWrite = false
+        var metadata = ReplicaMetadata(replica.unverified)
+        metadata.losses = replica.losses
+        if replica.group == .topology { metadata.histories = histories.recordable }
         for (index, descriptor) in replica.descriptors.sorted(by: { $0.key < $1.key }) where index > .zero {
-            note.configurations.append(
-                ReplicaNote.Configuration(
+            metadata.configurations.append(
+                ReplicaMetadata.Configuration(
                     index: index, term: replica.raft.term(at: index) ?? .zero, descriptor: descriptor))
         }
-        note.installation = replica.reception.installationNote(founding: replica.founding)
-        output.records.append(.configuration(group: replica.group, note.encoded()))
+        metadata.installation = replica.reception.pendingInstallation(founding: replica.founding)
+        output.records.append(.configuration(group: replica.group, metadata.encoded()))
     }
 }

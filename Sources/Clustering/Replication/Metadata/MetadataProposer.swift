@@ -62,7 +62,7 @@ final class MetadataProposer {
         forward(requests.encoded)
     }
 
-    func linkUp(_ peer: NodeID) {
+    func peerLinkUp(_ peer: NodeID) {
         guard shard.topologyLeader == peer, !requests.isEmpty else { return }
         forward(requests.encoded)
     }

@@ -6,13 +6,13 @@ protocol MetadataQueriesHost: ShardContext {
     var topologyApplied: LogIndex { get }
     var linearizableReads: LinearizableReads { get }
 
-    func nextQuestion() -> UInt64
+    func nextRequestID() -> UInt64
 }
 
 /// Another node's request to be told when this node has applied the metadata up to an index.
-package struct MetadataInquiry: Sendable {
-    let asker: NodeID
-    let question: UInt64
+package struct MetadataSyncRequest: Sendable {
+    let requester: NodeID
+    let requestID: UInt64
     let index: LogIndex
 }
 
@@ -21,7 +21,7 @@ package struct MetadataInquiry: Sendable {
 /// Before a node reports that something does not exist, it has to know that its replica is not merely behind. After it
 /// has confirmed a change, the change should be visible on the other nodes.
 package final class MetadataQueries {
-    private struct Question {
+    private struct MetadataQuery {
         /// The index that the replicas must apply; nil until the leader has reported it.
         var index: LogIndex?
         /// The other nodes that are not known to have reached it.
@@ -37,9 +37,9 @@ package final class MetadataQueries {
 
     private unowned let shard: any MetadataQueriesHost
     /// This node's pending queries, by ID.
-    private var questions: [UInt64: Question] = [:]
+    private var queries: [UInt64: MetadataQuery] = [:]
     /// Peers' requests that wait for an index that this node has not applied yet.
-    private var owed: [MetadataInquiry] = []
+    private var waitingRequests: [MetadataSyncRequest] = []
     /// The metadata leader did not answer the last query in time.
     private var isLeaderSilent = false
     private(set) var nextDeadline = Instant.distantFuture
@@ -54,7 +54,7 @@ package final class MetadataQueries {
     package func confirmMetadata(now: Instant) -> UInt64 {
         shard.now = now
         let timeout = isLeaderSilent ? Self.shortTimeout : Self.leaderTimeout
-        return open(Question(index: nil, behind: [], deadline: now + timeout)) { askLeader($0) }
+        return open(MetadataQuery(index: nil, behind: [], deadline: now + timeout)) { askLeader($0) }
     }
 
     /// Asks whether all reachable nodes have applied the metadata as far as this node has.
@@ -62,17 +62,17 @@ package final class MetadataQueries {
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func awaitFollowers(now: Instant) -> UInt64 {
         shard.now = now
-        let others = Set(shard.peerNodes.filter { shard.isUp($0) && shard.isLinked($0) && knowsQuestions($0) })
-        let question = Question(
+        let others = Set(shard.peerNodes.filter { shard.isUp($0) && shard.isLinked($0) && supportsQueries($0) })
+        let query = MetadataQuery(
             index: shard.topologyApplied, behind: others, deadline: now + Self.followerTimeout)
-        return open(question) { number in
-            for other in others.sorted() { inquire(number, through: shard.topologyApplied, of: other) }
+        return open(query) { number in
+            for other in others.sorted() { sendRequest(number, through: shard.topologyApplied, of: other) }
         }
     }
 
-    private func open(_ question: Question, _ ask: (UInt64) -> Void) -> UInt64 {
-        let number = shard.nextQuestion()
-        questions[number] = question
+    private func open(_ query: MetadataQuery, _ ask: (UInt64) -> Void) -> UInt64 {
+        let number = shard.nextRequestID()
+        queries[number] = query
         nextDeadline = min(nextDeadline, shard.now + Self.retryInterval)
         ask(number)
         settle(number)
@@ -83,23 +83,23 @@ package final class MetadataQueries {
         guard let replica = shard.replicas[.topology], let leader = replica.knownLeader else { return }
         if leader == shard.node {
             shard.linearizableReads.begin(
-                shard.nextQuestion(), of: replica, for: .metadata(shard.node, question: number))
-        } else if knowsQuestions(leader) {
-            inquire(number, through: .zero, of: leader)
+                shard.nextRequestID(), of: replica, for: .metadata(shard.node, requestID: number))
+        } else if supportsQueries(leader) {
+            sendRequest(number, through: .zero, of: leader)
         } else {
-            questions[number]?.index = shard.topologyApplied
+            queries[number]?.index = shard.topologyApplied
         }
     }
 
     /// Whether a peer's release answers queries. Its handshake counts too, as the local metadata may lag an upgrade.
-    private func knowsQuestions(_ other: NodeID) -> Bool {
+    private func supportsQueries(_ other: NodeID) -> Bool {
         shard.topology.isEnabled(.returningStores)
             || shard.peers[other]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
     }
 
     /// - Parameter index: zero asks the leader for its applied index.
-    private func inquire(_ number: UInt64, through index: LogIndex, of other: NodeID) {
-        send(.metadataInquiry, number, index, to: other)
+    private func sendRequest(_ number: UInt64, through index: LogIndex, of other: NodeID) {
+        send(.metadataRequest, number, index, to: other)
     }
 
     private func send(_ kind: PeerMessageKind, _ number: UInt64, _ index: LogIndex, to other: NodeID) {
@@ -111,42 +111,45 @@ package final class MetadataQueries {
 
     // MARK: Answering
 
-    func receive(metadataInquiry content: Bytes, from asker: NodeID) throws(DecodingFailure) {
-        let (number, index) = try Self.decodeQuestion(content)
+    func receive(metadataRequest content: Bytes, from requester: NodeID) throws(DecodingFailure) {
+        let (number, index) = try Self.decodeQuery(content)
         guard let replica = shard.replicas[.topology] else { return }
         if index > .zero {
-            owed.append(MetadataInquiry(asker: asker, question: number, index: index))
-            releaseInquiries()
+            waitingRequests.append(MetadataSyncRequest(requester: requester, requestID: number, index: index))
+            releaseRequests()
         } else if replica.isLeader {
-            shard.linearizableReads.begin(shard.nextQuestion(), of: replica, for: .metadata(asker, question: number))
+            shard.linearizableReads.begin(
+                shard.nextRequestID(), of: replica, for: .metadata(requester, requestID: number))
         }
     }
 
-    /// Answers an inquiry from `ShardOutput.metadataInquiries`. The owner calls this once every event loop has applied
+    /// Answers an inquiry from `ShardOutput.metadataSyncRequests`. The owner calls this once every event loop has applied
     /// the topology steps that came with the inquiry or before it, because each loop routes by its own copy.
-    package func answer(_ inquiry: MetadataInquiry) {
-        assert(inquiry.index <= shard.topologyApplied, "an inquiry was answered before its index was applied")
-        send(.metadataAnswer, inquiry.question, inquiry.index, to: inquiry.asker)
+    package func answer(_ request: MetadataSyncRequest) {
+        assert(request.index <= shard.topologyApplied, "an inquiry was answered before its index was applied")
+        send(.metadataAnswer, request.requestID, request.index, to: request.requester)
     }
 
     /// Sends the leader's applied index, after a linearizable read has confirmed it.
-    func leaderConfirmed(for asker: NodeID, question: UInt64) {
-        guard asker == shard.node else { return send(.metadataAnswer, question, shard.topologyApplied, to: asker) }
-        questions[question]?.index = shard.topologyApplied
-        settle(question)
+    func leaderConfirmed(for requester: NodeID, requestID: UInt64) {
+        guard requester == shard.node else {
+            return send(.metadataAnswer, requestID, shard.topologyApplied, to: requester)
+        }
+        queries[requestID]?.index = shard.topologyApplied
+        settle(requestID)
     }
 
     func receive(metadataAnswer content: Bytes, from other: NodeID) throws(DecodingFailure) {
-        let (number, index) = try Self.decodeQuestion(content)
+        let (number, index) = try Self.decodeQuery(content)
         isLeaderSilent = false
-        guard let question = questions[number] else { return }
-        if question.index == nil { questions[number]?.index = index }
-        questions[number]?.behind.remove(other)
+        guard let query = queries[number] else { return }
+        if query.index == nil { queries[number]?.index = index }
+        queries[number]?.behind.remove(other)
         settle(number)
     }
 
     /// Decodes the query ID and the index of a request or response.
-    package static func decodeQuestion(_ content: Bytes) throws(DecodingFailure) -> (UInt64, LogIndex) {
+    package static func decodeQuery(_ content: Bytes) throws(DecodingFailure) -> (UInt64, LogIndex) {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             return (try reader.read(), LogIndex(try reader.read(UInt64.self)))
@@ -157,23 +160,23 @@ package final class MetadataQueries {
 
     /// The local replica has applied more of the metadata.
     func metadataAdvanced() {
-        if !owed.isEmpty { releaseInquiries() }
-        guard !questions.isEmpty else { return }
-        for number in questions.keys.sorted() { settle(number) }
+        if !waitingRequests.isEmpty { releaseRequests() }
+        guard !queries.isEmpty else { return }
+        for number in queries.keys.sorted() { settle(number) }
     }
 
     /// Passes the requests whose index has been applied to the shard's owner.
-    private func releaseInquiries() {
+    private func releaseRequests() {
         let applied = shard.topologyApplied
-        shard.output.metadataInquiries += owed.filter { $0.index <= applied }
-        owed.removeAll { $0.index <= applied }
+        shard.output.metadataSyncRequests += waitingRequests.filter { $0.index <= applied }
+        waitingRequests.removeAll { $0.index <= applied }
     }
 
     private func settle(_ number: UInt64) {
-        guard let question = questions[number], let index = question.index, index <= shard.topologyApplied,
-            question.behind.isEmpty
+        guard let query = queries[number], let index = query.index, index <= shard.topologyApplied,
+            query.behind.isEmpty
         else { return }
-        questions[number] = nil
+        queries[number] = nil
         isLeaderSilent = false
         shard.output.metadataAnswers.append((number, true))
     }
@@ -181,18 +184,18 @@ package final class MetadataQueries {
     /// Retries the queries that the leader has not answered, and fails those that have timed out.
     func runTimers() {
         guard nextDeadline <= shard.now else { return }
-        nextDeadline = questions.isEmpty ? .distantFuture : shard.now + Self.retryInterval
-        owed.removeAll { !shard.isUp($0.asker) }
-        for (number, question) in questions.sorted(by: { $0.key < $1.key }) {
-            guard question.deadline > shard.now else {
-                questions[number] = nil
-                if question.behind.isEmpty { isLeaderSilent = true }
+        nextDeadline = queries.isEmpty ? .distantFuture : shard.now + Self.retryInterval
+        waitingRequests.removeAll { !shard.isUp($0.requester) }
+        for (number, query) in queries.sorted(by: { $0.key < $1.key }) {
+            guard query.deadline > shard.now else {
+                queries[number] = nil
+                if query.behind.isEmpty { isLeaderSilent = true }
                 shard.output.metadataAnswers.append((number, false))
                 continue
             }
-            if question.index == nil { askLeader(number) }
+            if query.index == nil { askLeader(number) }
             // A node that is down is not waited for. It asks the leader when it returns with old metadata.
-            for other in question.behind where !shard.isUp(other) { questions[number]?.behind.remove(other) }
+            for other in query.behind where !shard.isUp(other) { queries[number]?.behind.remove(other) }
             settle(number)
         }
     }

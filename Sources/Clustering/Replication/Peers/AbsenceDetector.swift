@@ -17,7 +17,7 @@ protocol AbsenceDetectorHost: ShardContext {
 /// reconnected elsewhere, so a queue that a client declares again is deleted after `takeoverDelay`.
 package final class AbsenceDetector {
     /// A request to the other nodes to report whether they receive an absent node's heartbeats.
-    private struct Inquiry {
+    private struct Probe {
         let askedAt: Instant
         /// The nodes that have not answered.
         var open: Set<NodeID>
@@ -33,7 +33,7 @@ package final class AbsenceDetector {
     private unowned let shard: any AbsenceDetectorHost
     /// When each absent node is checked next.
     private var due = DeadlineQueue<NodeID>()
-    private var inquiries: [NodeID: Inquiry] = [:]
+    private var probes: [NodeID: Probe] = [:]
     /// The ids of each absent node's queues that clients have declared again since it fell silent.
     private var claims: [NodeID: (lostAt: Instant, queues: Set<UInt64>)] = [:]
     /// The time of each absent node's next check. Other entries in `due` have been superseded.
@@ -47,7 +47,7 @@ package final class AbsenceDetector {
 
     /// Schedules the next check of a node whose heartbeats are missing.
     func watch(_ peer: NodeID) {
-        inquiries[peer] = nil
+        probes[peer] = nil
         if firstWatch == nil { firstWatch = shard.now }
         let isFresh =
             shard.peers[peer].map { $0.end == .alleged && shard.now - $0.lostAt < shard.configuration.lossDelay }
@@ -59,7 +59,7 @@ package final class AbsenceDetector {
     func noteClaim(_ outcome: TopologyOutcome) {
         guard let queue = shard.topology.existingQueue(foundBy: outcome),
             case .transient(let owner, _, _) = queue.placement, let state = shard.peers[owner], !state.isUp,
-            queueOwner(owner) != nil
+            incarnationWithQueues(owner) != nil
         else { return }
         if claims[owner]?.lostAt != state.lostAt { claims[owner] = (state.lostAt, []) }
         claims[owner]?.queues.insert(queue.id)
@@ -80,8 +80,9 @@ package final class AbsenceDetector {
     }
 
     private func check(_ peer: NodeID) {
-        guard let state = shard.peers[peer], !state.isUp, state.end == .alleged || queueOwner(peer) != nil else {
-            inquiries[peer] = nil
+        guard let state = shard.peers[peer], !state.isUp, state.end == .alleged || incarnationWithQueues(peer) != nil
+        else {
+            probes[peer] = nil
             claims[peer] = nil
             return
         }
@@ -94,18 +95,18 @@ package final class AbsenceDetector {
         let isClaimed = claims[peer]?.lostAt == state.lostAt && silence >= ShardConfiguration.takeoverDelay
         guard isLost || isClaimed else { return watch(peer) }
         if state.end != .certain {
-            guard let inquiry = inquiries[peer] else { return inquire(about: peer) }
-            let isOpen = inquiry.open.contains { shard.isUp($0) } && shard.now - inquiry.askedAt < Self.answerTimeout
-            if isOpen && !inquiry.isHeard {
-                return schedule(peer, at: inquiry.askedAt + Self.answerTimeout)
+            guard let probe = probes[peer] else { return startProbe(about: peer) }
+            let isOpen = probe.open.contains { shard.isUp($0) } && shard.now - probe.askedAt < Self.answerTimeout
+            if isOpen && !probe.isHeard {
+                return schedule(peer, at: probe.askedAt + Self.answerTimeout)
             }
-            if inquiry.isHeard { claims[peer] = nil }
-            if inquiry.isHeard || !inquiry.hasWitnesses && silence < shard.configuration.lossDelay {
+            if probe.isHeard { claims[peer] = nil }
+            if probe.isHeard || !probe.hasWitnesses && silence < shard.configuration.lossDelay {
                 return watch(peer)
             }
-            if isLost && state.end == .alleged && inquiry.hasWitnesses { shard.nodeEnded(peer) }
+            if isLost && state.end == .alleged && probe.hasWitnesses { shard.nodeEnded(peer) }
         }
-        guard let incarnation = queueOwner(peer) else { return }
+        guard let incarnation = incarnationWithQueues(peer) else { return }
         let claimed = claims.removeValue(forKey: peer)?.queues ?? []
         if isLost {
             _ = shard.propose(.nodeLost(peer, incarnation), now: shard.now)
@@ -119,20 +120,20 @@ package final class AbsenceDetector {
     }
 
     /// On the metadata's leader, returns the incarnation of a peer that has node-local queues.
-    private func queueOwner(_ peer: NodeID) -> Incarnation? {
+    private func incarnationWithQueues(_ peer: NodeID) -> Incarnation? {
         guard shard.replicas[.topology]?.isServing ?? false, shard.topology.hasTransientQueues(of: peer) else {
             return nil
         }
         return shard.topology.incarnation(of: peer)
     }
 
-    private func inquire(about peer: NodeID) {
+    private func startProbe(about peer: NodeID) {
         // Older releases do not support this request.
         let others =
             shard.topology.isEnabled(.returningStores) ? shard.peerNodes.filter { $0 != peer && shard.isUp($0) } : []
-        inquiries[peer] = Inquiry(askedAt: shard.now, open: Set(others), hasWitnesses: !others.isEmpty)
+        probes[peer] = Probe(askedAt: shard.now, open: Set(others), hasWitnesses: !others.isEmpty)
         for other in others {
-            shard.peers.outboxes[other]?.outbox.append(.absenceInquiry, group: .topology) {
+            shard.peers.outboxes[other]?.outbox.append(.absenceRequest, group: .topology) {
                 $0.write(peer.rawValue)
                 $0.write(UInt8(0))
             }
@@ -148,10 +149,10 @@ package final class AbsenceDetector {
         }
     }
 
-    func receive(absenceInquiry content: Bytes, from asker: NodeID) throws(DecodingFailure) {
+    func receive(absenceRequest content: Bytes, from requester: NodeID) throws(DecodingFailure) {
         let (peer, _) = try Self.decodeAbsence(content)
         let isHeard = shard.isUp(peer)
-        shard.peers.outboxes[asker]?.outbox.append(.absenceAnswer, group: .topology) {
+        shard.peers.outboxes[requester]?.outbox.append(.absenceAnswer, group: .topology) {
             $0.write(peer.rawValue)
             $0.write(UInt8(isHeard ? 1 : 0))
         }
@@ -159,8 +160,8 @@ package final class AbsenceDetector {
 
     func receive(absenceAnswer content: Bytes, from witness: NodeID) throws(DecodingFailure) {
         let (peer, isHeard) = try Self.decodeAbsence(content)
-        guard inquiries[peer]?.open.remove(witness) != nil else { return }
-        if isHeard { inquiries[peer]?.isHeard = true }
+        guard probes[peer]?.open.remove(witness) != nil else { return }
+        if isHeard { probes[peer]?.isHeard = true }
         schedule(peer, at: shard.now)
     }
 }

@@ -15,8 +15,8 @@ package enum PeerMessageKind: UInt8, Sendable {
     /// Commands for the metadata leader, encoded as an entry's command headers.
     case topologyCommands = 4
     /// The groups, with their terms, that the sender believes the receiver leads: (u64 group, u64 term) each.
-    case leadershipInquiry = 5
-    /// The groups of a `leadershipInquiry` that the sender does not lead, in the same format.
+    case leadershipRequest = 5
+    /// The groups of a `leadershipRequest` that the sender does not lead, in the same format.
     case leadershipDenial = 6
     /// Gateway messages for the receiver's first event loop, such as alarms, usage, requests and direct replies.
     case gateway = 7
@@ -30,29 +30,29 @@ package enum PeerMessageKind: UInt8, Sendable {
     case leaderToLoop = 11
     /// Like `gateway`, for another event loop. The loop's number (u16) precedes the messages.
     case gatewayToLoop = 12
-    /// The queues that the sender leads and the receiver has no replica of, in the format of `leadershipInquiry`. An
+    /// The queues that the sender leads and the receiver has no replica of, in the format of `leadershipRequest`. An
     /// empty list asks the receiver to hand back the groups whose preferred leader is the sender.
-    case leadershipNews = 13
+    case leaderAnnouncement = 13
     /// Requests the receiver's log ends; no content. Sent only to a node that knows `ClusterFeature.returningStores`.
-    case logInquiry = 14
-    /// The response to `logInquiry`: a `LogEnd` for each durable group.
+    case logEndsRequest = 14
+    /// The response to `logEndsRequest`: a `LogEnd` for each durable group.
     case logEnds = 15
     /// A u64 query ID and a u64 metadata index. Zero requests the leader's applied index. Otherwise the receiver
     /// responds once it has applied the index. Sent only to a node that knows `ClusterFeature.returningStores`.
-    case metadataInquiry = 16
-    /// The response to `metadataInquiry`: the u64 query ID and a u64 index that the sender has applied.
+    case metadataRequest = 16
+    /// The response to `metadataRequest`: the u64 query ID and a u64 index that the sender has applied.
     case metadataAnswer = 17
     /// Asks whether the receiver gets a node's heartbeats: u16 node ID, u8 0. Sent only to a node that knows
     /// `ClusterFeature.returningStores`.
-    case absenceInquiry = 18
-    /// The response to `absenceInquiry`: the u16 node ID, and a u8 that is 1 if the sender gets its heartbeats.
+    case absenceRequest = 18
+    /// The response to `absenceRequest`: the u16 node ID, and a u8 that is 1 if the sender gets its heartbeats.
     case absenceAnswer = 19
     /// The nodes that are up and connected to the sender, a u16 each. Sent only to a node that knows
     /// `ClusterFeature.partialPartitions`.
     case reachableNodes = 20
-    /// A `HistoryMessage`. Sent only to a node that knows `ClusterFeature.storeHistories`.
+    /// A `StartHistoryMessage`. Sent only to a node that knows `ClusterFeature.storeHistories`.
     case storeHistories = 21
-    /// A u64 that orders the workers' connections behind the main one; see `LinkMarks`. Sent only to a node that has
+    /// A u64 that orders the workers' connections behind the main one; see `PeerLinkMarks`. Sent only to a node that has
     /// announced the same number of workers.
     case mark = 22
 
@@ -138,11 +138,11 @@ package struct PeerPayloadReader {
 
 /// The content of a `leaderToLoop` or `gatewayToLoop` message.
 package struct LoopContent {
-    package let shard: UInt16
+    package let loop: UInt16
     package let content: Bytes
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
-        shard = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
+        loop = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             return try reader.read()
         }

@@ -13,8 +13,8 @@ struct PeerState {
         case certain
     }
 
-    /// The result of comparing `StoreHistories` on the current link.
-    enum History {
+    /// The result of comparing `StartHistories` on the current link.
+    enum HistoryCheck {
         /// There is no link, or the peer's release does not compare histories.
         case unchecked
         case awaited
@@ -25,9 +25,9 @@ struct PeerState {
         var admitsMessages: Bool { self == .unchecked || self == .compatible }
     }
 
-    var history = History.unchecked
+    var historyCheck = HistoryCheck.unchecked
     /// This node's durable frame number in the last history message to the peer.
-    var toldFrame: UInt64 = 0
+    var reportedFrame: UInt64 = 0
     /// The peer's heartbeats are arriving.
     var isUp = false
     /// The peer link is applying backpressure.
@@ -45,7 +45,7 @@ struct PeerState {
     var lostAt = Instant.zero
     /// Until this time, `store` is not trusted. The metadata has recorded another data directory for the node, and the
     /// link may still be open although its process has ended.
-    var storeDoubtedUntil = Instant.zero
+    var storeDistrustedUntil = Instant.zero
     /// Whether the process is known to have ended since its heartbeats stopped.
     var end = End.open
     /// The peer's data directory on the newest data connection; nil before the first connection.
@@ -57,7 +57,7 @@ struct PeerState {
     /// The peer's data directory is retired, so its messages are ignored.
     var isForeign = false
     /// The peer's data directory appears rolled back, so further messages on this connection are ignored.
-    var isOverruled = false
+    var isDistrusted = false
     /// Tracks a difference between the leadership digest that the peer reports and the one that this node expects.
     var mismatch = DigestMismatch()
     var digests = LeadershipDigests()

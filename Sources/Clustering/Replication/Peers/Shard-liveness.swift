@@ -17,11 +17,11 @@ extension Shard {
     }
 
     /// The data connection to a peer is open. Its handshake has given its identity and feature level.
-    package func linkUp(_ identity: PeerIdentity, knowing level: FeatureLevel = .newest, now: Instant) {
+    package func peerLinkUp(_ identity: PeerIdentity, knowing level: FeatureLevel = .newest, now: Instant) {
         self.now = now
         let node = identity.node
         guard peers[node] != nil else { return }
-        workers.tell(.linkUp(identity, level))
+        workers.enqueue(.peerLinkUp(identity, level))
         let isSameStore = peers[node]?.store == identity.store
         let isNewProcess = peers[node]?.process != identity.incarnation || !isSameStore
         peers[node]?.store = identity.store
@@ -29,15 +29,15 @@ extension Shard {
         peers[node]?.featureLevel = level
         if isMain {
             peers[node]?.isForeign = false
-            peers[node]?.isOverruled = false
+            peers[node]?.isDistrusted = false
         }
         peers[node]?.isLinked = true
-        peers[node]?.storeDoubtedUntil = .zero
+        peers[node]?.storeDistrustedUntil = .zero
         stores.checkForeign(node)
         guard !(peers[node]?.isForeign ?? true) else { return }
-        if isMain { histories.linkUp(node) }
+        if isMain { histories.peerLinkUp(node) }
         balancer.updateConnectivity(newLink: node)
-        stores.linkUp(node, on: identity.store)
+        stores.peerLinkUp(node, on: identity.store)
         // The backlog of the previous connection is gone.
         setBackedUp(node, false, now: now)
         for replica in allReplicas {
@@ -57,27 +57,27 @@ extension Shard {
         }
         stores.checkStore(of: node)
         metadataProposer.raiseFeatureLevelIfPossible()
-        if isMain { lossRecovery.linkUp(node) }
+        if isMain { lossRecovery.peerLinkUp(node) }
         leaders.announceAll(to: node)
-        metadataProposer.linkUp(node)
+        metadataProposer.peerLinkUp(node)
     }
 
     /// The data connection to a peer is closed, and messages in flight may be lost.
-    package func linkDown(_ node: NodeID, now: Instant) {
+    package func peerLinkDown(_ node: NodeID, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
-        workers.tell(.linkDown(node))
+        workers.enqueue(.peerLinkDown(node))
         peers[node]?.isLinked = false
-        lossRecovery.linkDown(node)
-        catchUps.linkDown(node)
-        if isMain { histories.linkDown(node) }
-        balancer.linkDown(node)
+        lossRecovery.peerLinkDown(node)
+        catchUps.peerLinkDown(node)
+        if isMain { histories.peerLinkDown(node) }
+        balancer.peerLinkDown(node)
         for replica in allReplicas {
-            replica.leadership?.transmission.linkLost(to: node)
-            if replica.isLeader { replica.machine?.peerChanged(node, .linkLost) }
+            replica.leadership?.transmission.peerLinkLost(to: node)
+            if replica.isLeader { replica.machine?.peerChanged(node, .peerLinkLost) }
             guard replica.peers.contains(node) || replica.knownLeader == node else { continue }
             replica.leadership?.waitingAppends[node] = nil
-            replica.windows[.follower(node)] = nil
+            replica.readBuffers[.follower(node)] = nil
             step(replica) { $0.peerReset(node, into: &$1) }
         }
     }
@@ -86,7 +86,7 @@ extension Shard {
     package func nodeUp(_ node: NodeID, _ incarnation: Incarnation, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
-        workers.tell(.nodeUp(node, incarnation))
+        workers.enqueue(.nodeUp(node, incarnation))
         let isNewProcess = peers[node]?.incarnation.map { $0 < incarnation } ?? false
         peers[node]?.isUp = true
         peers[node]?.isSuspected = false
@@ -112,7 +112,7 @@ extension Shard {
     package func nodeSuspected(_ node: NodeID, hasEnded: Bool = false, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
-        workers.tell(.nodeSuspected(node, hasEnded: hasEnded))
+        workers.enqueue(.nodeSuspected(node, hasEnded: hasEnded))
         if hasEnded { peers[node]?.end = .alleged }
         if isUp(node) { peers[node]?.lostAt = now }
         peers[node]?.isUp = false
@@ -132,16 +132,16 @@ extension Shard {
 
     /// The process of a node has certainly ended; see `AbsenceDetector`.
     func nodeEnded(_ node: NodeID) {
-        workers.tell(.nodeEnded(node))
+        workers.enqueue(.nodeEnded(node))
         peers[node]?.end = .certain
         for replica in allReplicas where replica.isLeader { replica.machine?.peerChanged(node, .ended) }
     }
 
     /// A peer's data directory was rolled back. Its earlier acknowledgements no longer count, including those that are
     /// still in flight.
-    func overrule(_ node: NodeID) {
-        workers.tell(.peerOverruled(node))
-        if isMain { peers[node]?.isOverruled = true }
+    func distrust(_ node: NodeID) {
+        workers.enqueue(.peerDistrusted(node))
+        if isMain { peers[node]?.isDistrusted = true }
         for replica in allReplicas where replica.isLeader { replica.raft.peerRestarted(node) }
     }
 
@@ -160,7 +160,7 @@ extension Shard {
     /// This node was paused for so long that it may have been replaced, so it steps down wherever it has other voters.
     package func nodeStalled(now: Instant) {
         self.now = now
-        workers.tell(.nodeStalled)
+        workers.enqueue(.nodeStalled)
         for replica in allReplicas where replica.isLeader && !replica.isAlone {
             step(replica) { $0.quorumLost(into: &$1) }
         }

@@ -5,16 +5,16 @@ extension Shard {
     /// Handles a peer's payload. Stops at a malformed message and returns false; the caller then resets the link.
     package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
         self.now = now
-        guard let peer = peers[node], !peer.isForeign, !peer.isOverruled else { return true }
+        guard let peer = peers[node], !peer.isForeign, !peer.isDistrusted else { return true }
         var reader = PeerPayloadReader(payload)
-        var isAdmitted = peer.history.admitsMessages
+        var isAdmitted = peer.historyCheck.admitsMessages
         do {
             while let message = try reader.next() {
                 guard isAdmitted || message.kind == .storeHistories else { continue }
                 try receive(message.kind, message.content, group: message.group, from: node)
                 guard message.kind == .storeHistories else { continue }
-                guard let peer = peers[node], !peer.isOverruled else { return true }
-                isAdmitted = peer.history.admitsMessages
+                guard let peer = peers[node], !peer.isDistrusted else { return true }
+                isAdmitted = peer.historyCheck.admitsMessages
             }
             return true
         } catch {
@@ -38,21 +38,21 @@ extension Shard {
         case .client, .leader, .leaderToLoop:
             try kind.groupKind.flatMap { service(for: $0) }?.receive(kind, content, group: group, from: node)
         case .topologyCommands: try metadataProposer.receive(topologyCommands: content, from: node)
-        case .leadershipInquiry: try leaders.receive(inquiry: content, from: node)
+        case .leadershipRequest: try leaders.receive(request: content, from: node)
         case .leadershipDenial: try leaders.receive(denial: content, from: node)
-        case .leadershipNews: try leaders.receive(news: content, from: node)
+        case .leaderAnnouncement: try leaders.receive(announcement: content, from: node)
         case .gateway: output.gatewayMessages.append((node, 0, content))
         case .gatewayToLoop:
             let inner = try LoopContent(decoding: content)
-            output.gatewayMessages.append((node, inner.shard, inner.content))
+            output.gatewayMessages.append((node, inner.loop, inner.content))
         case .snapshot: try received(snapshot: content, group: group, from: node)
         case .repairRequest: try repair.receive(repairRequest: content, group: group, from: node)
         case .repair: try repair.receive(repair: content, group: group, from: node)
         case .reachableNodes: try balancer.receive(reachableNodes: content, from: node)
-        case .logInquiry: lossRecovery.sendLogEnds(to: node)
+        case .logEndsRequest: lossRecovery.sendLogEnds(to: node)
         case .logEnds: try lossRecovery.receive(logEnds: content, from: node)
-        case .metadataInquiry: try metadataQueries.receive(metadataInquiry: content, from: node)
-        case .absenceInquiry: try absences.receive(absenceInquiry: content, from: node)
+        case .metadataRequest: try metadataQueries.receive(metadataRequest: content, from: node)
+        case .absenceRequest: try absences.receive(absenceRequest: content, from: node)
         case .absenceAnswer: try absences.receive(absenceAnswer: content, from: node)
         case .metadataAnswer: try metadataQueries.receive(metadataAnswer: content, from: node)
         }

@@ -14,11 +14,11 @@ extension Shard {
 
     /// The bytes of client commands that may be forwarded to a leader in this tick. Unlimited if this node is the
     /// leader; nil while the link is backed up.
-    package func commandRoom(to leader: NodeID) -> Int? {
+    package func commandBudget(to leader: NodeID) -> Int? {
         guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
         if peer.isBackedUp { return nil }
-        let room = peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
-        return workers.isEmpty ? room : workers.commandRoom(to: leader).map { min($0, room) }
+        let budget = peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
+        return workers.isEmpty ? budget : workers.commandBudget(to: leader).map { min($0, budget) }
     }
 
     /// Returns a node's data directory according to the local metadata, or else the founding configuration.
@@ -48,10 +48,10 @@ extension Shard {
     }
 
     /// Whether a node is a member of the metadata group, as a voter or a learner.
-    func votesOnMetadata(_ peer: NodeID) -> Bool { replicas[.topology]?.descriptor.member(peer) != nil }
+    func isMetadataMember(_ peer: NodeID) -> Bool { replicas[.topology]?.descriptor.member(peer) != nil }
 
     func removePeer(_ peer: NodeID) {
-        linkDown(peer, now: now)
+        peerLinkDown(peer, now: now)
         nodeSuspected(peer, now: now)
         peers.remove(peer)
         catchUps.peerRemoved(peer)
@@ -63,7 +63,7 @@ extension Shard {
     func followMembers() {
         areMembersNew = false
         guard isMain else { return }
-        let forgotten = peerNodes.filter { topology.isForgotten($0) && !votesOnMetadata($0) }
+        let forgotten = peerNodes.filter { topology.isForgotten($0) && !isMetadataMember($0) }
         for peer in forgotten { removePeer(peer) }
         for peer in clusterMembers { addPeer(peer) }
         if let replica = replicas[.topology] { membership.review(replica) }

@@ -20,14 +20,14 @@ final class CatchUpScheduler {
 
     func peerRemoved(_ peer: NodeID) { windows[peer] = nil }
 
-    func linkDown(_ peer: NodeID) { windows[peer]?.reset() }
+    func peerLinkDown(_ peer: NodeID) { windows[peer]?.reset() }
 
     /// Stops counting a group's data for a peer, because it could not be read.
     func release(_ group: GroupID, of peer: NodeID) { windows[peer]?.release(group) }
 
     /// Queues a group whose follower needs stored data from `index` on. Earlier batches from there on are superseded.
     func enqueue(_ replica: Replica, of follower: NodeID, from index: LogIndex) {
-        guard replica.windows[.follower(follower)]?.reading == nil || index == .zero else { return }
+        guard replica.readBuffers[.follower(follower)]?.reading == nil || index == .zero else { return }
         windows[follower]?.release(replica.group, from: index)
         windows[follower]?.enqueue(replica.group, isUrgent: replica.group == .topology)
         hasWaiting = true

@@ -7,11 +7,11 @@ protocol EntryLoaderHost: ShardContext {
     var repair: EntryRepair { get }
     var catchUps: CatchUpScheduler { get }
 
-    func nextQuestion() -> UInt64
+    func nextRequestID() -> UInt64
     func sendWaitingAppends(_ replica: Replica, to node: NodeID)
 }
 
-/// Reads evicted entries back from disk. Each `ReadWindow` has at most one read in progress.
+/// Reads evicted entries back from disk. Each `ReadBackBuffer` has at most one read in progress.
 package final class EntryLoader {
     private struct PendingRead {
         var group: GroupID
@@ -43,10 +43,10 @@ package final class EntryLoader {
     /// - Returns: the last index and the size of the read; nil if none was started.
     @discardableResult
     func read(_ replica: Replica, from index: LogIndex, for purpose: ReadPurpose) -> (through: LogIndex, bytes: Int)? {
-        var window = replica.windows[purpose] ?? ReadWindow()
+        var window = replica.readBuffers[purpose] ?? ReadBackBuffer()
         guard window.reading == nil, window.retryAt <= shard.now else { return nil }
         // With many readers each reads less, so that they do not evict one another's windows.
-        let readers = budget.windowCount + reads.count + 1
+        let readers = budget.bufferCount + reads.count + 1
         let readAhead = max(1, min(shard.configuration.readAhead, halfLimit / readers))
         var locations: [EntryLocation] = []
         var size = 0
@@ -60,14 +60,14 @@ package final class EntryLoader {
         }
         guard locations.first?.index == index else { return nil }
         window.reading = request(locations, of: replica.group, for: purpose)
-        replica.windows[purpose] = window
+        replica.readBuffers[purpose] = window
         return (next - 1, size)
     }
 
     /// Queues a read and returns its ID.
     @discardableResult
     func request(_ locations: [EntryLocation], of group: GroupID, for purpose: ReadPurpose) -> UInt64 {
-        let id = shard.nextQuestion()
+        let id = shard.nextRequestID()
         reads[id] = PendingRead(group: group, purpose: purpose, locations: locations)
         budget.enqueue(ReadRequest(id: id, locations: locations))
         return id
@@ -75,9 +75,9 @@ package final class EntryLoader {
 
     /// Frees old windows and starts waiting reads.
     func startReads(now: Instant) {
-        while let key = budget.evictWindow(limit: halfLimit, now: now) {
+        while let key = budget.evictBuffer(limit: halfLimit, now: now) {
             guard let replica = shard.replicas[key.group] else { continue }
-            replica.windows[key.purpose]?.dropEntries()
+            replica.readBuffers[key.purpose]?.dropEntries()
         }
         while let request = budget.startRead(limit: halfLimit) { shard.output.reads.append(request) }
     }
@@ -96,14 +96,14 @@ package final class EntryLoader {
         if case .repair(let node) = pending.purpose {
             return shard.repair.requestedEntriesRead(result, replica, to: node)
         }
-        guard replica.windows[pending.purpose]?.reading == id else { return }
+        guard replica.readBuffers[pending.purpose]?.reading == id else { return }
         switch result {
         case .failure(let failure):
-            var window = ReadWindow()
+            var window = ReadBackBuffer()
             // Entries that were relocated are read again at once from their new location.
             let hasMoved = !pending.locations.allSatisfy { replica.needs($0) }
             window.retryAt = hasMoved ? now : now + Self.retryDelay
-            replica.windows[pending.purpose] = window
+            replica.readBuffers[pending.purpose] = window
             switch pending.purpose {
             case .apply, .delivery: retries.insert(pending.group, at: window.retryAt)
             // The next retransmission sends the waiting appends again.
@@ -116,11 +116,11 @@ package final class EntryLoader {
             if !hasMoved { shard.output.events.append(.readFailed(pending.group, "\(failure)")) }
             return
         case .success(let entries):
-            var window = ReadWindow()
+            var window = ReadBackBuffer()
             window.fill(entries)
-            replica.windows[pending.purpose] = window
-            let key = ReadBudget.WindowKey(group: pending.group, purpose: pending.purpose)
-            budget.windowFilled(key, read: id, bytes: window.byteCount, now: now)
+            replica.readBuffers[pending.purpose] = window
+            let key = ReadBudget.BufferKey(group: pending.group, purpose: pending.purpose)
+            budget.bufferFilled(key, read: id, bytes: window.byteCount, now: now)
         }
         switch pending.purpose {
         case .apply, .delivery: shard.enqueue(replica)

@@ -14,7 +14,7 @@ struct LinearizableRead {
         /// The state machine answers the read.
         case machine
         /// A node asks for the metadata's applied index.
-        case metadata(NodeID, question: UInt64)
+        case metadata(NodeID, requestID: UInt64)
     }
 
     let id: UInt64
@@ -81,10 +81,10 @@ final class LinearizableReads {
         guard !replica.reads.waiting.isEmpty else { return }
         replica.reads.waiting.removeAll { read in
             guard let index = read.index, index <= replica.applied else { return false }
-            guard case .metadata(let asker, let question) = read.purpose else {
+            guard case .metadata(let requester, let requestID) = read.purpose else {
                 return replica.machine?.answerRead(read.id) ?? false
             }
-            shard.metadataQueries.leaderConfirmed(for: asker, question: question)
+            shard.metadataQueries.leaderConfirmed(for: requester, requestID: requestID)
             return true
         }
     }

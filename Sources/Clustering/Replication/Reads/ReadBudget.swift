@@ -3,25 +3,25 @@ import Primitives
 
 /// Bounds the memory of entries that a shard reads back from disk: the reads in progress and the filled windows.
 struct ReadBudget {
-    /// Names one of a replica's `ReadWindow`s.
-    struct WindowKey: Hashable {
+    /// Names one of a replica's `ReadBackBuffer`s.
+    struct BufferKey: Hashable {
         let group: GroupID
         let purpose: ReadPurpose
     }
 
     /// A window is freed after this time, so that an idle queue holds no memory. A slow reader reads it again.
-    private static let windowLifetime = Interval.seconds(2)
+    private static let bufferLifetime = Interval.seconds(2)
 
     private var waiting = Ring<ReadRequest>()
     /// Bytes of the reads that were started and have not finished.
     private(set) var readingBytes = 0
     /// The read that filled each window last. A window that its replica has dropped counts until it is evicted.
-    private var windows: [WindowKey: (read: UInt64, bytes: Int)] = [:]
+    private var buffers: [BufferKey: (read: UInt64, bytes: Int)] = [:]
     /// Oldest first. An item is stale when a later read has filled its window.
-    private var fills = Ring<(key: WindowKey, read: UInt64, expires: Instant)>()
-    private var windowBytes = 0
+    private var fills = Ring<(key: BufferKey, read: UInt64, expires: Instant)>()
+    private var bufferBytes = 0
 
-    var windowCount: Int { windows.count }
+    var bufferCount: Int { buffers.count }
     var nextExpiry: Instant { fills.first?.expires ?? .distantFuture }
 
     mutating func enqueue(_ request: ReadRequest) { waiting.append(request) }
@@ -38,23 +38,23 @@ struct ReadBudget {
         readingBytes -= bytes
     }
 
-    mutating func windowFilled(_ key: WindowKey, read: UInt64, bytes: Int, now: Instant) {
-        windowBytes += bytes - (windows.updateValue((read, bytes), forKey: key)?.bytes ?? 0)
-        fills.append((key, read, now + ReadBudget.windowLifetime))
+    mutating func bufferFilled(_ key: BufferKey, read: UInt64, bytes: Int, now: Instant) {
+        bufferBytes += bytes - (buffers.updateValue((read, bytes), forKey: key)?.bytes ?? 0)
+        fills.append((key, read, now + ReadBudget.bufferLifetime))
     }
 
     /// Returns the oldest window if it has expired or the windows exceed `limit`. The newest window may exceed the
     /// limit alone, since it can consist of one large entry.
-    mutating func evictWindow(limit: Int, now: Instant) -> WindowKey? {
+    mutating func evictBuffer(limit: Int, now: Instant) -> BufferKey? {
         while let (key, read, expires) = fills.first {
-            guard let window = windows[key], window.read == read else {
+            guard let window = buffers[key], window.read == read else {
                 fills.popFirst()
                 continue
             }
-            guard expires <= now || (windowBytes > limit && windows.count > 1) else { return nil }
+            guard expires <= now || (bufferBytes > limit && buffers.count > 1) else { return nil }
             fills.popFirst()
-            windows[key] = nil
-            windowBytes -= window.bytes
+            buffers[key] = nil
+            bufferBytes -= window.bytes
             return key
         }
         return nil

@@ -39,7 +39,7 @@ package struct DamagedEntries {
     }
 
     /// Returns whether a fetched entry is a missing one. If so, the caller has to write it.
-    package mutating func take(_ entry: Entry) -> Bool {
+    package mutating func accept(_ entry: Entry) -> Bool {
         guard let term = terms[entry.index], arriving[entry.index] == nil, (term ?? entry.term) == entry.term else {
             return false
         }
@@ -47,7 +47,7 @@ package struct DamagedEntries {
         return true
     }
 
-    /// Returns whether a durable entry is one that `take` has accepted. If so, it is no longer damaged.
+    /// Returns whether a durable entry is one that `accept` has accepted. If so, it is no longer damaged.
     package mutating func arrived(_ location: EntryLocation) -> Bool {
         guard arriving[location.index] == location.term else { return false }
         arriving[location.index] = nil
@@ -71,7 +71,7 @@ extension Replica {
     }
 
     /// Whether the state machine or a follower may still ask for the entry.
-    func isOwed(_ index: LogIndex) -> Bool { index > locations.base || refersTo(index) }
+    func mayBeRead(_ index: LogIndex) -> Bool { index > locations.base || refersTo(index) }
 
     /// Whether the state machine needs the entry.
     func refersTo(_ index: LogIndex) -> Bool {

@@ -2,19 +2,19 @@ import LogStore
 import Primitives
 import Raft
 
-/// What `DoubtResolver` needs of its shard.
-protocol DoubtResolverHost: ShardContext {
+/// What `LogVerifier` needs of its shard.
+protocol LogVerifierHost: ShardContext {
     var readiness: ReplicaReadiness { get }
 
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func eligibilityChanged(_ replica: Replica)
-    func writeNote(_ replica: Replica)
+    func writeReplicaMetadata(_ replica: Replica)
 }
 
-/// A replica's unverified log range (`LogDoubt`) and the state of the wait for its resolution.
-struct DoubtWatch {
-    /// The range as persisted in the `ReplicaNote`.
-    fileprivate(set) var doubt = LogDoubt.none
+/// A replica's unverified log range (`UnverifiedLogRange`) and the state of the wait for its resolution.
+struct LogVerification {
+    /// The range as persisted in the `ReplicaMetadata`.
+    fileprivate(set) var unverified = UnverifiedLogRange.none
     /// Whether the replica is barred from voting or leading by a doubt that a commit can resolve.
     fileprivate(set) var isWaiting = false
     /// The latest term in which an unverified entry can have arrived.
@@ -23,9 +23,9 @@ struct DoubtWatch {
 
     init() {}
 
-    init(_ doubt: LogDoubt, isResolvable: Bool, term: Term, now: Instant) {
-        self.doubt = doubt
-        self.isWaiting = doubt != .none && isResolvable
+    init(_ unverified: UnverifiedLogRange, isResolvable: Bool, term: Term, now: Instant) {
+        self.unverified = unverified
+        self.isWaiting = unverified != .none && isResolvable
         self.term = term
         self.since = now
     }
@@ -34,23 +34,23 @@ struct DoubtWatch {
     mutating func stopWaiting() { isWaiting = false }
 }
 
-/// Lets a replica vote and lead again after a crash or disk damage has left its log unverified; see `LogDoubt`.
-final class DoubtResolver {
+/// Lets a replica vote and lead again after a crash or disk damage has left its log unverified; see `UnverifiedLogRange`.
+final class LogVerifier {
     /// A replica in doubt forces a new term when its group has been idle for this long.
     private static let idleDelay = Interval.seconds(1)
     /// The delay before forcing a new term in a group that is never idle.
     private static let busyDelay = Interval.seconds(10)
 
-    private unowned let shard: any DoubtResolverHost
+    private unowned let shard: any LogVerifierHost
 
-    init(_ shard: any DoubtResolverHost) { self.shard = shard }
+    init(_ shard: any LogVerifierHost) { self.shard = shard }
 
     /// Records that entries of a snapshot at `index` are about to be written among those of the log.
     func noteTransfer(through index: LogIndex, _ replica: Replica) {
-        replica.doubtWatch.term = replica.raft.term
-        guard replica.doubt.transferredThrough < index else { return }
-        replica.doubtWatch.doubt.transferredThrough = index
-        shard.writeNote(replica)
+        replica.verification.term = replica.raft.term
+        guard replica.unverified.transferredThrough < index else { return }
+        replica.verification.unverified.transferredThrough = index
+        shard.writeReplicaMetadata(replica)
     }
 
     /// Resolves the doubt in one of three cases.
@@ -61,18 +61,18 @@ final class DoubtResolver {
     /// 3. Nothing was lost, and appends have verified the whole log. This needs no commit, because their leader may
     ///    fail first and leave this replica as the only one that can be elected.
     func resolveIfPossible(_ replica: Replica) {
-        guard replica.doubt != .none, !replica.reception.isActive else { return }
-        if replica.raft.commit < replica.doubt.through {
-            let isOutlived = replica.raft.term(at: replica.raft.commit) ?? .zero > replica.doubtWatch.term
-            let isGoneOver = replica.doubt.lostThrough == .zero && replica.raft.isAllVerified
-            guard replica.doubtWatch.isWaiting, knowsMembers(replica), isOutlived || isGoneOver else { return }
+        guard replica.unverified != .none, !replica.reception.isActive else { return }
+        if replica.raft.commit < replica.unverified.through {
+            let isOutlived = replica.raft.term(at: replica.raft.commit) ?? .zero > replica.verification.term
+            let isGoneOver = replica.unverified.lostThrough == .zero && replica.raft.isAllVerified
+            guard replica.verification.isWaiting, knowsMembers(replica), isOutlived || isGoneOver else { return }
             // The disk may hold entries that a later start would mistake for the continuation of the log.
             shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
         }
-        replica.doubtWatch.doubt = .none
-        shard.writeNote(replica)
-        guard replica.doubtWatch.isWaiting else { return }
-        replica.doubtWatch.isWaiting = false
+        replica.verification.unverified = .none
+        shard.writeReplicaMetadata(replica)
+        guard replica.verification.isWaiting else { return }
+        replica.verification.isWaiting = false
         replica.damaged.barLeading = !replica.damaged.isEmpty
         replica.raft.permit(voting: true, leading: !replica.damaged.barLeading)
         shard.readiness.voteRegained(replica.group)
@@ -82,21 +82,21 @@ final class DoubtResolver {
     /// Forces a new term once a replica that may not vote has caught up, preferably while the group is idle. Otherwise
     /// the doubt could last as long as the term.
     func renewTermIfDue(_ replica: Replica) {
-        guard replica.doubtWatch.isWaiting, replica.doubt.lostThrough > .zero, knowsMembers(replica),
+        guard replica.verification.isWaiting, replica.unverified.lostThrough > .zero, knowsMembers(replica),
             replica.isNamed
         else { return }
         shard.stayActive(replica)
         let isQuiet = replica.raft.hasAllCommitted && shard.now - replica.election.lastActivity >= Self.idleDelay
-        let isOverdue = replica.raft.isNearlyCaughtUp && shard.now - replica.doubtWatch.since >= Self.busyDelay
+        let isOverdue = replica.raft.isNearlyCaughtUp && shard.now - replica.verification.since >= Self.busyDelay
         guard isQuiet || isOverdue, !replica.reception.isActive else { return }
         replica.election.lastActivity = shard.now
-        replica.doubtWatch.since = shard.now
+        replica.verification.since = shard.now
         shard.step(replica) { $0.renewTerm(into: &$1) }
     }
 
-    /// A replica that lost its `ReplicaNote` does not know the members until a configuration entry is committed.
+    /// A replica that lost its `ReplicaMetadata` does not know the members until a configuration entry is committed.
     private func knowsMembers(_ replica: Replica) -> Bool {
-        replica.doubt != .everything
+        replica.unverified != .everything
             || replica.configurationIndex > .zero && replica.configurationIndex <= replica.raft.commit
     }
 }

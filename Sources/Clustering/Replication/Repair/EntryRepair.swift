@@ -17,7 +17,7 @@ protocol EntryRepairHost: ShardContext {
     func hearsMajority(_ replica: Replica) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func eligibilityChanged(_ replica: Replica)
-    func writeNote(_ replica: Replica)
+    func writeReplicaMetadata(_ replica: Replica)
     func release(_ location: EntryLocation)
     func release(_ locations: [EntryLocation])
 }
@@ -46,9 +46,9 @@ package final class EntryRepair {
     /// The next member is asked after this time.
     private static let requestTimeout = Interval.milliseconds(100)
     /// How long the intact replicas get to elect a leader among themselves.
-    private static let caretakerDelay = Interval.seconds(1)
+    private static let damagedLeaderDelay = Interval.seconds(1)
     /// A caretaker steps down after this time: its followers may need an entry that it cannot read.
-    private static let caretakerTimeout = Interval.seconds(1)
+    private static let damagedLeaderTimeout = Interval.seconds(1)
 
     private unowned let shard: any EntryRepairHost
     private var scrub = Scrub()
@@ -102,7 +102,7 @@ package final class EntryRepair {
     /// completions.
     package func scrubbed(_ report: ScrubReport, now: Instant) {
         shard.now = now
-        shard.workers.tell(.scrubbed(report))
+        shard.workers.enqueue(.scrubbed(report))
         for location in report.entries { noteDamage(at: location) }
         for record in report.records {
             if let replica = shard.replicas[record.group] { rewrite(record, replica) }
@@ -112,7 +112,7 @@ package final class EntryRepair {
 
     /// Records a damaged entry, unless it is no longer needed or is already being repaired.
     private func noteDamage(at location: EntryLocation) {
-        guard let replica = shard.replicas[location.group], replica.isOwed(location.index),
+        guard let replica = shard.replicas[location.group], replica.mayBeRead(location.index),
             !replica.damaged.contains(location.index)
         else { return }
         noteDamage(replica, location)
@@ -145,7 +145,7 @@ package final class EntryRepair {
         switch record.kind {
         case .groupCreated:
             shard.output.records.append(.groupCreated(group: replica.group, replica.founding.encoded()))
-        case .configuration: shard.writeNote(replica)
+        case .configuration: shard.writeReplicaMetadata(replica)
         case .snapshot:
             guard shard.snapshotTaker.replaceDamaged(replica) else { return }
         }
@@ -158,7 +158,7 @@ package final class EntryRepair {
     /// Requests the damaged entries from the next connected member.
     func requestEntries(_ replica: Replica) {
         replica.damaged.forget { index in
-            index > replica.raft.lastIndex || (index > .zero && !replica.isOwed(index))
+            index > replica.raft.lastIndex || (index > .zero && !replica.mayBeRead(index))
         }
         guard !replica.damaged.isEmpty else { return finish(replica) }
         shard.activate(replica)
@@ -186,7 +186,7 @@ package final class EntryRepair {
     func receive(repair content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
         let entries = try SnapshotMessage.entries(in: content, group: group)
         guard let replica = shard.replicas[group] else { return }
-        for entry in entries where replica.damaged.take(entry) {
+        for entry in entries where replica.damaged.accept(entry) {
             shard.output.records.append(.entry(entry.compacted()))
         }
     }
@@ -203,7 +203,7 @@ package final class EntryRepair {
         shard.lifecycle.noteRepaired(replica.group)
         totals.repaired += 1
         shard.output.events.append(.entryRepaired(replica.group, location.index))
-        replica.windows.removeAll()
+        replica.readBuffers.removeAll()
         shard.enqueue(replica)
         if replica.damaged.isEmpty { finish(replica) } else { requestEntries(replica) }
     }
@@ -224,8 +224,8 @@ package final class EntryRepair {
     func finish(_ replica: Replica) {
         guard replica.damaged.barLeading else { return }
         replica.damaged.barLeading = false
-        endCaretaking(replica)
-        if !replica.doubtWatch.isWaiting { replica.raft.permit(voting: false, leading: true) }
+        stopLeadingDamaged(replica)
+        if !replica.verification.isWaiting { replica.raft.permit(voting: false, leading: true) }
         shard.eligibilityChanged(replica)
         if replica.knownLeader == nil && replica.election.campaignAt == nil { shard.campaigns.scheduleFirst(replica) }
     }
@@ -278,25 +278,25 @@ package final class EntryRepair {
     /// can be elected, and if the others have replaced the damaged entries by a snapshot, only a leader can repair it.
     /// A caretaker sends a follower the rest of its log and hands the leadership over. This is as safe as any election,
     /// because the index and term of every damaged entry are known.
-    func considerCaretaking(_ replica: Replica) {
-        guard replica.damaged.barLeading, replica.doubt == .none, replica.raft.mayVoteNow else { return }
-        if let leadership = replica.leadership { return takeCare(of: replica, leadership) }
-        guard replica.knownLeader == nil, shard.hearsMajority(replica) else { return endCaretaking(replica) }
+    func considerLeadingDamaged(_ replica: Replica) {
+        guard replica.damaged.barLeading, replica.unverified == .none, replica.raft.mayVoteNow else { return }
+        if let leadership = replica.leadership { return transferLeadership(of: replica, leadership) }
+        guard replica.knownLeader == nil, shard.hearsMajority(replica) else { return stopLeadingDamaged(replica) }
         let since = replica.damaged.leaderlessSince ?? shard.now
         replica.damaged.leaderlessSince = since
-        guard shard.now - since >= Self.caretakerDelay, !replica.raft.eligibility.mayLeadDamaged else { return }
+        guard shard.now - since >= Self.damagedLeaderDelay, !replica.raft.eligibility.mayLeadDamaged else { return }
         replica.raft.eligibility.mayLeadDamaged = true
         shard.campaigns.schedule(replica, campaignAfter: .zero)
     }
 
-    func endCaretaking(_ replica: Replica) {
+    func stopLeadingDamaged(_ replica: Replica) {
         replica.raft.eligibility.mayLeadDamaged = false
         replica.damaged.leaderlessSince = nil
     }
 
-    private func takeCare(of replica: Replica, _ leadership: Leadership) {
+    private func transferLeadership(of replica: Replica, _ leadership: Leadership) {
         guard replica.raft.eligibility.mayLeadDamaged else { return }
-        guard shard.now - leadership.since < Self.caretakerTimeout else {
+        guard shard.now - leadership.since < Self.damagedLeaderTimeout else {
             return shard.step(replica) { $0.quorumLost(into: &$1) }
         }
         // A follower that is still replaying is better than none: it may be waiting for a commit.

@@ -1,16 +1,16 @@
 package import Primitives
 import Raft
 
-/// The range of a replica's log that is unverified ("in doubt") after a crash or damage. Persisted in `ReplicaNote`.
-package struct LogDoubt: Hashable, Sendable {
+/// The range of a replica's log that is unverified ("in doubt") after a crash or damage. Persisted in `ReplicaMetadata`.
+package struct UnverifiedLogRange: Hashable, Sendable {
     /// Entries up to this index may have come from a snapshot transfer. Zero if there are none.
     package var transferredThrough: LogIndex
     /// Entries up to this index may have been lost. Zero if none were.
     package var lostThrough: LogIndex
 
-    package static let none = LogDoubt()
-    /// The worst case, assumed when the `ReplicaNote` is unreadable.
-    package static let everything = LogDoubt(
+    package static let none = UnverifiedLogRange()
+    /// The worst case, assumed when the `ReplicaMetadata` is unreadable.
+    package static let everything = UnverifiedLogRange(
         transferredThrough: LogIndex(RaftLimits.highestNumber), lostThrough: LogIndex(RaftLimits.highestNumber))
 
     package init(transferredThrough: LogIndex = .zero, lostThrough: LogIndex = .zero) {

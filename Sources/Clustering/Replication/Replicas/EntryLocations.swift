@@ -9,34 +9,34 @@ package struct EntryLocations {
     /// At or below `base`, ascending, with gaps.
     private var retained: [EntryLocation]
     /// From `base` + 1 on, contiguous up to the last durable entry.
-    private var places: [EntryLocation]
+    private var tail: [EntryLocation]
     /// The total size of the entries, including the retained ones.
     package private(set) var byteCount: Int
 
     package init(base: LogIndex = .zero, retained: [EntryLocation] = [], entries: [EntryLocation] = []) {
         self.base = base
         self.retained = retained
-        self.places = entries
+        self.tail = entries
         byteCount = retained.byteCount + entries.byteCount
     }
 
     /// One past the last durable index.
-    package var end: LogIndex { base + UInt64(places.count + 1) }
-    var count: Int { retained.count + places.count }
+    package var end: LogIndex { base + UInt64(tail.count + 1) }
+    var count: Int { retained.count + tail.count }
     /// The number of entries at or below `base`.
     package var retainedCount: Int { retained.count }
 
     package subscript(index: LogIndex) -> EntryLocation? {
-        if index > base { return index < end ? places[Int(index - base) - 1] : nil }
-        let place = retained.position(from: index)
-        return place < retained.count && retained[place].index == index ? retained[place] : nil
+        if index > base { return index < end ? tail[Int(index - base) - 1] : nil }
+        let slot = retained.position(from: index)
+        return slot < retained.count && retained[slot].index == index ? retained[slot] : nil
     }
 
     /// Returns the location of the first entry at or after `index`.
     package func first(from index: LogIndex) -> EntryLocation? {
         if index <= base {
-            let place = retained.position(from: index)
-            if place < retained.count { return retained[place] }
+            let slot = retained.position(from: index)
+            if slot < retained.count { return retained[slot] }
         }
         return self[max(index, base.next)]
     }
@@ -46,24 +46,24 @@ package struct EntryLocations {
 
     package func forEach(_ visit: (EntryLocation) -> Void) {
         for location in retained { visit(location) }
-        for location in places { visit(location) }
+        for location in tail { visit(location) }
     }
 
     /// Returns the size of the entries in `ranges` (ascending and disjoint), plus `overhead` per entry.
     package func byteCount(in ranges: [ClosedRange<LogIndex>], overhead: Int = 0) -> Int {
         var sum = 0
         for range in ranges {
-            var place = retained.position(from: range.lowerBound)
-            while place < retained.count, retained[place].index <= range.upperBound {
-                sum += Int(retained[place].length) + overhead
-                place += 1
+            var slot = retained.position(from: range.lowerBound)
+            while slot < retained.count, retained[slot].index <= range.upperBound {
+                sum += Int(retained[slot].length) + overhead
+                slot += 1
             }
             // The range may extend past the last durable entry.
             let first = max(range.lowerBound, base.next)
             let last = min(range.upperBound, end - 1)
             guard first <= last else { continue }
             sum += overhead * (Int(last - first) + 1)
-            for index in first.rawValue...last.rawValue { sum += Int(places[Int(index - base.rawValue) - 1].length) }
+            for index in first.rawValue...last.rawValue { sum += Int(tail[Int(index - base.rawValue) - 1].length) }
         }
         return sum
     }
@@ -76,7 +76,7 @@ extension EntryLocations {
     /// - Returns: false if the entry's index is not `end`, which can happen after a truncation.
     package mutating func append(_ location: EntryLocation) -> Bool {
         guard location.index == end else { return false }
-        places.append(location)
+        tail.append(location)
         byteCount += Int(location.length)
         return true
     }
@@ -85,8 +85,8 @@ extension EntryLocations {
     package mutating func truncate(from index: LogIndex) -> [EntryLocation] {
         guard index < end, index > base else { return [] }
         let kept = Int(index - base) - 1
-        let dropped = Array(places[kept...])
-        places.removeLast(dropped.count)
+        let dropped = Array(tail[kept...])
+        tail.removeLast(dropped.count)
         byteCount -= dropped.byteCount
         return dropped
     }
@@ -99,10 +99,10 @@ extension EntryLocations {
         var dropped: [EntryLocation] = []
         var ranges = live[...]
         // In place, because a long backlog retains most of its entries from one snapshot to the next.
-        retained += places[..<count]
+        retained += tail[..<count]
         var kept = 0
-        for place in retained.indices {
-            let location = retained[place]
+        for slot in retained.indices {
+            let location = retained[slot]
             while let range = ranges.first, range.upperBound < location.index { ranges = ranges.dropFirst() }
             guard ranges.first?.contains(location.index) ?? false else {
                 dropped.append(location)
@@ -113,7 +113,7 @@ extension EntryLocations {
         }
         retained.removeLast(dropped.count)
         if retained.capacity > 4 * retained.count + 1_024 { retained = retained.map(\.self) }
-        places.removeFirst(count)
+        tail.removeFirst(count)
         base = index
         byteCount -= dropped.byteCount
         return dropped
@@ -125,11 +125,11 @@ extension EntryLocations {
         through index: LogIndex, live: [EntryLocation], keepsSuffix: Bool
     ) -> [EntryLocation] {
         precondition(index > base)
-        let suffix = keepsSuffix && index < end ? Array(places[Int(index - base)...]) : []
-        let kept = Set((live + suffix).map { Place($0) })
-        let dropped = (retained + places).filter { !kept.contains(Place($0)) }
+        let suffix = keepsSuffix && index < end ? Array(tail[Int(index - base)...]) : []
+        let kept = Set((live + suffix).map { DiskPosition($0) })
+        let dropped = (retained + tail).filter { !kept.contains(DiskPosition($0)) }
         retained = live
-        places = suffix
+        tail = suffix
         base = index
         byteCount = live.byteCount + suffix.byteCount
         return dropped
@@ -140,7 +140,7 @@ extension EntryLocations {
     package mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         guard holds(location), copy.index == location.index, copy.term == location.term else { return false }
         if location.index > base {
-            places[Int(location.index - base) - 1] = copy
+            tail[Int(location.index - base) - 1] = copy
         } else {
             retained[retained.position(from: location.index)] = copy
         }
@@ -154,7 +154,7 @@ extension EntryLocations {
         byteCount += Int(location.length)
     }
 
-    private struct Place: Hashable {
+    private struct DiskPosition: Hashable {
         var segment: UInt32
         var offset: UInt32
 
@@ -167,9 +167,9 @@ extension EntryLocations {
 
 extension [EntryLocation] {
     /// Returns the position of exactly this location. The locations are sorted by index.
-    func place(of location: EntryLocation) -> Int? {
-        let place = position(from: location.index)
-        return place < count && self[place] == location ? place : nil
+    func position(of location: EntryLocation) -> Int? {
+        let slot = position(from: location.index)
+        return slot < count && self[slot] == location ? slot : nil
     }
 
     var byteCount: Int { reduce(0) { $0 + Int($1.length) } }

@@ -66,22 +66,22 @@ package struct RecoveryLedger: Sendable {
     }
 
     /// Nil for a group that was not found at startup.
-    package subscript(group: GroupID) -> GroupRecovery? { place(of: group).map { groups[$0] } }
+    package subscript(group: GroupID) -> GroupRecovery? { position(of: group).map { groups[$0] } }
 
     package mutating func repaired(_ group: GroupID) {
-        if let place = place(of: group) { groups[place].repaired &+= 1 }
+        if let position = position(of: group) { groups[position].repaired &+= 1 }
     }
 
     package mutating func replayed(_ group: GroupID, _ count: Int) {
-        guard let place = place(of: group) else { return }
-        groups[place].replayed = UInt32(clamping: Int(groups[place].replayed) + count)
+        guard let position = position(of: group) else { return }
+        groups[position].replayed = UInt32(clamping: Int(groups[position].replayed) + count)
     }
 
     package mutating func caughtUp(_ group: GroupID, leader: NodeID?, now: Instant) {
-        if let place = place(of: group) { groups[place].catchUp(after: now - start, leader: leader) }
+        if let position = position(of: group) { groups[position].catchUp(after: now - start, leader: leader) }
     }
 
-    private func place(of group: GroupID) -> Int? {
+    private func position(of group: GroupID) -> Int? {
         let low = groups.partitioningIndex { $0.group >= group }
         return low < groups.count && groups[low].group == group ? low : nil
     }

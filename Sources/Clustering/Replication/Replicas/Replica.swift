@@ -10,7 +10,7 @@ final class Replica {
     let founding: GroupDescriptor
     /// The contents of the configuration entries by index. `adoptConfiguration` prunes old ones.
     var descriptors: [LogIndex: GroupDescriptor]
-    /// See `ReplicaNote.losses`.
+    /// See `ReplicaMetadata.losses`.
     let losses: [GroupDescriptor.Member]
     /// See `GroupDescriptor.isVolatile`.
     var isVolatile: Bool { founding.isVolatile }
@@ -45,27 +45,27 @@ final class Replica {
     /// Committed entries of the replay are still to be applied, so the replica could not serve yet.
     var hasReplayBacklog: Bool { isCatchingUp && applied < raft.commit }
     /// The entries read back from disk and the read in progress, for each purpose.
-    var windows: [ReadPurpose: ReadWindow] = [:]
+    var readBuffers: [ReadPurpose: ReadBackBuffer] = [:]
 
     /// Non-nil exactly while the Raft core is the leader.
     var leadership: Leadership?
-    var followers = FollowerNotes()
-    var thrift = Thrift()
+    var followers = FollowerObservations()
+    var thrifty = ThriftyReplication()
     var reads = WaitingReads()
     var election: Election
-    var listed = Listings()
+    var listed = WorkListFlags()
 
     var snapshots: OwnSnapshots
     var reception = SnapshotReception()
-    var doubtWatch = DoubtWatch()
+    var verification = LogVerification()
     var damaged = DamagedEntries()
-    /// The `ReplicaNote` on disk is out of date and must be rewritten.
-    var isNoteStale = false
+    /// The `ReplicaMetadata` on disk is out of date and must be rewritten.
+    var needsMetadataWrite = false
 
-    /// `configurations` and `losses` are as in `ReplicaNote`. The configurations must be valid for the restored log.
+    /// `configurations` and `losses` are as in `ReplicaMetadata`. The configurations must be valid for the restored log.
     init(
         group: GroupID, founding: GroupDescriptor, stateType: any GroupState.Type,
-        configurations: [ReplicaNote.Configuration],
+        configurations: [ReplicaMetadata.Configuration],
         losses: [GroupDescriptor.Member], node: NodeID, store: StoreID, restored: RestoredLog,
         locations: EntryLocations, snapshotThreshold: Int, now: Instant
     ) {
@@ -134,7 +134,7 @@ final class Replica {
         return noop > .zero && applied >= noop
     }
     var isReconciling: Bool { leadership?.reconciliation.isRunning ?? false }
-    var doubt: LogDoubt { doubtWatch.doubt }
+    var unverified: UnverifiedLogRange { verification.unverified }
     /// Whether commands are waiting to be proposed.
     var hasPending: Bool { !(leadership?.pending.isEmpty ?? true) }
     var knownLeader: NodeID? { election.leader }
@@ -156,7 +156,7 @@ final class Replica {
     func match(of node: NodeID) -> LogIndex { raft.progress(of: node)?.match ?? .zero }
 
     func entry(at index: LogIndex, for purpose: ReadPurpose) -> Entry? {
-        tail[index] ?? windows[purpose]?[index]
+        tail[index] ?? readBuffers[purpose]?[index]
     }
 }
 
@@ -184,10 +184,10 @@ struct Election {
 }
 
 /// Which of the shard's work lists contain a group, to prevent duplicates. Stepping down does not remove it from them.
-struct Listings {
+struct WorkListFlags {
     var isQueued = false
     var isActive = false
-    var isSpared = false
+    var hasDeferred = false
     /// A membership change is waiting because `ShardConfiguration.reconciliationLimit` is reached.
     var awaitsReconciliation = false
     /// When the state machine's next timeout is due.
@@ -210,7 +210,7 @@ enum ReadPurpose: Hashable {
 }
 
 /// Entries read from disk.
-struct ReadWindow {
+struct ReadBackBuffer {
     /// Ascending by index, with gaps.
     private var entries: [Entry] = []
     /// The ID of the read in progress. The result of any other read is stale.

@@ -22,7 +22,7 @@ protocol ReplicaLifecycleHost: ShardContext {
     func stateType(of kind: GroupKind) -> (any GroupState.Type)?
     func eligibilityChanged(_ replica: Replica)
     func write(_ record: LogRecord, of replica: Replica)
-    func writeNote(_ replica: Replica)
+    func writeReplicaMetadata(_ replica: Replica)
     func release(_ location: EntryLocation)
     func release(_ locations: [EntryLocation])
     func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
@@ -99,30 +99,30 @@ package final class ReplicaLifecycle {
                 restored.mayLead = false
             }
         }
-        let note = Self.note(recovered)
-        let noted = note?.doubt ?? .none
+        let metadata = Self.storedMetadata(recovered)
+        let noted = metadata?.unverified ?? .none
         // Lost acknowledged entries are recovered once the commit index reaches the log's former end.
-        var doubt = LogDoubt(
+        var unverified = UnverifiedLogRange(
             transferredThrough: noted.transferredThrough,
             lostThrough: max(noted.lostThrough, recovered?.lostThrough ?? .zero))
         // A transfer is recorded in the note before its entries are written.
         if let recovered, noted.transferredThrough == .zero {
-            doubt.lostThrough = max(doubt.lostThrough, recovered.strayThrough)
+            unverified.lostThrough = max(unverified.lostThrough, recovered.strayThrough)
         }
         // A crash came between a snapshot and the note that resolves the doubt. What the snapshot covers is committed,
         // but an incomplete log after it needs a commit first.
-        if doubt.through <= restored.snapshotIndex && restored.mayVote { doubt = .none }
+        if unverified.through <= restored.snapshotIndex && restored.mayVote { unverified = .none }
         // An interrupted transfer can leave decreasing terms, which then indicate no other damage.
-        let isInOrder = restored.mayVote || (doubt != .none && recovered?.mayVoteOnceWhole ?? false)
-        restored.mayVote = isInOrder && doubt.lostThrough == .zero
-        restored.isJoined = doubt == .none
+        let isInOrder = restored.mayVote || (unverified != .none && recovered?.mayVoteOnceWhole ?? false)
+        restored.mayVote = isInOrder && unverified.lostThrough == .zero
+        restored.isJoined = unverified == .none
         let log = TermLog(restored)
         let configurations =
-            note?.configurations(base: restored.snapshotIndex) { log.term(at: $0) } ?? []
+            metadata?.configurations(base: restored.snapshotIndex) { log.term(at: $0) } ?? []
         let threshold = shard.configuration.snapshotThreshold
         let replica = Replica(
             group: group, founding: founding, stateType: stateType, configurations: configurations,
-            losses: note?.losses ?? losses,
+            losses: metadata?.losses ?? losses,
             node: shard.node, store: shard.store, restored: restored,
             locations: EntryLocations(
                 base: restored.snapshotIndex, retained: recovered?.retained ?? [],
@@ -130,12 +130,15 @@ package final class ReplicaLifecycle {
             snapshotThreshold: threshold + Int(shard.random.next(below: UInt64(max(threshold, 1)))), now: shard.now)
         if let state { shard.put(state, at: restored.snapshotIndex, into: replica) }
         // A loss must be recorded before its evidence can be reclaimed.
-        if noted != doubt || !losses.isEmpty { replica.isNoteStale = true }
+        if noted != unverified || !losses.isEmpty { replica.needsMetadataWrite = true }
         // Obsolete configurations must be removed from the note before a snapshot covers their index.
-        if let note, note.installation != nil || note.configurations != configurations { replica.isNoteStale = true }
+        if let metadata, metadata.installation != nil || metadata.configurations != configurations {
+            replica.needsMetadataWrite = true
+        }
         replica.snapshots.replacesLog = recovered?.snapshot?.replacesLog ?? false
-        replica.doubtWatch = DoubtWatch(doubt, isResolvable: isInOrder, term: replica.raft.term, now: shard.now)
-        if replica.doubtWatch.isWaiting { shard.activate(replica) }
+        replica.verification = LogVerification(
+            unverified, isResolvable: isInOrder, term: replica.raft.term, now: shard.now)
+        if replica.verification.isWaiting { shard.activate(replica) }
         if let recovered {
             shard.repair.noteDamage(of: recovered, replica)
             replica.isCatchingUp = true
@@ -146,15 +149,15 @@ package final class ReplicaLifecycle {
 
     /// Writes the records that make the disk agree with a newly restored or created replica.
     private func writeRestored(_ replica: Replica) {
-        if replica.isNoteStale { shard.writeNote(replica) }
-        guard replica.doubt.transferredThrough > .zero else { return }
+        if replica.needsMetadataWrite { shard.writeReplicaMetadata(replica) }
+        guard replica.unverified.transferredThrough > .zero else { return }
         // A transfer may have split the log. The entries after the gap can belong to an abandoned branch, and a later
         // start would mistake them for the continuation once the log has grown up to them.
         shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
     }
 
-    private static func note(_ recovered: RecoveredGroup?) -> ReplicaNote? {
-        recovered?.configuration.map { (try? ReplicaNote(decoding: $0)) ?? ReplicaNote(.everything) }
+    private static func storedMetadata(_ recovered: RecoveredGroup?) -> ReplicaMetadata? {
+        recovered?.configuration.map { (try? ReplicaMetadata(decoding: $0)) ?? ReplicaMetadata(.everything) }
     }
 
     /// Counts applied entries that recovery found, and ends the replica's replay after the last one.
@@ -211,11 +214,11 @@ package final class ReplicaLifecycle {
     func host(_ record: QueueRecord) {
         guard shard.hosts(record.group) else { return }
         leave(record, at: shard.topology.lastApplied)
-        guard let copy = record.replica(on: shard.node), shard.replicas[record.group] == nil,
+        guard let assigned = record.replica(on: shard.node), shard.replicas[record.group] == nil,
             // Only current metadata can tell which replica a log without a creation record belonged to.
             undescribed[record.group] == nil || shard.isMetadataCurrent,
             // Startup replays old metadata, which lists replicas that have since been deleted.
-            copy.since > 0 || !removedGroups.contains(record.group),
+            assigned.since > 0 || !removedGroups.contains(record.group),
             // During a start, the replicas on disk are restored first.
             !shard.founders.isEmpty, let founding = founding(of: record)
         else { return }
@@ -290,7 +293,7 @@ package final class ReplicaLifecycle {
     /// Copies of entries have become durable, so the originals are released.
     package func relocated(_ relocations: [Relocation], now: Instant) {
         shard.now = now
-        shard.workers.tell(.relocated(relocations))
+        shard.workers.enqueue(.relocated(relocations))
         for relocation in relocations where shard.hosts(relocation.from.group) {
             let (from, to) = (relocation.from, relocation.to)
             let isTaken =
@@ -320,13 +323,13 @@ extension RecoveredGroup {
     private static var lists: [WritableKeyPath<Self, [EntryLocation]>] { [\.entries, \.retained] }
 
     fileprivate func needs(_ location: EntryLocation) -> Bool {
-        RecoveredGroup.lists.contains { self[keyPath: $0].place(of: location) != nil }
+        RecoveredGroup.lists.contains { self[keyPath: $0].position(of: location) != nil }
     }
 
     fileprivate mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         for list in RecoveredGroup.lists {
-            guard let place = self[keyPath: list].place(of: location) else { continue }
-            self[keyPath: list][place] = copy
+            guard let position = self[keyPath: list].position(of: location) else { continue }
+            self[keyPath: list][position] = copy
             return true
         }
         return false

@@ -12,14 +12,14 @@ package import Primitives
 /// valid. A later one is valid if the log has an entry with its index and term.
 ///
 /// Layout, little-endian. Each version appends to the previous one:
-/// - Version 1: u8 version, u64 `doubt.transferredThrough`.
+/// - Version 1: u8 version, u64 `unverified.transferredThrough`.
 /// - Version 2: a varint count of configurations, each with u64 index, u64 term and length-prefixed descriptor. Then a
 ///   u8 flag and, if it is 1, the installation: u64 snapshot index, u64 configuration index and descriptor.
-/// - Version 3: u64 `doubt.lostThrough`. For earlier versions, it is taken to equal `doubt.transferredThrough`.
+/// - Version 3: u64 `unverified.lostThrough`. For earlier versions, it is taken to equal `unverified.transferredThrough`.
 /// - Version 4, written if there are `losses`: a u8 count, then for each u16 node, u64 high and u64 low half of the
 ///   store ID, and u8 role.
 /// - Version 5, written for the metadata group once all nodes support it: `histories`. `losses` may be empty.
-package struct ReplicaNote: Hashable, Sendable {
+package struct ReplicaMetadata: Hashable, Sendable {
     /// The members that a configuration entry sets.
     package struct Configuration: Hashable, Sendable {
         package var index: LogIndex
@@ -49,7 +49,7 @@ package struct ReplicaNote: Hashable, Sendable {
         }
     }
 
-    package var doubt: LogDoubt
+    package var unverified: UnverifiedLogRange
     /// The last configuration that the snapshot covers and all those in the log, ascending by index.
     package var configurations: [Configuration] = []
     package var installation: Installation?
@@ -58,9 +58,9 @@ package struct ReplicaNote: Hashable, Sendable {
     package var losses: [GroupDescriptor.Member] = []
 
     /// The node starts that this node's log entries may depend on.
-    package var histories: StoreHistories?
+    package var histories: StartHistories?
 
-    package init(_ doubt: LogDoubt) { self.doubt = doubt }
+    package init(_ unverified: UnverifiedLogRange) { self.unverified = unverified }
 
     /// Returns the configurations that are valid for a log that starts after `base`.
     /// - Parameter term: returns the term of a log entry, or nil if the log lacks it.
@@ -78,11 +78,11 @@ package struct ReplicaNote: Hashable, Sendable {
     }
 }
 
-extension ReplicaNote {
+extension ReplicaMetadata {
     package func encoded() -> Bytes {
         var writer = ByteWriter(capacity: 32)
         writer.write(UInt8(histories != nil ? 5 : losses.isEmpty ? 3 : 4))
-        writer.write(doubt.transferredThrough.rawValue)
+        writer.write(unverified.transferredThrough.rawValue)
         writer.writeVarint(UInt64(configurations.count))
         for configuration in configurations {
             writer.write(configuration.index.rawValue)
@@ -95,7 +95,7 @@ extension ReplicaNote {
             writer.write(installation.index.rawValue)
             writer.writeLengthPrefixed(installation.descriptor.encoded())
         }
-        writer.write(doubt.lostThrough.rawValue)
+        writer.write(unverified.lostThrough.rawValue)
         guard !losses.isEmpty || histories != nil else { return writer.take() }
         writer.write(UInt8(losses.count))
         for member in losses {
@@ -113,14 +113,15 @@ extension ReplicaNote {
             var reader = ByteReader(buffer)
             let version = try reader.read(UInt8.self)
             guard (1...5).contains(version) else { throw .invalid("replica note version") }
-            var note = ReplicaNote(LogDoubt(transferredThrough: LogIndex(try reader.read())))
-            if version > 1 { try note.decodeMembers(&reader) }
-            note.doubt.lostThrough = version > 2 ? LogIndex(try reader.read()) : note.doubt.transferredThrough
-            if version > 3 { try note.decodeLosses(&reader) }
-            if version == 4 && note.losses.isEmpty { throw .invalid("loss count") }
-            if version > 4 { note.histories = try StoreHistories(decoding: &reader) }
+            var metadata = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(try reader.read())))
+            if version > 1 { try metadata.decodeMembers(&reader) }
+            metadata.unverified.lostThrough =
+                version > 2 ? LogIndex(try reader.read()) : metadata.unverified.transferredThrough
+            if version > 3 { try metadata.decodeLosses(&reader) }
+            if version == 4 && metadata.losses.isEmpty { throw .invalid("loss count") }
+            if version > 4 { metadata.histories = try StartHistories(decoding: &reader) }
             guard reader.isAtEnd else { throw .invalid("replica note length") }
-            return note
+            return metadata
         }
     }
 

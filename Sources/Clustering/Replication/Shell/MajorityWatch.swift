@@ -8,23 +8,23 @@ package struct MajorityWatch {
         case regained
     }
 
-    private static let patience = Interval.seconds(5)
+    private static let timeout = Interval.seconds(5)
 
     private var since: Instant?
-    private var isTold = false
+    private var isReported = false
 
     package init() {}
 
     /// Returns the change to report to the operator, if any, given the current number of leaderless groups.
-    package mutating func look(leaderless: Int, at now: Instant) -> Verdict? {
+    package mutating func check(leaderless: Int, at now: Instant) -> Verdict? {
         guard leaderless > 0 else {
             defer { self = MajorityWatch() }
-            return isTold ? .regained : nil
+            return isReported ? .regained : nil
         }
         let since = self.since ?? now
         self.since = since
-        guard !isTold, now - since >= MajorityWatch.patience else { return nil }
-        isTold = true
+        guard !isReported, now - since >= MajorityWatch.timeout else { return nil }
+        isReported = true
         return .lost(leaderless)
     }
 }

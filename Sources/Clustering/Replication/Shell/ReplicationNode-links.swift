@@ -19,12 +19,12 @@ extension ReplicationNode: PeerLinksDelegate {
         }
         // The verdict may invalidate the peer's earlier acknowledgements, and the workers must be told.
         setNeedsFlush()
-        hearFrames(of: peer.identity)
+        syncPeerFrames(of: peer.identity)
         let level = FeatureLevel(bits: peer.features)
         if peer.found == nil && level >= ClusterFeature.returningStores.level {
             shard.rollbacks.accepted(peer.identity)
         }
-        if links?.isRewound(peer.identity) ?? false { shard.rollbacks.rewound(peer.identity) }
+        if peerLinks?.isRewound(peer.identity) ?? false { shard.rollbacks.rewound(peer.identity) }
         let older = "the data directory of node \(node.rawValue) was rolled back to an older copy"
         switch shard.rollbacks.verdict(on: peer.identity, found: peer.found, knowing: level) {
         case .welcome, .awaitsHistory: return nil
@@ -39,18 +39,18 @@ extension ReplicationNode: PeerLinksDelegate {
     }
 
     /// Gives the rollback detector the latest log positions that heartbeats have reported for a data directory.
-    private func hearFrames(of peer: PeerIdentity) {
-        for heard in links?.frames(of: peer.store) ?? [] {
+    private func syncPeerFrames(of peer: PeerIdentity) {
+        for heard in peerLinks?.frames(of: peer.store) ?? [] {
             var process = peer
             process.incarnation = heard.incarnation
             shard.rollbacks.heard(process, frame: heard.frame)
         }
     }
 
-    /// Calls `hearFrames(of:)` for every connected peer.
-    func hearFrames() {
+    /// Calls `syncPeerFrames(of:)` for every connected peer.
+    func syncPeerFrames() {
         for peer in shard.peerNodes {
-            if let identity = links?.linkedPeer(peer) { hearFrames(of: identity) }
+            if let identity = peerLinks?.linkedPeer(peer) { syncPeerFrames(of: identity) }
         }
     }
 
@@ -59,7 +59,7 @@ extension ReplicationNode: PeerLinksDelegate {
         guard shard.stores.isRetired(store, of: node) else { return nil }
         guard let current = shard.topology.store(of: node) else {
             // A removed node may connect as long as it is still a member of the metadata group.
-            if shard.votesOnMetadata(node) { return nil }
+            if shard.isMetadataMember(node) { return nil }
             return
                 "node \(node.rawValue) was removed from the cluster. To add it again, delete its data "
                 + "directory and start it"
@@ -82,27 +82,27 @@ extension ReplicationNode: PeerLinksDelegate {
             shard.addPeer(node)
             return true
         }
-        if stranger.cluster == nil && formation == nil { apply(for: stranger.identity, at: address) }
+        if stranger.cluster == nil && formation == nil { proposeJoin(for: stranger.identity, at: address) }
         return false
     }
 
     /// Proposes to admit connected peers that are missing from the metadata. Such a peer is listed in the
     /// configuration, or learned of the cluster from a node with stale metadata.
-    func applyForUnknownPeers() {
+    func admitUnknownPeers() {
         guard formation == nil else { return }
         for peer in shard.peerNodes where shard.clusterStore(of: peer) == nil {
-            if let identity = links?.linkedPeer(peer), let address = links?.endpoint(of: peer)?.address {
-                apply(for: identity, at: address)
+            if let identity = peerLinks?.linkedPeer(peer), let address = peerLinks?.endpoint(of: peer)?.address {
+                proposeJoin(for: identity, at: address)
             }
         }
     }
 
-    /// Proposes to add a node to the metadata, at most once per `applicationInterval`.
-    private func apply(for peer: PeerIdentity, at address: PeerAddress) {
+    /// Proposes to add a node to the metadata, at most once per `joinRequestInterval`.
+    private func proposeJoin(for peer: PeerIdentity, at address: PeerAddress) {
         let node = peer.node
         guard shard.topologyLeader != nil else { return }
-        if let last = applications[node], Instant.now - last < ReplicationNode.applicationInterval { return }
-        applications[node] = .now
+        if let last = joinRequests[node], Instant.now - last < ReplicationNode.joinRequestInterval { return }
+        joinRequests[node] = .now
         if let reason = shard.obstacle(to: .membership) {
             logger.notice(
                 "a node asked to join the cluster, but cannot be admitted yet: \(reason)", metadata: ["node": "\(node)"]
@@ -130,13 +130,13 @@ extension ReplicationNode: PeerLinksDelegate {
         }
         // Disconnect peers that restarted with an older release while the cluster raised its feature level.
         for peer in shard.peerNodes {
-            guard let features = links?.features(of: peer) else { continue }
-            if FeatureLevel(bits: features) < shard.topology.featureLevel { links?.reset(peer, .closed) }
+            guard let features = peerLinks?.features(of: peer) else { continue }
+            if FeatureLevel(bits: features) < shard.topology.featureLevel { peerLinks?.reset(peer, .closed) }
         }
-        for peer in links?.snapshot() ?? [] where !shard.peerNodes.contains(peer.endpoint.node) {
-            links?.remove(peer.endpoint.node)
+        for peer in peerLinks?.snapshot() ?? [] where !shard.peerNodes.contains(peer.endpoint.node) {
+            peerLinks?.remove(peer.endpoint.node)
         }
-        for endpoint in endpoints where links?.endpoint(of: endpoint.node) != endpoint { links?.add(endpoint) }
+        for endpoint in endpoints where peerLinks?.endpoint(of: endpoint.node) != endpoint { peerLinks?.add(endpoint) }
     }
 
     /// Dials a peer at this address from now on. An open data connection stays open.
@@ -163,7 +163,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// Handles a peer's refusal of this node.
     package func notAdmitted(_ refusal: PeerRefusal) {
         if refusal.code == .wentBack { return setAside(refusal.text) }
-        if refusal.code == .older { return holdBack(refusal.text) }
+        if refusal.code == .older { return suspendVoting(refusal.text) }
         // A cluster member keeps running when it is refused. A node that has not joined yet cannot continue, and a node
         // whose data directory is retired must not.
         guard formation != nil || refusal.code == .retired else {
@@ -175,10 +175,10 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// Stops this node from voting because its data directory lacks acknowledged writes. Otherwise it could form a
     /// majority with other rolled-back nodes.
-    private func holdBack(_ reason: String) {
-        guard !shard.rollbacks.isHeldBack else { return }
+    private func suspendVoting(_ reason: String) {
+        guard !shard.rollbacks.isVotingSuspended else { return }
         logger.error("this node will not vote until this is resolved: \(reason)")
-        shard.rollbacks.holdBack(now: .now)
+        shard.rollbacks.suspendVoting(now: .now)
         setNeedsFlush()
     }
 
@@ -188,7 +188,7 @@ extension ReplicationNode: PeerLinksDelegate {
         restart("\(reason): the directory's contents are set aside, and the node copies all data from the other nodes")
         {
             order, disk throws(DiskFailure) in
-            _ = try order.orderSettingAside(on: disk)
+            _ = try order.scheduleSetAside(on: disk)
         }
     }
 
@@ -205,10 +205,10 @@ extension ReplicationNode: PeerLinksDelegate {
 
     func report(_ event: ShardEvent) {
         event.log(to: logger, of: shard)
-        leaderships.take(event, at: .now)
+        leaderships.add(event, at: .now)
         switch event {
         // The next handshake tells the peer to shut down, or to copy all data from the other nodes.
-        case .foreignStore(let node, _), .wentBack(let node, _): links?.reset(node, .closed)
+        case .foreignStore(let node, _), .wentBack(let node, _): peerLinks?.reset(node, .closed)
         case .outrun(let known): outrun(by: known)
         case .copyVerified: renewStamp()
         case .historyAbandoned:
@@ -218,7 +218,7 @@ extension ReplicationNode: PeerLinksDelegate {
     }
 
     /// Handles a new data connection to a peer. `bootstrap` is the peer's encoded `StoreReport`.
-    package func linkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
+    package func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
         if formation != nil {
             do throws(DecodingFailure) {
                 let report = try StoreReport(decoding: bootstrap)
@@ -231,32 +231,32 @@ extension ReplicationNode: PeerLinksDelegate {
                     metadata: ["node": "\(peer.node)", "reason": "\(error)"])
             }
         }
-        let level = FeatureLevel(bits: links?.features(of: peer.node) ?? 0)
-        shard.workers.linkOpened(to: peer.node, route: links?.route(to: peer.node))
-        shard.linkUp(peer, knowing: level, now: .now)
+        let level = FeatureLevel(bits: peerLinks?.features(of: peer.node) ?? 0)
+        shard.workers.peerLinkOpened(to: peer.node, route: peerLinks?.route(to: peer.node))
+        shard.peerLinkUp(peer, knowing: level, now: .now)
         setNeedsFlush()
     }
 
     /// Handles the loss of the data connection to a peer.
-    package func linkDown(_ node: NodeID, reason: LinkDownReason) {
+    package func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason) {
         formation?.forget(node)
-        if let process = shard.histories.process(on: node) { hearFrames(of: process) }
-        shard.linkDown(node, now: .now)
-        shard.workers.linkClosed(to: node)
-        delegate?.observe(.linkReset(node))
+        if let process = shard.histories.process(on: node) { syncPeerFrames(of: process) }
+        shard.peerLinkDown(node, now: .now)
+        shard.workers.peerLinkClosed(to: node)
+        delegate?.observe(.peerLinkReset(node))
         setNeedsFlush()
     }
 
     /// Passes a peer's payload to the shard, and resets the peer link if the shard rejects it.
     package func received(_ payload: Bytes, from node: NodeID) {
-        if !shard.receive(payload, from: node, now: .now) { links?.reset(node) }
+        if !shard.receive(payload, from: node, now: .now) { peerLinks?.reset(node) }
         setNeedsFlush()
     }
 
     /// Resumes sending on a peer link that was backed up.
-    package func linkDrained(_ node: NodeID) {
+    package func peerLinkDrained(_ node: NodeID) {
         shard.setBackedUp(node, false, now: .now)
-        delegate?.observe(.linkDrained(node))
+        delegate?.observe(.peerLinkDrained(node))
         setNeedsFlush()
     }
 
@@ -280,8 +280,8 @@ extension ReplicationNode: PeerLinksDelegate {
         setNeedsFlush()
     }
 
-    func noteBackedUpLinks() {
-        for peer in shard.peerNodes where links?.isBackedUp(peer) ?? false {
+    func noteBackedUpPeers() {
+        for peer in shard.peerNodes where peerLinks?.isBackedUp(peer) ?? false {
             shard.setBackedUp(peer, true, now: .now)
         }
     }
@@ -297,9 +297,11 @@ extension ReplicationNode: PeerLinksDelegate {
     /// Processes each peer's last heartbeat: its log position, wall clock, leadership digest and failure timeout.
     func receiveDigests() {
         for peer in shard.peerNodes {
-            let linked = links?.linkedPeer(peer)
-            if let linked, links?.isRewound(linked) ?? false { shard.rollbacks.rewound(linked) }
-            guard case .up = links?.liveness(of: peer), let heartbeat = links?.lastHeartbeat(of: peer) else { continue }
+            let linked = peerLinks?.linkedPeer(peer)
+            if let linked, peerLinks?.isRewound(linked) ?? false { shard.rollbacks.rewound(linked) }
+            guard case .up = peerLinks?.liveness(of: peer), let heartbeat = peerLinks?.lastHeartbeat(of: peer) else {
+                continue
+            }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
                 shard.rollbacks.heard(linked, frame: frame)
             }

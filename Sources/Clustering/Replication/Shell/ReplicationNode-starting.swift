@@ -189,7 +189,7 @@ extension ReplicationNode {
     ///   `.otherNode` or `.unknownKind` if it cannot use the data directory.
     package func start() throws(NodeStartFailure) {
         guard !isLost else { throw .clusterUnknown(directory: configuration.directory) }
-        if let owner = shard.stores.ownerOfLocalStore, owner != configuration.node {
+        if let owner = shard.stores.nodeOfLocalStore, owner != configuration.node {
             throw .otherNode(directory: configuration.directory, owner: owner, configured: configuration.node)
         }
         if let unknown = shard.workers.fromAll(\.lifecycle.unknownGroups).joined().first {
@@ -216,10 +216,10 @@ extension ReplicationNode {
             logger: logger)
         links.bootstrap = StoreReport(members: shard.founders).encoded()
         links.delegate = self
-        self.links = links
+        self.peerLinks = links
         link.limits.backedUpBytes = min(link.limits.backedUpBytes, configuration.shard.tickBytesLimit)
-        for (place, worker) in workers.enumerated() {
-            worker.start(number: place + 1, links: link, heartbeats: links.heartbeats)
+        for (position, worker) in workers.enumerated() {
+            worker.start(number: position + 1, links: link, heartbeats: links.heartbeats)
         }
         do throws(SocketFailure) {
             try links.start { [workers] descriptor, number in workers[number - 1].adopt(descriptor) }
@@ -286,12 +286,12 @@ extension ReplicationNode {
     }
 
     /// How long to wait for existing members to connect before bootstrapping. It spans several reconnect attempts.
-    private static let joinersPatience = Interval.seconds(2)
+    private static let joinersTimeout = Interval.seconds(2)
 
     func act(on decision: Formation.Decision) {
         switch decision {
         case .wait: break
-        case .found where configuration.mayHaveJoiners && Instant.now - startedAt < ReplicationNode.joinersPatience:
+        case .found where configuration.mayHaveJoiners && Instant.now - startedAt < ReplicationNode.joinersTimeout:
             break
         case .found(let members):
             logger.info("bootstrapping the cluster", metadata: ["members": "\(members.map(\.node))"])
@@ -312,11 +312,11 @@ extension ReplicationNode {
         let waiting = formation?.waiting ?? []
         formation = nil
         shard.found(members: founders, now: .now)
-        links?.bootstrap = StoreReport(members: founders).encoded()
-        links?.cluster = clusterID
+        peerLinks?.bootstrap = StoreReport(members: founders).encoded()
+        peerLinks?.cluster = clusterID
         // Reconnect to the peers that were told that this store is empty, so that they get the new report.
         let unsafe = UncheckedReference(self)
-        eventLoop.execute { for peer in waiting { unsafe.value.links?.reset(peer, .closed) } }
+        eventLoop.execute { for peer in waiting { unsafe.value.peerLinks?.reset(peer, .closed) } }
         setNeedsFlush()
     }
 }

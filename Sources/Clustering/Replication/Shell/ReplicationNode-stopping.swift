@@ -60,7 +60,7 @@ extension ReplicationNode {
         for line in leaderships.takeAll() { line.log(to: logger, of: shard, at: .now) }
         // After a restart, the saved log positions may be the only evidence that a peer was rolled back.
         let noted = noteKnownStores().recover { _ in }
-        let closed = links?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
+        let closed = peerLinks?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
         return .andAllSucceed([closed, noted] + workers.map { $0.stop() }, on: eventLoop)
     }
 

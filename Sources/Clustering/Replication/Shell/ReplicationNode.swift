@@ -30,7 +30,7 @@ package final class ReplicationNode {
     /// Worker N is at index N - 1.
     private(set) var workers: [WorkerLoop] = []
     let digests: DigestBoard
-    var links: PeerLinks?
+    var peerLinks: PeerLinks?
     var formation: Formation?
     /// Whether the data directory has been used, but lacks the record of the cluster that it belongs to.
     let isLost: Bool
@@ -38,13 +38,13 @@ package final class ReplicationNode {
     package weak var delegate: (any ReplicationNodeDelegate)?
 
     /// When nodes last asked to join the cluster.
-    var applications: [NodeID: Instant] = [:]
-    static let applicationInterval = Interval.seconds(2)
+    var joinRequests: [NodeID: Instant] = [:]
+    static let joinRequestInterval = Interval.seconds(2)
 
     /// When this instance was created, which is after log recovery.
     package let startedAt = Instant.now
     /// Which of the one-time messages have been logged.
-    private var isTold = (waiting: false, joiners: false)
+    private var hasLogged = (waiting: false, joiners: false)
     /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
     /// The peers' log positions as last read from or submitted to the file `known-stores`.
@@ -85,12 +85,12 @@ package final class ReplicationNode {
         let unsafe = UncheckedReference(self)
         shard.workers.start(recovered) { worker in
             let thread = WorkerLoop(worker, on: workerLoops[workers.count], io: io) { report in
-                eventLoop.execute { unsafe.value.take(report) }
+                eventLoop.execute { unsafe.value.handle(report) }
             }
             workers.append(thread)
             return thread
         }
-        shard.rollbacks.remember(knownStores)
+        shard.rollbacks.restore(knownStores)
         if found == nil { shard.lossRecovery.startsOnAcceptedCopy() }
         if shard.founders.isEmpty {
             formation = Formation(
@@ -127,15 +127,15 @@ package final class ReplicationNode {
             let wall = WallTime.now
             let output = shard.flush(now: .now, wall: wall)
             io.perform(output, answer: answerShard)
-            for (peer, payload) in output.payloads { links?.send(payload, to: peer) }
+            for (peer, payload) in output.payloads { peerLinks?.send(payload, to: peer) }
             shard.workers.post(after: output)
             deliver(output)
             if !needsFlush { break }
         }
         followPeers()
-        links?.flush()
+        peerLinks?.flush()
         delegate?.flushed()
-        noteBackedUpLinks()
+        noteBackedUpPeers()
         isFlushing = false
         publishDigests()
         if needsFlush || shard.hasPostponedWork { setNeedsFlush() }
@@ -154,14 +154,14 @@ package final class ReplicationNode {
         }
     }
 
-    private func take(_ report: WorkerReport) {
-        let news = shard.workers.take(report, frame: io.writer.lastFrame, now: .now)
-        for (peer, payload) in news.output.payloads { links?.send(payload, to: peer) }
+    private func handle(_ report: WorkerReport) {
+        let effects = shard.workers.handle(report, frame: io.writer.lastFrame, now: .now)
+        for (peer, payload) in effects.output.payloads { peerLinks?.send(payload, to: peer) }
         // The worker must learn of a backed-up link before it is told that it may relay more.
-        if !news.output.payloads.isEmpty { noteBackedUpLinks() }
-        deliver(news.output)
-        for peer in news.drained { delegate?.observe(.linkDrained(peer)) }
-        for (peer, reason) in news.resets { links?.reset(peer, reason) }
+        if !effects.output.payloads.isEmpty { noteBackedUpPeers() }
+        deliver(effects.output)
+        for peer in effects.drained { delegate?.observe(.peerLinkDrained(peer)) }
+        for (peer, reason) in effects.resets { peerLinks?.reset(peer, reason) }
         setNeedsFlush()
         guard report.byteCount > 0 else { return }
         // This task runs after the flush, which posts the gateways' reaction to the worker.
@@ -210,7 +210,7 @@ package final class ReplicationNode {
 
     private static let delegateTick = Interval.milliseconds(100)
     /// How long bootstrapping may wait for the other nodes before a notice is logged.
-    private static let formationPatience = Interval.seconds(5)
+    private static let formationNoticeDelay = Interval.seconds(5)
 
     /// Starts the periodic timer for housekeeping and `NodeEvent.tick`.
     func startTicking() {
@@ -230,14 +230,14 @@ package final class ReplicationNode {
         delegate?.observe(.tick(.now))
         if !workers.isEmpty { shard.histories.noteDurable(frame: io.writer.lastFrame) }
         if configuration.mayHaveJoiners { watchJoiners() }
-        if !isTold.waiting, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
-            isTold.waiting = true
+        if !hasLogged.waiting, let formation, Instant.now - startedAt >= ReplicationNode.formationNoticeDelay {
+            hasLogged.waiting = true
             logger.notice("the cluster is not bootstrapped yet: \(formation.waitingFor)")
         }
         watchMajorities()
         for line in leaderships.takeDue(at: .now) { line.log(to: logger, of: shard, at: .now) }
         receiveDigests()
-        applyForUnknownPeers()
+        admitUnknownPeers()
         if nextKnownStores <= .now { noteKnownStores() }
         endAcceptance()
         setNeedsFlush()
@@ -246,8 +246,8 @@ package final class ReplicationNode {
     /// On a node without configured peers, bootstraps the cluster if no peer connects, and warns if it has peers.
     private func watchJoiners() {
         if let formation { return act(on: formation.decision) }
-        guard !isTold.joiners, !shard.peerNodes.isEmpty else { return }
-        isTold.joiners = true
+        guard !hasLogged.joiners, !shard.peerNodes.isEmpty else { return }
+        hasLogged.joiners = true
         logger.warning(
             """
             the cluster has other nodes, but the configuration lists none: add them to \
@@ -289,7 +289,7 @@ package final class ReplicationNode {
     @discardableResult
     func noteKnownStores() -> EventLoopFuture<Void> {
         nextKnownStores = .now + KnownStores.interval
-        hearFrames()
+        syncPeerFrames()
         let known = shard.rollbacks.knownStores
         guard known != knownStores else { return eventLoop.makeSucceededVoidFuture() }
         knownStores = known
@@ -306,7 +306,7 @@ package final class ReplicationNode {
     }
 
     private func watchMajorities() {
-        switch majorities.look(leaderless: shard.campaigns.leaderlessGroups, at: .now) {
+        switch majorities.check(leaderless: shard.campaigns.leaderlessGroups, at: .now) {
         case .lost(let count)?:
             let isMetadataLost = shard.topologyLeader == nil
             let queues = isMetadataLost ? count - 1 : count
@@ -354,7 +354,7 @@ package final class ReplicationNode {
     /// The links to the other nodes, ascending by node.
     package var peerStatus: [PeerStatus] {
         let workers = workers.flatMap(\.traffic)
-        return (links?.snapshot() ?? []).map { status in
+        return (peerLinks?.snapshot() ?? []).map { status in
             var status = status
             for (peer, traffic) in workers where peer == status.endpoint.node { status.traffic += traffic }
             return status

@@ -23,9 +23,9 @@ package enum NodeEvent: Sendable {
     case nodeUp(NodeID)
     case nodeDown(NodeID)
     /// The link to a node is closed, and messages in flight are lost.
-    case linkReset(NodeID)
+    case peerLinkReset(NodeID)
     /// The link to a node can take more data again.
-    case linkDrained(NodeID)
+    case peerLinkDrained(NodeID)
     /// The node log has run short of disk space, or has enough again.
     case logSpaceChanged(LogSpace)
 }

@@ -7,7 +7,7 @@ import NIOConcurrencyHelpers
 /// loop could read a whole backlog into memory by then.
 final class ReportWindow: Sendable {
     /// The maximum wait, so that a worker still answers its peers while the main loop is stalled.
-    private static let patience = DispatchTimeInterval.milliseconds(100)
+    private static let timeout = DispatchTimeInterval.milliseconds(100)
 
     private let limit: Int
     private let state = NIOLockedValueBox((bytes: 0, isAwaited: false))
@@ -22,7 +22,7 @@ final class ReportWindow: Sendable {
             state.isAwaited = state.bytes >= limit
             return state.isAwaited
         }
-        guard isFull, opened.wait(timeout: .now() + Self.patience) == .timedOut else { return }
+        guard isFull, opened.wait(timeout: .now() + Self.timeout) == .timedOut else { return }
         let isSignalled = state.withLockedValue { state in
             defer { state.isAwaited = false }
             return !state.isAwaited

@@ -82,12 +82,12 @@ extension ShardEvent {
         case .replicaRemoved(let group): logger.debug("replica removed", metadata: ["group": "\(group)"])
         case .readFailed(let group, let reason):
             logger.error("cannot read log entries", metadata: ["group": "\(group)", "reason": "\(reason)"])
-        case .entryDamaged(let group, let index, let place):
+        case .entryDamaged(let group, let index, let location):
             logger.error(
                 "a log entry is damaged on this disk; requesting it from other replicas",
                 metadata: [
-                    "group": "\(group)", "index": "\(index)", "segment": "\(place?.segment ?? 0)",
-                    "offset": "\(place?.offset ?? 0)",
+                    "group": "\(group)", "index": "\(index)", "segment": "\(location?.segment ?? 0)",
+                    "offset": "\(location?.offset ?? 0)",
                 ])
         case .recordDamaged(let record):
             logger.error(

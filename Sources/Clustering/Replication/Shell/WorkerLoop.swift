@@ -105,19 +105,19 @@ final class WorkerLoop: @unchecked Sendable {
     private func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
         turnstile.withLockVoid { lock.lock() }
         defer { lock.unlock() }
-        takeMail()
+        drainMailbox()
         return body(worker)
     }
 
     /// Processes the mailbox, which must precede any other input. The caller holds the lock.
-    private func takeMail() {
+    private func drainMailbox() {
         let items = mail.withLockedValue { mail in
             defer { mail = ([], 0) }
             return mail.items
         }
         for item in items {
             switch item {
-            case .batch(let batch): worker.take(batch, now: .now)
+            case .batch(let batch): worker.handle(batch, now: .now)
             case .completions(let completions): worker.shard.logCompleted(completions, now: .now)
             case .task(let task): task(worker.shard)
             }
@@ -177,7 +177,7 @@ extension WorkerLoop: WorkerPort {
             resume()
         }
         return try lock.withLock {
-            takeMail()
+            drainMailbox()
             return try body(worker.shard)
         }
     }
@@ -203,7 +203,7 @@ extension WorkerLoop: WorkerConnectionsDelegate {
         if withWorker({ $0.setBackedUp(route, false, now: .now) }) { setNeedsFlush() }
     }
 
-    func lost(_ route: PeerRoute, _ reason: LinkDownReason) {
+    func lost(_ route: PeerRoute, _ reason: PeerLinkDownReason) {
         withWorker { $0.connectionLost(route, reason) }
         setNeedsFlush()
     }

@@ -43,7 +43,7 @@ package final class LogBudget {
     /// Tells all shards that the node's disk alarm was raised or cleared. The shard has to be flushed afterwards.
     package func setDiskAlarm(_ isRaised: Bool, now: Instant) {
         shard.now = now
-        shard.workers.tell(.task { $0.logBudget.setDiskAlarm(isRaised, now: $0.now) })
+        shard.workers.enqueue(.task { $0.logBudget.setDiskAlarm(isRaised, now: $0.now) })
         hasDiskAlarm = isRaised
         requestSweep()
     }

@@ -9,14 +9,14 @@ protocol SnapshotReceiverHost: ShardContext {
     var snapshotTaker: SnapshotTaker { get }
     var snapshotJobs: SnapshotJobs { get }
     var repair: EntryRepair { get }
-    var doubts: DoubtResolver { get }
-    var histories: HistoryExchange { get }
+    var logVerifier: LogVerifier { get }
+    var histories: StartHistoryExchange { get }
     var campaigns: CampaignScheduler { get }
 
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func receive(_ message: RaftMessage, _ entries: [Entry], _ replica: Replica, from node: NodeID)
     func configurationChanged(_ replica: Replica)
-    func writeNote(_ replica: Replica)
+    func writeReplicaMetadata(_ replica: Replica)
     func awaitDisk(_ replica: Replica)
     func release(_ location: EntryLocation)
     func release(_ locations: [EntryLocation])
@@ -48,10 +48,10 @@ struct SnapshotReception {
         snapshot?.move(location, to: copy) ?? false
     }
 
-    /// Describes the installation in progress, if any, for the replica's stored metadata (`ReplicaNote`).
-    func installationNote(founding: GroupDescriptor) -> ReplicaNote.Installation? {
+    /// Describes the installation in progress, if any, for the replica's stored metadata (`ReplicaMetadata`).
+    func pendingInstallation(founding: GroupDescriptor) -> ReplicaMetadata.Installation? {
         guard let snapshot, snapshot.install != nil else { return nil }
-        return ReplicaNote.Installation(
+        return ReplicaMetadata.Installation(
             snapshot: snapshot.name.index, index: snapshot.configuration?.index ?? .zero,
             descriptor: snapshot.configuration?.descriptor ?? founding)
     }
@@ -87,7 +87,7 @@ final class SnapshotReceiver {
             var incoming = IncomingSnapshot(offer, after: heldThrough(offer, replica))
             if let earlier = replica.reception.snapshot { incoming.inherit(earlier) }
             if let old = replica.reception.snapshot?.received {
-                shard.release(old.filter { incoming.received.place(of: $0) == nil })
+                shard.release(old.filter { incoming.received.position(of: $0) == nil })
             }
             replica.reception.snapshot = incoming
         }
@@ -143,7 +143,7 @@ final class SnapshotReceiver {
             last = entry.index
             writing[entry.index] = entry.term
         }
-        if !entries.isEmpty { shard.doubts.noteTransfer(through: name.index, replica) }
+        if !entries.isEmpty { shard.logVerifier.noteTransfer(through: name.index, replica) }
         replica.reception.snapshot?.writing = (through, writing)
         for entry in entries {
             shard.barriers.add(entryBytes: entry.bytes.count)
@@ -212,7 +212,7 @@ final class SnapshotReceiver {
         guard let incoming = replica.reception.snapshot else { return }
         replica.reception.snapshot = nil
         shard.release(incoming.received)
-        shard.doubts.resolveIfPossible(replica)
+        shard.logVerifier.resolveIfPossible(replica)
     }
 
     // MARK: Installing
@@ -249,9 +249,9 @@ final class SnapshotReceiver {
         incoming.isDecoding = false
         replica.reception.snapshot = incoming
         // The configuration at the snapshot's index must be on disk before the snapshot is.
-        if incoming.configuration != nil || !replica.descriptors.isEmpty { shard.writeNote(replica) }
+        if incoming.configuration != nil || !replica.descriptors.isEmpty { shard.writeReplicaMetadata(replica) }
         // The transfer may have written entries over conflicting ones, so that they look like one log.
-        if !keepsSuffix || replica.doubt != .none { replica.snapshots.replacesLog = true }
+        if !keepsSuffix || replica.unverified != .none { replica.snapshots.replacesLog = true }
         shard.snapshotTaker.write(incoming.state, at: name, live: Self.ranges(live.map(\.index)), of: replica)
         guard !replica.raft.planted(.installsBeforeDurable) else { return installationDurable(replica) }
         shard.barriers.add(.installation(replica.group))
@@ -261,14 +261,14 @@ final class SnapshotReceiver {
     /// log. The others were acknowledged by commands that follow the snapshot.
     private func liveEntries(of incoming: IncomingSnapshot, _ replica: Replica) -> [EntryLocation] {
         let arrived = incoming.received
-        var place = 0
+        var position = 0
         var live: [EntryLocation] = []
         for range in incoming.live {
             // Skip from one stored entry to the next, because a range can be far longer than the log.
             var next = range.lowerBound
             while true {
-                while place < arrived.count, arrived[place].index < next { place += 1 }
-                let came = place < arrived.count ? arrived[place] : nil
+                while position < arrived.count, arrived[position].index < next { position += 1 }
+                let came = position < arrived.count ? arrived[position] : nil
                 let own = replica.locations.first(from: next).flatMap { $0.index <= replica.raft.commit ? $0 : nil }
                 // A received entry is preferred, because the replica's own may be damaged. If the damage was found
                 // after the offer, nothing was received, and the location is kept until the entry is repaired.
@@ -333,16 +333,16 @@ final class SnapshotReceiver {
         guard let incoming = replica.reception.snapshot, let install = incoming.install else { return }
         let index = incoming.name.index
         replica.reception.snapshot = nil
-        takeConfiguration(of: incoming, keepsSuffix: install.keepsSuffix, replica)
+        adoptConfiguration(of: incoming, keepsSuffix: install.keepsSuffix, replica)
         shard.release(
             replica.locations.install(through: index, live: install.live, keepsSuffix: install.keepsSuffix)
-                + incoming.received.filter { install.live.place(of: $0) == nil })
+                + incoming.received.filter { install.live.position(of: $0) == nil })
         if !install.keepsSuffix {
             shard.dropCachedEntries(of: replica)
             replica.tail = EntryTail(next: index.next)
         }
         shard.dropUnneeded(replica)
-        replica.windows.removeAll()
+        replica.readBuffers.removeAll()
         shard.put(install.state, at: index, into: replica)
         replica.applied = index
         replica.snapshots.installed(byteCount: replica.locations.byteCount)
@@ -354,11 +354,11 @@ final class SnapshotReceiver {
     }
 
     /// Replaces all configurations up to the snapshot's index by the snapshot's own.
-    private func takeConfiguration(of incoming: IncomingSnapshot, keepsSuffix: Bool, _ replica: Replica) {
+    private func adoptConfiguration(of incoming: IncomingSnapshot, keepsSuffix: Bool, _ replica: Replica) {
         guard incoming.configuration != nil || !replica.descriptors.isEmpty else { return }
         replica.descriptors = replica.descriptors.filter { keepsSuffix && $0.key > incoming.name.index }
         if let placed = incoming.configuration { replica.descriptors[placed.index] = placed.descriptor }
         shard.configurationChanged(replica)
-        shard.writeNote(replica)
+        shard.writeReplicaMetadata(replica)
     }
 }

@@ -17,7 +17,7 @@ struct SnapshotTransmission {
     fileprivate var snapshot: OutgoingSnapshot?
 
     /// Lets the follower request its last part again, because the part may have been lost with the peer link.
-    mutating func linkLost(to node: NodeID) { snapshot?.partLost(node) }
+    mutating func peerLinkLost(to node: NodeID) { snapshot?.partLost(node) }
 }
 
 /// Sends a leader's snapshot to followers whose next entry is no longer in its log.
@@ -99,9 +99,9 @@ final class SnapshotSender {
         replica.leadership?.transmission.snapshot?.asked(by: node, after: after, offset: offset, now: shard.now)
         replica.followers.heard[node] = nil
         shard.activate(replica)
-        let place = OutgoingSnapshot.Place(after: after, offset: offset)
-        guard outgoing.reading[node] == nil, !outgoing.wasJustSent(place, to: node, now: shard.now) else { return }
-        replica.leadership?.transmission.snapshot?.requested[node] = place
+        let position = OutgoingSnapshot.PartStart(after: after, offset: offset)
+        guard outgoing.reading[node] == nil, !outgoing.wasJustSent(position, to: node, now: shard.now) else { return }
+        replica.leadership?.transmission.snapshot?.requested[node] = position
         // The request acknowledges the previous part.
         shard.catchUps.enqueue(replica, of: node, from: .zero)
     }
@@ -110,26 +110,26 @@ final class SnapshotSender {
     ///
     /// - Returns: the snapshot's index and the size of the part.
     func sendRequestedPart(_ replica: Replica, to node: NodeID) -> (through: LogIndex, bytes: Int)? {
-        guard let place = replica.leadership?.transmission.snapshot?.requested.removeValue(forKey: node),
+        guard let position = replica.leadership?.transmission.snapshot?.requested.removeValue(forKey: node),
             let outgoing = replica.leadership?.transmission.snapshot, let state = outgoing.state
         else { return nil }
         let name = outgoing.name
-        let locations = livePart(of: outgoing, in: replica, after: place.after)
+        let locations = livePart(of: outgoing, in: replica, after: position.after)
         guard locations.isEmpty else {
             let id = shard.entryLoader.request(
-                locations, of: replica.group, for: .snapshot(to: node, after: place.after))
+                locations, of: replica.group, for: .snapshot(to: node, after: position.after))
             replica.leadership?.transmission.snapshot?.reading[node] = id
-            replica.leadership?.transmission.snapshot?.noteSent(place, to: node, now: shard.now)
+            replica.leadership?.transmission.snapshot?.noteSent(position, to: node, now: shard.now)
             return (name.index, locations.byteCount)
         }
-        replica.leadership?.transmission.snapshot?.noteSent(place, to: node, now: shard.now)
-        guard place.after >= name.index else {
-            send(.entries(name, after: place.after, through: name.index, []), to: node, of: replica)
+        replica.leadership?.transmission.snapshot?.noteSent(position, to: node, now: shard.now)
+        guard position.after >= name.index else {
+            send(.entries(name, after: position.after, through: name.index, []), to: node, of: replica)
             return nil
         }
-        guard place.offset < state.count else { return nil }
-        let chunk = state[place.offset..<min(place.offset + Self.partSize, state.count)]
-        send(.chunk(name, offset: place.offset, chunk), to: node, of: replica, sizeHint: chunk.count + 64)
+        guard position.offset < state.count else { return nil }
+        let chunk = state[position.offset..<min(position.offset + Self.partSize, state.count)]
+        send(.chunk(name, offset: position.offset, chunk), to: node, of: replica, sizeHint: chunk.count + 64)
         return (name.index, chunk.count)
     }
 

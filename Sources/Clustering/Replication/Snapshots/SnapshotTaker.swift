@@ -9,7 +9,7 @@ protocol SnapshotTakerHost: ShardContext {
     var snapshotJobs: SnapshotJobs { get }
     var snapshotSender: SnapshotSender { get }
 
-    func serveSpares(_ replica: Replica)
+    func flushDeferred(_ replica: Replica)
     func release(_ location: EntryLocation)
     func release(_ locations: [EntryLocation])
     func dropUnneeded(_ replica: Replica)
@@ -172,7 +172,7 @@ final class SnapshotTaker {
         replica.snapshots.writing = nil
         guard snapshot.index > replica.locations.base else { return }
         // Once these entries leave the log, a follower could get them only with a whole snapshot.
-        if replica.raft.hasDeferredAppends { shard.serveSpares(replica) }
+        if replica.raft.hasDeferredAppends { shard.flushDeferred(replica) }
         shard.release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
         replica.raft.compact(through: snapshot.index)
         shard.dropUnneeded(replica)

@@ -17,15 +17,15 @@ struct OutgoingSnapshot {
     /// The ID of the disk read in progress for each follower's part.
     var reading: [NodeID: UInt64] = [:]
     /// The furthest part that each follower asked for.
-    private var places: [NodeID: Place] = [:]
+    private var furthest: [NodeID: PartStart] = [:]
 
     /// Each follower's pending request, which waits for the group's turn in the follower's `CatchUpWindow`.
-    var requested: [NodeID: Place] = [:]
+    var requested: [NodeID: PartStart] = [:]
     /// The part that each follower was sent last, and when.
-    private var sent: [NodeID: (place: Place, at: Instant)] = [:]
+    private var sent: [NodeID: (position: PartStart, at: Instant)] = [:]
 
     /// Where a part begins: after an entry, or at an offset in the state.
-    struct Place: Equatable {
+    struct PartStart: Equatable {
         var after: LogIndex
         var offset: Int
     }
@@ -45,21 +45,21 @@ struct OutgoingSnapshot {
 
     /// Records a follower's request. Only a request beyond its earlier ones counts as progress.
     mutating func asked(by node: NodeID, after: LogIndex, offset: Int, now: Instant) {
-        if let place = places[node], (after, offset) <= (place.after, place.offset) { return }
-        places[node] = Place(after: after, offset: offset)
+        if let position = furthest[node], (after, offset) <= (position.after, position.offset) { return }
+        furthest[node] = PartStart(after: after, offset: offset)
         lastProgress = now
     }
 
     /// Repeated offers make a follower repeat its request. A part is sent again only after this time.
     private static let resendDelay = Interval.seconds(1)
 
-    func wasJustSent(_ place: Place, to node: NodeID, now: Instant) -> Bool {
-        sent[node].map { $0.place == place && now - $0.at < OutgoingSnapshot.resendDelay } ?? false
+    func wasJustSent(_ position: PartStart, to node: NodeID, now: Instant) -> Bool {
+        sent[node].map { $0.position == position && now - $0.at < OutgoingSnapshot.resendDelay } ?? false
     }
 
-    mutating func noteSent(_ place: Place, to node: NodeID, now: Instant) {
-        if sent[node]?.place != place { lastProgress = now }
-        sent[node] = (place, now)
+    mutating func noteSent(_ position: PartStart, to node: NodeID, now: Instant) {
+        if sent[node]?.position != position { lastProgress = now }
+        sent[node] = (position, now)
     }
 
     /// The last part may not have reached the follower, which has to request it again.
@@ -125,25 +125,25 @@ package struct IncomingSnapshot {
     /// - Returns: false if the entry is not in the part being written, or is already recorded.
     package mutating func append(_ location: EntryLocation) -> Bool {
         guard writing?.entries[location.index] == location.term else { return false }
-        let place = received.position(from: location.index)
-        guard place == received.count || received[place].index != location.index else { return false }
-        received.insert(location, at: place)
+        let position = received.position(from: location.index)
+        guard position == received.count || received[position].index != location.index else { return false }
+        received.insert(location, at: position)
         return true
     }
 
     /// Whether the entry was received in this transfer, durable or not, or the installation refers to it.
     func needs(_ location: EntryLocation) -> Bool {
-        received.place(of: location) != nil || writing?.entries[location.index] == location.term
-            || install?.live.place(of: location) != nil
+        received.position(of: location) != nil || writing?.entries[location.index] == location.term
+            || install?.live.position(of: location) != nil
     }
 
     mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
-        let place = received.place(of: location)
-        if let place { received[place] = copy }
+        let position = received.position(of: location)
+        if let position { received[position] = copy }
         // The installation's list will replace the log's locations, so it has to follow the move too.
-        let installed = install?.live.place(of: location)
+        let installed = install?.live.position(of: location)
         if let installed { install?.live[installed] = copy }
-        return place != nil || installed != nil
+        return position != nil || installed != nil
     }
 }
 

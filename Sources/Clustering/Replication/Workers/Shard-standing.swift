@@ -2,15 +2,15 @@ import Primitives
 
 extension Shard {
     /// Makes a worker agree with the main shard's decisions about the cluster.
-    func adopt(_ new: NodeStanding) {
-        let old = standing
-        standing = new
+    func adopt(_ new: MainShardState) {
+        let old = mainState
+        mainState = new
         for peer in peerNodes where !new.peers.contains(where: { $0.node == peer }) { removePeer(peer) }
         for peer in new.peers {
             addPeer(peer.node)
-            peers[peer.node]?.history = peer.history
+            peers[peer.node]?.historyCheck = peer.history
             peers[peer.node]?.isForeign = peer.isForeign
-            peers[peer.node]?.isOverruled = peer.isOverruled
+            peers[peer.node]?.isDistrusted = peer.isDistrusted
         }
         if old.founders.isEmpty && !new.founders.isEmpty { hostQueuesOfMetadata() }
         guard old.isIsolated && !new.isIsolated else { return }

@@ -13,7 +13,7 @@ struct WorkerLeaders {
 
     mutating func forget(_ group: GroupID) { leaders[group] = nil }
 
-    mutating func take(_ output: ShardOutput, on node: NodeID, _ topology: Topology) {
+    mutating func apply(_ output: ShardOutput, on node: NodeID, _ topology: Topology) {
         for event in output.events {
             if case .replicaCreated(let group) = event {
                 hosted.insert(group)

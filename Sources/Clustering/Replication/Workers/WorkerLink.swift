@@ -6,7 +6,7 @@ import Primitives
 /// A worker's message may depend on an earlier one of its main shard, such as a queue's creation or the data directory
 /// histories that validate the peer link. Workers use separate connections, so a worker announces the last mark that
 /// its main shard sent, and the receiver holds the following messages until that mark has arrived.
-struct LinkMarks: Equatable, Sendable {
+struct PeerLinkMarks: Equatable, Sendable {
     var sent: UInt64 = 0
     var received: UInt64 = 0
 
@@ -23,7 +23,7 @@ struct LinkMarks: Equatable, Sendable {
 }
 
 /// A worker's share of the link to one peer.
-struct WorkerLink {
+struct WorkerPeerLink {
     /// The maximum number of bytes buffered while waiting for a mark. Beyond this, the peer link is reset.
     private static let waitingLimit = 64 << 20
 
@@ -31,7 +31,7 @@ struct WorkerLink {
     let number: UInt64
     /// Nil if the main shard relays the worker's messages.
     let route: PeerRoute?
-    var marks = LinkMarks()
+    var marks = PeerLinkMarks()
     /// Whether the connection that carries the worker's messages has more data than it can take.
     var isBackedUp = false
     /// The bytes passed to the main shard for relaying that it has not acknowledged yet.
@@ -52,7 +52,7 @@ struct WorkerLink {
         guard announcedMark < marks.sent else { return nil }
         announcedMark = marks.sent
         var outbox = PeerOutbox()
-        LinkMarks.write(announcedMark, to: &outbox)
+        PeerLinkMarks.write(announcedMark, to: &outbox)
         return outbox.take().first
     }
 
@@ -70,7 +70,7 @@ struct WorkerLink {
             waitingBytes -= payload.count
             var reader = PeerPayloadReader(payload)
             guard let first = try reader.next(), first.kind == .mark else { return payload }
-            awaitedMark = max(awaitedMark, try LinkMarks.decode(first.content))
+            awaitedMark = max(awaitedMark, try PeerLinkMarks.decode(first.content))
         }
         return nil
     }

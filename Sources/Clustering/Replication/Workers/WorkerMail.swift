@@ -17,11 +17,11 @@ package protocol WorkerPort: AnyObject {
 /// A worker's inputs from one tick of the main shard. The worker processes all of them before any other input.
 package struct WorkerBatch: Sendable {
     /// Nil if it has not changed.
-    var standing: NodeStanding?
+    var mainState: MainShardState?
     var steps: [TopologyStep] = []
     var inputs: [WorkerInput] = []
     /// The marks of the direct links at the end of the tick.
-    var marks: [(peer: NodeID, marks: LinkMarks)] = []
+    var marks: [(peer: NodeID, marks: PeerLinkMarks)] = []
     /// The size of the messages and commands in `inputs`.
     package internal(set) var byteCount = 0
 }
@@ -29,9 +29,9 @@ package struct WorkerBatch: Sendable {
 /// An input that the main shard passes on to a worker.
 enum WorkerInput: Sendable {
     /// The link to a peer has opened or closed. Without a route, the worker's messages go through the main shard.
-    case link(NodeID, number: UInt64?, PeerRoute?)
-    case linkUp(PeerIdentity, FeatureLevel)
-    case linkDown(NodeID)
+    case peerLink(NodeID, number: UInt64?, PeerRoute?)
+    case peerLinkUp(PeerIdentity, FeatureLevel)
+    case peerLinkDown(NodeID)
     /// The main connection to a peer, over which the worker's messages are relayed, is backed up or has drained.
     case backedUp(NodeID, Bool)
     /// The main shard has relayed this many bytes of the worker's messages to the peer.
@@ -41,8 +41,8 @@ enum WorkerInput: Sendable {
     case nodeEnded(NodeID)
     case nodeStalled
     /// The acknowledgements of a peer's earlier process no longer count.
-    case peerOverruled(NodeID)
-    case holdBack
+    case peerDistrusted(NodeID)
+    case suspendVoting
     case acceptedCopy
     case handOver
     case revive
@@ -52,7 +52,7 @@ enum WorkerInput: Sendable {
     case message(PeerMessageKind, Bytes, group: GroupID, from: NodeID)
     /// The histories have been written and sent as the worker asked in `WorkerRequest.histories`.
     case historiesDone(UInt64)
-    case isLive([EntryLocation], question: UInt64)
+    case isLive([EntryLocation], requestID: UInt64)
     case relocated([Relocation])
     case scrubbed(ScrubReport)
     /// A closure to run on the worker's shard.
@@ -63,7 +63,7 @@ enum WorkerInput: Sendable {
 enum WorkerRequest: Sendable {
     case propose(TopologyCommand)
     /// The worker holds its output back until `WorkerInput.historiesDone`.
-    case histories(HistoryNeeds, id: UInt64)
+    case histories(StartHistoryNeeds, id: UInt64)
     /// A process lacks entries that its data directory has acknowledged.
     case forgot(PeerIdentity)
     case note(JournalEvent, at: Instant)
@@ -72,12 +72,12 @@ enum WorkerRequest: Sendable {
     /// The worker's own connection to a peer is backed up or has drained.
     case backedUp(NodeID, Bool, link: UInt64)
     case relay(Bytes, to: NodeID, link: UInt64)
-    case resetLink(NodeID, link: UInt64, LinkDownReason)
-    case live([Bool], question: UInt64)
+    case resetLink(NodeID, link: UInt64, PeerLinkDownReason)
+    case live([Bool], requestID: UInt64)
 }
 
-/// Which data directory histories must be written or sent before a worker's output is released; see `HistoryExchange`.
-struct HistoryNeeds: Equatable, Sendable {
+/// Which data directory histories must be written or sent before a worker's output is released; see `StartHistoryExchange`.
+struct StartHistoryNeeds: Equatable, Sendable {
     /// The output has entries that must follow a record of the histories.
     var hasEntries = false
     var isNewTerm = false
@@ -97,16 +97,16 @@ package struct WorkerReport: Sendable {
 }
 
 /// The main shard's state that tells a worker whose messages to accept, and whether it may take part in consensus.
-struct NodeStanding: Equatable, Sendable {
+struct MainShardState: Equatable, Sendable {
     struct Peer: Equatable, Sendable {
         let node: NodeID
-        let history: PeerState.History
+        let history: PeerState.HistoryCheck
         let isForeign: Bool
-        let isOverruled: Bool
+        let isDistrusted: Bool
 
         init(_ node: NodeID, _ state: PeerState) {
             self.node = node
-            (history, isForeign, isOverruled) = (state.history, state.isForeign, state.isOverruled)
+            (history, isForeign, isDistrusted) = (state.historyCheck, state.isForeign, state.isDistrusted)
         }
     }
 

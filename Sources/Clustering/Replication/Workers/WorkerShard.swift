@@ -8,7 +8,7 @@ package struct WorkerOutput {
     package var routes: [(peer: NodeID, route: PeerRoute?)] = []
     /// Records, releases, reads, snapshot work and payloads for the worker's own connections.
     package var work: [ShardOutput] = []
-    /// For `WorkerShards.take` on the main shard.
+    /// For `WorkerShards.handle` on the main shard.
     package var report: WorkerReport?
 }
 
@@ -25,7 +25,7 @@ package final class WorkerShard {
     }
 
     package let shard: Shard
-    private var links = NodeMap<WorkerLink>()
+    private var peerLinks = NodeMap<WorkerPeerLink>()
     private var changedRoutes: [(peer: NodeID, route: PeerRoute?)] = []
     private var held = Ring<Held>()
     private var answers: [WorkerRequest] = []
@@ -39,37 +39,37 @@ package final class WorkerShard {
 
     // MARK: From the main shard
 
-    package func take(_ batch: WorkerBatch, now: Instant) {
+    package func handle(_ batch: WorkerBatch, now: Instant) {
         shard.now = now
-        if let standing = batch.standing { shard.adopt(standing) }
+        if let mainState = batch.mainState { shard.adopt(mainState) }
         for step in batch.steps { MetadataEffects(shard).follow(step) }
-        for input in batch.inputs { take(input, now: now) }
+        for input in batch.inputs { handle(input, now: now) }
         for (peer, marks) in batch.marks {
-            links[peer]?.marks = marks
+            peerLinks[peer]?.marks = marks
             receiveWaiting(from: peer)
         }
     }
 
-    private func take(_ input: WorkerInput, now: Instant) {
+    private func handle(_ input: WorkerInput, now: Instant) {
         switch input {
-        case .link(let peer, let number, let route):
-            if route != nil || links[peer]?.route != nil { changedRoutes.append((peer, route)) }
-            links[peer] = number.map { WorkerLink(number: $0, route: route) }
+        case .peerLink(let peer, let number, let route):
+            if route != nil || peerLinks[peer]?.route != nil { changedRoutes.append((peer, route)) }
+            peerLinks[peer] = number.map { WorkerPeerLink(number: $0, route: route) }
             _ = shard.peers.outboxes[peer]?.outbox.take()
-        case .linkUp(let identity, let level): shard.linkUp(identity, knowing: level, now: now)
-        case .linkDown(let peer): shard.linkDown(peer, now: now)
+        case .peerLinkUp(let identity, let level): shard.peerLinkUp(identity, knowing: level, now: now)
+        case .peerLinkDown(let peer): shard.peerLinkDown(peer, now: now)
         case .backedUp(let peer, let isBackedUp):
-            links[peer]?.isBackedUp = isBackedUp
+            peerLinks[peer]?.isBackedUp = isBackedUp
             updateBackpressure(peer)
         case .relayed(let peer, let bytes):
-            links[peer]?.relayedBytes -= bytes
+            peerLinks[peer]?.relayedBytes -= bytes
             updateBackpressure(peer)
         case .nodeUp(let peer, let incarnation): shard.nodeUp(peer, incarnation, now: now)
         case .nodeSuspected(let peer, let hasEnded): shard.nodeSuspected(peer, hasEnded: hasEnded, now: now)
         case .nodeEnded(let peer): shard.nodeEnded(peer)
         case .nodeStalled: shard.nodeStalled(now: now)
-        case .peerOverruled(let peer): shard.overrule(peer)
-        case .holdBack: shard.rollbacks.holdBack(now: now)
+        case .peerDistrusted(let peer): shard.distrust(peer)
+        case .suspendVoting: shard.rollbacks.suspendVoting(now: now)
         case .acceptedCopy: shard.lossRecovery.startsOnAcceptedCopy()
         case .handOver: shard.balancer.handOver(now: now)
         case .revive: shard.balancer.revive(now: now)
@@ -83,8 +83,8 @@ package final class WorkerShard {
                 refuse(peer, error)
             }
         case .historiesDone(let id): lastDone = id
-        case .isLive(let locations, let question):
-            answers.append(.live(shard.lifecycle.isLive(locations), question: question))
+        case .isLive(let locations, let requestID):
+            answers.append(.live(shard.lifecycle.isLive(locations), requestID: requestID))
         case .relocated(let relocations): shard.lifecycle.relocated(relocations, now: now)
         case .scrubbed(let report): shard.repair.scrubbed(report, now: now)
         case .task(let task): task(shard)
@@ -96,15 +96,15 @@ package final class WorkerShard {
     /// Handles a payload as soon as everything that preceded it on the main connection has arrived.
     package func receive(_ payload: Bytes, over route: PeerRoute, now: Instant) {
         let peer = route.peer.node
-        guard links[peer]?.route == route else { return }
+        guard peerLinks[peer]?.route == route else { return }
         shard.now = now
-        guard links[peer]?.add(payload) ?? false else { return reset(peer, .overflow) }
+        guard peerLinks[peer]?.add(payload) ?? false else { return reset(peer, .overflow) }
         receiveWaiting(from: peer)
     }
 
     private func receiveWaiting(from peer: NodeID) {
         do throws(DecodingFailure) {
-            while let payload = try links[peer]?.next() {
+            while let payload = try peerLinks[peer]?.next() {
                 guard shard.receive(payload, from: peer, now: shard.now) else { return reset(peer, .notUnderstood) }
             }
         } catch {
@@ -117,17 +117,17 @@ package final class WorkerShard {
     /// - Returns: whether the state changed, in which case the worker must be flushed.
     package func setBackedUp(_ route: PeerRoute, _ isBackedUp: Bool, now: Instant) -> Bool {
         let peer = route.peer.node
-        guard let link = links[peer], link.route == route, link.isBackedUp != isBackedUp else { return false }
+        guard let link = peerLinks[peer], link.route == route, link.isBackedUp != isBackedUp else { return false }
         shard.now = now
-        links[peer]?.isBackedUp = isBackedUp
+        peerLinks[peer]?.isBackedUp = isBackedUp
         shard.requests.append(.backedUp(peer, isBackedUp, link: link.number))
         updateBackpressure(peer)
         return true
     }
 
     /// Asks the main shard to reset the whole peer link, because a link that stays up must not lose messages.
-    package func connectionLost(_ route: PeerRoute, _ reason: LinkDownReason) {
-        if links[route.peer.node]?.route == route { reset(route.peer.node, reason) }
+    package func connectionLost(_ route: PeerRoute, _ reason: PeerLinkDownReason) {
+        if peerLinks[route.peer.node]?.route == route { reset(route.peer.node, reason) }
     }
 
     private func refuse(_ peer: NodeID, _ failure: DecodingFailure) {
@@ -135,15 +135,15 @@ package final class WorkerShard {
         reset(peer, .notUnderstood)
     }
 
-    private func reset(_ peer: NodeID, _ reason: LinkDownReason) {
-        guard let link = links[peer] else { return }
-        links[peer] = nil
+    private func reset(_ peer: NodeID, _ reason: PeerLinkDownReason) {
+        guard let link = peerLinks[peer] else { return }
+        peerLinks[peer] = nil
         if link.route != nil { changedRoutes.append((peer, nil)) }
         shard.requests.append(.resetLink(peer, link: link.number, reason))
     }
 
     private func updateBackpressure(_ peer: NodeID) {
-        guard let link = links[peer] else { return }
+        guard let link = peerLinks[peer] else { return }
         let isFull = link.isBackedUp || link.relayedBytes >= shard.configuration.tickBytesLimit
         shard.setBackedUp(peer, isFull, now: shard.now)
     }
@@ -176,7 +176,7 @@ package final class WorkerShard {
         answers = []
         (next.work.records, next.work.ticket, next.work.releases) = (tick.records, tick.ticket, tick.releases)
         for (peer, payload) in tick.payloads {
-            if let number = links[peer]?.number { next.payloads.append((peer, number, payload)) }
+            if let number = peerLinks[peer]?.number { next.payloads.append((peer, number, payload)) }
         }
         if let needs = shard.histories.takeNeeds() {
             lastAsked += 1
@@ -190,13 +190,13 @@ package final class WorkerShard {
 
     private func release(_ due: Held) -> ShardOutput {
         var work = due.work
-        for (peer, number, payload) in due.payloads where links[peer]?.number == number {
-            if links[peer]?.route == nil {
+        for (peer, number, payload) in due.payloads where peerLinks[peer]?.number == number {
+            if peerLinks[peer]?.route == nil {
                 shard.requests.append(.relay(payload, to: peer, link: number))
-                links[peer]?.relayedBytes += payload.count
+                peerLinks[peer]?.relayedBytes += payload.count
                 updateBackpressure(peer)
             } else {
-                if let announcement = links[peer]?.takeAnnouncement() { work.payloads.append((peer, announcement)) }
+                if let announcement = peerLinks[peer]?.takeAnnouncement() { work.payloads.append((peer, announcement)) }
                 work.payloads.append((peer, payload))
             }
         }

@@ -4,10 +4,10 @@ package import Primitives
 import Topology
 
 /// What the owner of the main shard has to do about a worker's report.
-package struct WorkerNews {
+package struct WorkerEffects {
     /// The events, the output for the gateways, and the payloads to relay over the main connections.
     package var output: ShardOutput
-    package var resets: [(peer: NodeID, reason: LinkDownReason)] = []
+    package var resets: [(peer: NodeID, reason: PeerLinkDownReason)] = []
     /// The peers to which commands can be sent again.
     package var drained: [NodeID] = []
 }
@@ -16,11 +16,11 @@ package struct WorkerNews {
 ///
 /// It is empty on a worker, and on a node whose main shard hosts all groups.
 package final class WorkerShards {
-    private struct Link {
+    private struct PeerLinkState {
         let number: UInt64
         /// Whether each worker has a connection of its own.
         let isDirect: Bool
-        var marks = LinkMarks()
+        var marks = PeerLinkMarks()
         /// The workers whose connections are backed up, and the bytes of commands that each has been given since.
         var backedUp: [Int: Int] = [:]
         /// For each worker, the relayed bytes that have not been acknowledged with `WorkerInput.relayed` yet.
@@ -29,7 +29,7 @@ package final class WorkerShards {
         var commandBytes = 0
     }
 
-    private struct LiveQuestion {
+    private struct LiveEntriesRequest {
         var isLive: [Bool]
         var open: Int
         let answer: ([Bool]) -> Void
@@ -41,11 +41,11 @@ package final class WorkerShards {
     private var ports: [any WorkerPort] = []
     private var batches: [WorkerBatch]
     package let isEmpty: Bool
-    private var standing: NodeStanding?
-    private var links = NodeMap<Link>()
-    private var lastLink: UInt64 = 0
+    private var mainState: MainShardState?
+    private var peerLinks = NodeMap<PeerLinkState>()
+    private var lastPeerLink: UInt64 = 0
     private var hasNewMarks = false
-    private var questions: [UInt64: LiveQuestion] = [:]
+    private var liveRequests: [UInt64: LiveEntriesRequest] = [:]
     private(set) var leaders = WorkerLeaders()
 
     init(_ shard: Shard) {
@@ -94,11 +94,11 @@ package final class WorkerShards {
 
     // MARK: Inputs
 
-    func tell(_ input: @autoclosure () -> WorkerInput) {
-        for place in batches.indices { batches[place].inputs.append(input()) }
+    func enqueue(_ input: @autoclosure () -> WorkerInput) {
+        for position in batches.indices { batches[position].inputs.append(input()) }
     }
 
-    private func tell(_ input: WorkerInput, to worker: Int, bytes: Int = 0) {
+    private func enqueue(_ input: WorkerInput, to worker: Int, bytes: Int = 0) {
         batches[worker - 1].inputs.append(input)
         batches[worker - 1].byteCount += bytes
     }
@@ -106,7 +106,7 @@ package final class WorkerShards {
     /// Runs a task on a shard: at once on this one, and on a worker after this tick. The shard is flushed afterwards.
     package func run(on number: Int, now: Instant, _ task: @escaping @Sendable (Shard) -> Void) {
         shard.now = now
-        if number == shard.number { task(shard) } else { tell(.task(task), to: number) }
+        if number == shard.number { task(shard) } else { enqueue(.task(task), to: number) }
     }
 
     /// Runs a task on the shard of a group, like `run(on:now:_:)`.
@@ -118,10 +118,10 @@ package final class WorkerShards {
         guard !shard.hosts(group) else { return task(shard) }
         let worker = layout.shard(of: group)
         if let (bytes, peer) = commands {
-            links[peer]?.commandBytes += bytes
-            links[peer]?.backedUp[worker]? += bytes
+            peerLinks[peer]?.commandBytes += bytes
+            peerLinks[peer]?.backedUp[worker]? += bytes
         }
-        tell(.task(task), to: worker, bytes: commands?.bytes ?? 0)
+        enqueue(.task(task), to: worker, bytes: commands?.bytes ?? 0)
     }
 
     /// Passes a message of the main connection on to the workers that it concerns.
@@ -136,16 +136,17 @@ package final class WorkerShards {
             fallthrough
         case .client, .leader, .leaderToLoop:
             guard !shard.hosts(group) else { return false }
-            tell(.message(kind, content, group: group, from: peer), to: layout.shard(of: group), bytes: content.count)
+            enqueue(
+                .message(kind, content, group: group, from: peer), to: layout.shard(of: group), bytes: content.count)
             return true
         case .mark:
-            links[peer]?.marks.received = try LinkMarks.decode(content)
+            peerLinks[peer]?.marks.received = try PeerLinkMarks.decode(content)
             hasNewMarks = true
             return true
         // With direct connections, each shard asks its counterpart.
-        case .leadershipInquiry where links[peer]?.isDirect ?? false: return false
-        case .leadershipInquiry, .leadershipDenial, .leadershipNews, .reachableNodes, .logEnds:
-            tell(.message(kind, content, group: group, from: peer))
+        case .leadershipRequest where peerLinks[peer]?.isDirect ?? false: return false
+        case .leadershipRequest, .leadershipDenial, .leaderAnnouncement, .reachableNodes, .logEnds:
+            enqueue(.message(kind, content, group: group, from: peer))
             return false
         default: return false
         }
@@ -155,37 +156,37 @@ package final class WorkerShards {
     package func isLive(_ locations: [EntryLocation], answer: @escaping ([Bool]) -> Void) {
         let own = shard.lifecycle.isLive(locations)
         guard !isEmpty else { return answer(own) }
-        let question = shard.nextQuestion()
-        questions[question] = LiveQuestion(isLive: own, open: ports.count, answer: answer)
-        tell(.isLive(locations, question: question))
+        let requestID = shard.nextRequestID()
+        liveRequests[requestID] = LiveEntriesRequest(isLive: own, open: ports.count, answer: answer)
+        enqueue(.isLive(locations, requestID: requestID))
     }
 
     // MARK: Links
 
-    /// Tells the workers that a peer link has opened. Must be called before `Shard.linkUp`.
+    /// Tells the workers that a peer link has opened. Must be called before `Shard.peerLinkUp`.
     ///
     /// - Parameter route: the target of the workers' own connections; nil if the peer has a different shard layout.
-    package func linkOpened(to peer: NodeID, route: PeerRoute?) {
+    package func peerLinkOpened(to peer: NodeID, route: PeerRoute?) {
         guard !isEmpty else { return }
-        lastLink += 1
-        links[peer] = Link(number: lastLink, isDirect: route != nil)
-        tell(.link(peer, number: lastLink, route))
+        lastPeerLink += 1
+        peerLinks[peer] = PeerLinkState(number: lastPeerLink, isDirect: route != nil)
+        enqueue(.peerLink(peer, number: lastPeerLink, route))
     }
 
-    package func linkClosed(to peer: NodeID) {
-        links[peer] = nil
-        tell(.link(peer, number: nil, nil))
+    package func peerLinkClosed(to peer: NodeID) {
+        peerLinks[peer] = nil
+        enqueue(.peerLink(peer, number: nil, nil))
     }
 
     func mainConnectionBackedUp(_ peer: NodeID, _ isBackedUp: Bool) {
-        if links[peer]?.isDirect == false { tell(.backedUp(peer, isBackedUp)) }
+        if peerLinks[peer]?.isDirect == false { enqueue(.backedUp(peer, isBackedUp)) }
     }
 
     /// Returns how many more command bytes the workers accept for a peer in this tick; nil if a connection must drain.
     ///
     /// A backed-up connection still accepts one tick's worth of commands, so that appends cannot starve them.
-    func commandRoom(to peer: NodeID) -> Int? {
-        guard let link = links[peer] else { return .max }
+    func commandBudget(to peer: NodeID) -> Int? {
+        guard let link = peerLinks[peer] else { return .max }
         let (limit, excess) = (shard.configuration.tickBytesLimit, link.backedUp.values.max() ?? 0)
         return excess < limit ? max(0, limit - max(link.commandBytes, excess)) : nil
     }
@@ -198,11 +199,11 @@ package final class WorkerShards {
     /// Closes the tick's messages on the main connections with a mark.
     func writeMarks() {
         for peer in shard.peerNodes {
-            guard let link = links[peer], link.isDirect, let box = shard.peers.outboxes[peer],
+            guard let link = peerLinks[peer], link.isDirect, let box = shard.peers.outboxes[peer],
                 box.outbox.hasShardMessages || link.marks.sent == 0
             else { continue }
-            links[peer]?.marks.sent += 1
-            LinkMarks.write(link.marks.sent + 1, to: &box.outbox)
+            peerLinks[peer]?.marks.sent += 1
+            PeerLinkMarks.write(link.marks.sent + 1, to: &box.outbox)
         }
     }
 
@@ -210,21 +211,21 @@ package final class WorkerShards {
     /// sent, so that those of the workers follow them.
     package func post(after output: ShardOutput) {
         guard !isEmpty else { return }
-        let present = NodeStanding(of: shard)
-        let changed = present == standing ? nil : present
-        standing = present
+        let present = MainShardState(of: shard)
+        let changed = present == mainState ? nil : present
+        mainState = present
         let isForAll = changed != nil || hasNewMarks || !output.topologySteps.isEmpty
         hasNewMarks = false
-        var marks: [(peer: NodeID, marks: LinkMarks)] = []
+        var marks: [(peer: NodeID, marks: PeerLinkMarks)] = []
         for peer in shard.peerNodes {
-            links[peer]?.commandBytes = 0
-            if let link = links[peer], link.isDirect { marks.append((peer, link.marks)) }
+            peerLinks[peer]?.commandBytes = 0
+            if let link = peerLinks[peer], link.isDirect { marks.append((peer, link.marks)) }
         }
-        for place in batches.indices where isForAll || !batches[place].inputs.isEmpty {
-            var batch = batches[place]
-            batches[place] = WorkerBatch()
-            (batch.standing, batch.steps, batch.marks) = (changed, output.topologySteps, marks)
-            ports[place].post(batch)
+        for position in batches.indices where isForAll || !batches[position].inputs.isEmpty {
+            var batch = batches[position]
+            batches[position] = WorkerBatch()
+            (batch.mainState, batch.steps, batch.marks) = (changed, output.topologySteps, marks)
+            ports[position].post(batch)
         }
     }
 
@@ -233,46 +234,46 @@ package final class WorkerShards {
     /// Handles a worker's report. The main shard has to be flushed afterwards.
     ///
     /// - Parameter frame: the last durable frame of the node log, which a vote in the report may depend on.
-    package func take(_ report: WorkerReport, frame: UInt64, now: Instant) -> WorkerNews {
+    package func handle(_ report: WorkerReport, frame: UInt64, now: Instant) -> WorkerEffects {
         shard.now = now
-        var news = WorkerNews(output: report.output)
-        leaders.take(report.output, on: shard.node, shard.topology)
-        for request in report.requests { take(request, of: report.shard, frame: frame, &news) }
+        var effects = WorkerEffects(output: report.output)
+        leaders.apply(report.output, on: shard.node, shard.topology)
+        for request in report.requests { handle(request, of: report.shard, frame: frame, &effects) }
         if !report.output.events.isEmpty { shard.readiness.checkRejoined() }
-        return news
+        return effects
     }
 
     func groupDeleted(_ group: GroupID) { leaders.forget(group) }
 
-    private func take(_ request: WorkerRequest, of worker: Int, frame: UInt64, _ news: inout WorkerNews) {
+    private func handle(_ request: WorkerRequest, of worker: Int, frame: UInt64, _ effects: inout WorkerEffects) {
         switch request {
         case .propose(let command): _ = shard.metadataProposer.propose(command)
         case .histories(let needs, let id):
             shard.histories.noteDurable(frame: frame)
             shard.histories.meet(needs)
-            tell(.historiesDone(id), to: worker)
-        case .forgot(let process): shard.rollbacks.forgot(process)
+            enqueue(.historiesDone(id), to: worker)
+        case .forgot(let process): shard.rollbacks.lostWrites(process)
         case .note(let event, let time): shard.reports.journal.note(event, at: time)
         case .leaderless(let isLeaderless): shard.campaigns.countGroup(isLeaderless: isLeaderless)
         case .digests(let peer, let digests): shard.leaders.setDigests(digests, of: worker, for: peer)
         case .backedUp(let peer, let isBackedUp, let number):
-            guard links[peer]?.number == number else { return }
-            links[peer]?.backedUp[worker] = isBackedUp ? 0 : nil
-            if !isBackedUp { news.drained.append(peer) }
+            guard peerLinks[peer]?.number == number else { return }
+            peerLinks[peer]?.backedUp[worker] = isBackedUp ? 0 : nil
+            if !isBackedUp { effects.drained.append(peer) }
         case .relay(let payload, let peer, let number):
-            guard links[peer]?.number == number else { return }
-            news.output.payloads.append((peer, payload))
-            let bytes = (links[peer]?.relayed[worker] ?? 0) + payload.count
+            guard peerLinks[peer]?.number == number else { return }
+            effects.output.payloads.append((peer, payload))
+            let bytes = (peerLinks[peer]?.relayed[worker] ?? 0) + payload.count
             let isDue = bytes >= shard.configuration.tickBytesLimit / 2
-            links[peer]?.relayed[worker] = isDue ? 0 : bytes
-            if isDue { tell(.relayed(peer, bytes: bytes), to: worker) }
+            peerLinks[peer]?.relayed[worker] = isDue ? 0 : bytes
+            if isDue { enqueue(.relayed(peer, bytes: bytes), to: worker) }
         case .resetLink(let peer, let number, let reason):
-            if links[peer]?.number == number { news.resets.append((peer, reason)) }
+            if peerLinks[peer]?.number == number { effects.resets.append((peer, reason)) }
         case .live(let isLive, let id):
-            guard var question = questions.removeValue(forKey: id) else { return }
-            question.isLive = zip(question.isLive, isLive).map { $0 || $1 }
-            question.open -= 1
-            if question.open == 0 { question.answer(question.isLive) } else { questions[id] = question }
+            guard var pending = liveRequests.removeValue(forKey: id) else { return }
+            pending.isLive = zip(pending.isLive, isLive).map { $0 || $1 }
+            pending.open -= 1
+            if pending.open == 0 { pending.answer(pending.isLive) } else { liveRequests[id] = pending }
         }
     }
 }

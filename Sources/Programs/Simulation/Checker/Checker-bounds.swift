@@ -53,7 +53,7 @@ extension Checker {
         }
         check(use.cached, limits.cacheLimit + use.undurable, "of recent entries")
         check(use.reading, limits.readBackLimit / 2 + bounds.largestRead, "in reads")
-        check(use.windows, max(limits.readBackLimit / 2, bounds.largestRead), "in read windows")
+        check(use.readBuffers, max(limits.readBackLimit / 2, bounds.largestRead), "in read windows")
         checkProposals(of: process, output, undurable: use.undurable)
     }
 

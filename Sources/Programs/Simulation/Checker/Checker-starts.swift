@@ -42,7 +42,7 @@ extension Checker {
                 }
                 continue
             }
-            let noted = found.configuration.flatMap { try? ReplicaNote(decoding: $0) }?.doubt ?? .none
+            let noted = found.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }?.unverified ?? .none
             if !found.mayLead && !simulation.isSuspect(node) {
                 fail("recovery", "\(node) found damage in \(group)")
             }

@@ -44,23 +44,23 @@ struct Remains {
     /// Whether some copy of the group has to go on without a majority of the members that it knows, or none is left: a
     /// member that had not begun one begins with nothing.
     func isBroken(_ group: GroupID) -> Bool {
-        hasOlderCopy || copies[group]?.contains { $0.losses.prospect != .goesOn } ?? (groups[group] == nil)
+        hasOlderCopy || copies[group]?.contains { $0.losses.quorumState != .goesOn } ?? (groups[group] == nil)
     }
 
     func has(_ name: Checker.EntryName) -> Bool { entries.contains(name) }
 
     /// The copy with the longest log, of those that could lead: it has everything committed that any of them has.
     func longest(of group: GroupID) -> Copy? {
-        copies[group]?.filter { $0.losses.prospect != .isDamaged }.max { $0.end < $1.end }
+        copies[group]?.filter { $0.losses.quorumState != .isDamaged }.max { $0.end < $1.end }
     }
 
     /// Whether the longest copy finds those whose votes it needs.
     func canGoOn(_ group: GroupID) -> Bool {
         guard let longest = longest(of: group) else { return false }
-        let whole = copies[group]?.filter { $0.losses.prospect != .isDamaged }.map(\.node) ?? []
+        let whole = copies[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
         let heard = longest.losses.survivors.count { whole.contains($0) }
         // After losses the survivors are a bare majority.
-        return longest.losses.prospect == .needsRecovery
+        return longest.losses.quorumState == .needsRecovery
             ? heard == longest.losses.survivors.count : heard > longest.losses.members.count / 2
     }
 

@@ -91,7 +91,8 @@ final class VirtualNetwork {
         guard !link.isBroken else { return }
         let end = 1 - link.end(of: sender)
         if simulation.plant == .leadershipNotClaimed {
-            for item in PeerPayloadItem.items(of: payload) where item.kind != .leadershipNews || !item.content.isEmpty {
+            for item in PeerPayloadItem.items(of: payload)
+            where item.kind != .leaderAnnouncement || !item.content.isEmpty {
                 forward(item.payload, to: end, shard: shard, over: link)
             }
             return

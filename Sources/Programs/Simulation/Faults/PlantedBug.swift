@@ -285,7 +285,7 @@ extension PlantedBug {
     }
 
     /// The corresponding bug of the peer links, if there is one.
-    var linkBug: LinkBug? { self == .lateConnectionOpens ? .opensLateConnections : nil }
+    var linkBug: PeerLinkBug? { self == .lateConnectionOpens ? .opensLateConnections : nil }
 
     /// As a bug of the brokers, when it is one.
     var brokerBug: BrokerBug? {

@@ -145,8 +145,8 @@ extension RecoveredStore {
     /// For a planted bug: an empty log to which a snapshot was on its way has lost its beginning.
     mutating func takeTransfersForLosses() {
         for (position, group) in groups.enumerated() where group.lastIndex == .zero {
-            guard let note = group.configuration.flatMap({ try? ReplicaNote(decoding: $0) }) else { continue }
-            groups[position].lostThrough = max(group.lostThrough, note.doubt.transferredThrough)
+            guard let note = group.configuration.flatMap({ try? ReplicaMetadata(decoding: $0) }) else { continue }
+            groups[position].lostThrough = max(group.lostThrough, note.unverified.transferredThrough)
         }
     }
 }

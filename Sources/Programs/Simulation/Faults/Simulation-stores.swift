@@ -300,9 +300,9 @@ extension Simulation {
             guard !few.contains(other) else { return true }
             process(other)?.hearFrames(of: node, on: store)
             // It may start anew before it meets the node.
-            var memory = StoreMemory()
-            memory.remember(volume(of: other).knownStores)
-            return memory.hasGoneBack(identity, found: copy.mark)
+            var memory = StoreHighWaterMarks()
+            memory.restore(volume(of: other).knownStores)
+            return memory.hasRolledBack(identity, found: copy.mark)
                 && process(other)?.shard.rollbacks.wouldNotice(identity, finding: copy.mark) ?? false
         }
     }
@@ -367,10 +367,10 @@ extension Simulation {
             services: [QueueService.self, MQTTStoreService.self],
             seed: random.next(), now: now)
         // A copy that was put back may be from before the disk was taken in.
-        if shard.stores.ownerOfLocalStore != node
-            && (shard.stores.ownerOfLocalStore != nil || !strays.putBack.contains(store))
+        if shard.stores.nodeOfLocalStore != node
+            && (shard.stores.nodeOfLocalStore != nil || !strays.putBack.contains(store))
         {
-            let owner = shard.stores.ownerOfLocalStore.map { "\($0)'s" } ?? "nobody's"
+            let owner = shard.stores.nodeOfLocalStore.map { "\($0)'s" } ?? "nobody's"
             fail("store owner", "\(node) may start as \(other): its disk is recorded as belonging to \(owner)")
         }
         log.close()

@@ -80,7 +80,7 @@ extension Simulation {
         // With this bug no histories are exchanged.
         if plant == .historiesMerged { return true }
         let metadata = contents(of: disk(of: witness))?.groups.first { $0.recovered.group == .topology }
-        let note = metadata?.recovered.configuration.flatMap { try? ReplicaNote(decoding: $0) }
+        let note = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }
         return note?.histories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
     }
 

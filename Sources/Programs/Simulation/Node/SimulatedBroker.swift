@@ -68,7 +68,7 @@ final class SimulatedBroker {
         for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
     }
 
-    func take(_ news: NodeNews) {
+    func take(_ news: GatewayEvent) {
         if case .leaderMessage(let message, let group, let node, _) = news {
             process.simulation.trace.tell("\(process.node) heard of \(group) from \(node): \(message)")
         }

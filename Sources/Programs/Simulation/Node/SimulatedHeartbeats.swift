@@ -32,7 +32,7 @@ struct SimulatedHeartbeats {
     var outbound: [NodeID: HeartbeatStream] = [:]
     var inbound: [NodeID: HeartbeatStream] = [:]
     var order = ConnectionOrder()
-    var witness = FrameWitness()
+    var witness = DurableFrameTracker()
 }
 
 // The heartbeat thread, as `HeartbeatThread` runs it in a server.

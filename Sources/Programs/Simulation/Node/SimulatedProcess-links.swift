@@ -75,7 +75,7 @@ extension SimulatedProcess {
         case .wentBack: end { $0.setAside($1) }
         case .outrun(let known): outrun(by: known)
         case .older:
-            shard.rollbacks.holdBack(now: now)
+            shard.rollbacks.suspendVoting(now: now)
             setNeedsFlush()
         case .twice: break
         }
@@ -140,8 +140,8 @@ extension SimulatedProcess {
                 act(on: decision)
             }
         }
-        shard.workers.linkOpened(to: far.node, route: link.route(of: self))
-        shard.linkUp(far.identity, knowing: simulation.plan.featureLevel, now: now)
+        shard.workers.peerLinkOpened(to: far.node, route: link.route(of: self))
+        shard.peerLinkUp(far.identity, knowing: simulation.plan.featureLevel, now: now)
         setNeedsFlush()
     }
 
@@ -188,9 +188,9 @@ extension SimulatedProcess {
         simulation.trace.note(node, "link down", UInt64(far.rawValue), 0)
         formation?.forget(far)
         hearFrames(of: far, on: link.ends[1 - end].shard.store)
-        shard.linkDown(far, now: now)
-        shard.workers.linkClosed(to: far)
-        broker.take(.linkReset(far))
+        shard.peerLinkDown(far, now: now)
+        shard.workers.peerLinkClosed(to: far)
+        broker.take(.peerLinkReset(far))
         setNeedsFlush()
     }
 }

@@ -21,7 +21,7 @@ extension SimulatedProcess {
         for group in replicaGroups {
             let locations = shard(of: group).inspector.locations(of: group).filter { $0.segment < log.activeSegment }
             for (location, result) in zip(locations, reader.read(locations)) {
-                if case .failure = result, shard(of: group).inspector.isOwed(location) { return location }
+                if case .failure = result, shard(of: group).inspector.mayBeRead(location) { return location }
             }
         }
         return nil

@@ -104,7 +104,7 @@ final class SimulatedProcess {
             node: node, peers: peers, recovered: recovered, configuration: configuration,
             services: [QueueService.self, MQTTStoreService.self],
             seed: self.random.next(), now: now)
-        shard.rollbacks.remember(simulation.volume(of: node).knownStores)
+        shard.rollbacks.restore(simulation.volume(of: node).knownStores)
         liveness = NodeLiveness(configuration: simulation.options.liveness, nodes: peers, now: now)
         bootstrap = StoreReport(members: shard.founders).encoded()
         found = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
@@ -237,7 +237,7 @@ final class SimulatedProcess {
         // The workload is too small to have its batches cut otherwise.
         if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
         plantBugs(in: shard)
-        if shard.clock.goesByOwnClock { simulation.trustClock(of: node) }
+        if shard.clock.usesLocalClock { simulation.trustClock(of: node) }
         let output = shard.flush(now: now, wall: wall)
         simulation.checker.observe(self, shard, output)
         charge(for: output)
@@ -275,7 +275,7 @@ final class SimulatedProcess {
         if simulation.streams != nil || simulation.shovels != nil {
             streamFiles.run(queueOutput.streamJobs, of: output.shard)
         }
-        output.forEachNews(with: queueOutput) { broker.take($0) }
+        output.forEachEvent(with: queueOutput) { broker.take($0) }
         for event in output.events { heed(event) }
     }
 
@@ -328,7 +328,7 @@ final class SimulatedProcess {
         loop(after: .zero) { [unowned self] in
             shard.setBackedUp(peer, false, now: now)
             if let route = link.route(of: self) { for worker in workers { worker.setBackedUp(route, false) } }
-            broker.take(.linkDrained(peer))
+            broker.take(.peerLinkDrained(peer))
             setNeedsFlush()
         }
     }

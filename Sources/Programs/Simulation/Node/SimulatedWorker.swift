@@ -109,7 +109,7 @@ final class SimulatedWorker {
 }
 
 extension SimulatedWorker: WorkerPort {
-    func post(_ batch: WorkerBatch) { add { [unowned process] in $0.take(batch, now: process.now) } }
+    func post(_ batch: WorkerBatch) { add { [unowned process] in $0.handle(batch, now: process.now) } }
 
     func visit<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
         takeMail()
@@ -142,10 +142,10 @@ extension SimulatedProcess {
 
     /// The main loop handles the report of a worker.
     func take(_ report: WorkerReport) {
-        let news = shard.workers.take(report, frame: log.lastFrame, now: now)
+        let news = shard.workers.handle(report, frame: log.lastFrame, now: now)
         start(news.output, of: shard)
         deliver(news.output, news.output.workerQueues)
-        for peer in news.drained { broker.take(.linkDrained(peer)) }
+        for peer in news.drained { broker.take(.peerLinkDrained(peer)) }
         for (peer, reason) in news.resets { simulation.fail("peer protocol", "\(node) resets \(peer): \(reason)") }
         setNeedsFlush()
     }

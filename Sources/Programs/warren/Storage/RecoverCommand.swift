@@ -133,7 +133,7 @@ struct RecoverCommand: StoreUsing {
     private func contents() throws(LogStoreFailure) -> StoreContents {
         let moved: String?
         do throws(DiskFailure) {
-            moved = try NextStart.begunSettingAside(on: ReadOnlyDisk(path: directory))
+            moved = try NextStart.interruptedSetAside(on: ReadOnlyDisk(path: directory))
         } catch {
             throw .disk(error)
         }
@@ -203,7 +203,7 @@ struct RecoverCommand: StoreUsing {
         var count = 0
         try NodeLog.amend(disk: disk, randomness: &randomness) { store in
             let groups = store.groups.compactMap { GroupLosses($0, store: store.storeID, lost: lostNodes) }
-            count = groups.count { $0.prospect == .needsRecovery }
+            count = groups.count { $0.quorumState == .needsRecovery }
             return groups.compactMap(\.record)
         }
         return count
@@ -226,14 +226,14 @@ struct LossReport {
     }
 
     var isEmpty: Bool { groups.isEmpty }
-    var needsRecovery: Bool { groups.contains { $0.prospect != .goesOn } }
-    var hasDamage: Bool { !undescribed.isEmpty || groups.contains { $0.prospect == .isDamaged } }
+    var needsRecovery: Bool { groups.contains { $0.quorumState != .goesOn } }
+    var hasDamage: Bool { !undescribed.isEmpty || groups.contains { $0.quorumState == .isDamaged } }
     var hasDamagedMetadata: Bool {
-        undescribed.contains(.topology) || groups.contains { $0.group == .topology && $0.prospect == .isDamaged }
+        undescribed.contains(.topology) || groups.contains { $0.group == .topology && $0.quorumState == .isDamaged }
     }
 
     var lines: [String] {
-        let stopped = groups.filter { $0.prospect != .goesOn }
+        let stopped = groups.filter { $0.quorumState != .goesOn }
         let damaged = undescribed.map {
             "\(topology.name(of: $0)): the local membership record is damaged; if it has no leader after the "
                 + "node starts, stop the node and run this command again"
@@ -248,7 +248,7 @@ struct LossReport {
         let committed = losses.committed > .zero ? ", committed at least up to \(losses.committed.rawValue)" : ""
         let last = "last local entry \(losses.lastIndex.rawValue) of term \(losses.lastTerm.rawValue)\(committed)"
         let end =
-            losses.prospect == .isDamaged
+            losses.quorumState == .isDamaged
             ? "the local log is damaged, so it cannot be recovered from this replica"
             : "it will continue from that entry, without the data that only the lost nodes had"
         let members = "surviving nodes \(list(losses.survivors)) of \(list(losses.members))"

@@ -28,7 +28,7 @@ struct HealthChecks {
             }
             // Elections are no reason to send clients elsewhere.
             let limit = Instant.now + HealthChecks.electionLimit
-            while Instant.now < limit, try await view.look({ Unreadiness($0)?.obstacle.mayPass ?? false }) {
+            while Instant.now < limit, try await view.look({ Unreadiness($0)?.obstacle.isTransient ?? false }) {
                 try await Task.sleep(for: .milliseconds(50))
             }
             return try await view.look { HealthVerdict(readinessOf: $0) }

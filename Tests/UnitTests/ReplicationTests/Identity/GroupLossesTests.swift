@@ -32,7 +32,7 @@ import Topology
             guard case .configuration(let named, let note) = losses.record else {
                 throw DecodingFailure.invalid("record")
             }
-            #expect(named == id && losses.prospect == .needsRecovery)
+            #expect(named == id && losses.quorumState == .needsRecovery)
             group.configuration = note
             return group
         }
@@ -58,7 +58,7 @@ import Topology
     @Test func aMajorityIsLeftAsItIs() throws {
         let group = GroupLossesTests.group(.topology, of: 5)
         let losses = try #require(GroupLossesTests.losses(group, on: 1, GroupLossesTests.nodes(4...5)))
-        #expect(losses.prospect == .goesOn && losses.record == nil)
+        #expect(losses.quorumState == .goesOn && losses.record == nil)
         #expect(losses.members.count == 5 && losses.survivors.count == 3)
         // A store of the lost ones has no say, and a stranger's loss is none.
         #expect(GroupLossesTests.losses(group, on: 4, GroupLossesTests.nodes(4...5)) == nil)
@@ -70,22 +70,22 @@ import Topology
         group.mayVote = false
         group.mayLead = false
         let lost = GroupLossesTests.nodes(2...3)
-        #expect(GroupLossesTests.losses(group, on: 1, lost)?.prospect == .isDamaged)
+        #expect(GroupLossesTests.losses(group, on: 1, lost)?.quorumState == .isDamaged)
         group = GroupLossesTests.group(.topology, of: 3)
         group.configuration = Bytes()
-        #expect(GroupLossesTests.losses(group, on: 1, lost)?.prospect == .isDamaged)
+        #expect(GroupLossesTests.losses(group, on: 1, lost)?.quorumState == .isDamaged)
     }
 
     /// The record is on disks: this text never changes.
     @Test func theNoteIsFrozen() throws {
-        var note = ReplicaNote(.none)
+        var note = ReplicaMetadata(.none)
         note.losses = [.init(node: NodeID(3), store: StoreID(high: 1, low: 2), role: .learner)]
         let bytes = note.encoded()
         let tail: [UInt8] = [1, 3, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]
         #expect(bytes.toArray() == [4] + [UInt8](repeating: 0, count: 18) + tail)
-        #expect(try ReplicaNote(decoding: bytes) == note)
+        #expect(try ReplicaMetadata(decoding: bytes) == note)
         for count in 0..<bytes.count {
-            #expect(throws: DecodingFailure.self) { try ReplicaNote(decoding: bytes[0..<count]) }
+            #expect(throws: DecodingFailure.self) { try ReplicaMetadata(decoding: bytes[0..<count]) }
         }
     }
 
@@ -93,11 +93,11 @@ import Topology
     @Test func anotherNodeCanBeGivenUpLater() throws {
         var group = GroupLossesTests.group(.topology, of: 3)
         let lost = GroupLossesTests.nodes(2...3)
-        func note(_ lost: Set<NodeID>) throws -> ReplicaNote {
+        func note(_ lost: Set<NodeID>) throws -> ReplicaMetadata {
             let losses = try #require(GroupLossesTests.losses(group, on: 1, lost))
             guard case .configuration(_, let note) = losses.record else { throw DecodingFailure.invalid("record") }
             group.configuration = note
-            return try ReplicaNote(decoding: note)
+            return try ReplicaMetadata(decoding: note)
         }
         let first = try note(lost)
         #expect(GroupLossesTests.losses(group, on: 1, lost) == nil)

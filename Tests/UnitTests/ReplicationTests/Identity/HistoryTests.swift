@@ -142,9 +142,9 @@ import Topology
     @Test func historiesMergeIntoChainsOnly() {
         let store = ToyNodes.store(two)
         func history(_ starts: [(incarnation: UInt32, previous: UInt32, found: UInt64, frame: UInt64)])
-            -> StoreHistories
+            -> StartHistories
         {
-            var result = StoreHistories()
+            var result = StartHistories()
             for (incarnation, previous, found, frame) in starts {
                 var start = StoreStart(
                     incarnation: Incarnation(incarnation), nonce: previous,
@@ -160,9 +160,9 @@ import Topology
         #expect(witness.merged(with: history([(20, 5, 100, 100)])) == nil, "a start that it does not know of")
         #expect(witness.merged(with: history([(10, 4, 40, 90)])) == nil, "the same incarnation twice")
         let many = history((1...100).map { ($0, $0 - 1, 1, 1) })
-        #expect(many[store].count == StoreHistories.startLimit)
-        var note = ReplicaNote(.none)
+        #expect(many[store].count == StartHistories.startLimit)
+        var note = ReplicaMetadata(.none)
         note.histories = many
-        #expect((try? ReplicaNote(decoding: note.encoded())) == note)
+        #expect((try? ReplicaMetadata(decoding: note.encoded())) == note)
     }
 }

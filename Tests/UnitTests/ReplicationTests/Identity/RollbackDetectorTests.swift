@@ -16,7 +16,7 @@ import Topology
         before[1].rollbacks.heard(process(1), frame: 50)
         let after = ToyNodes()
         #expect(after[1].rollbacks.verdict(on: process(2), found: mark(frame: 49)) == .welcome)
-        after[1].rollbacks.remember(before[1].rollbacks.knownStores)
+        after[1].rollbacks.restore(before[1].rollbacks.knownStores)
         #expect(after[1].rollbacks.verdict(on: process(2), found: mark(frame: 50)) == .welcome)
         #expect(after[1].rollbacks.verdict(on: process(2), found: mark(frame: 49)) == .isOlder)
     }
@@ -41,7 +41,7 @@ import Topology
         let toys = ToyNodes.registered()
         toys.settle()
         #expect(toys.topology(of: 1)?.isServing == true)
-        toys[1].rollbacks.holdBack(now: toys.now)
+        toys[1].rollbacks.suspendVoting(now: toys.now)
         #expect(toys.topology(of: 1)?.isServing == false && toys.topology(of: 1)?.mayVote == false)
         #expect(toys[1].readiness.serviceObstacle == .olderCopy)
     }

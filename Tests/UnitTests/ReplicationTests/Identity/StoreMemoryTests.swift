@@ -12,59 +12,59 @@ import Testing
     private static func found(_ frame: UInt64) -> StoreMark { StoreMark(incarnation: Incarnation(1), frame: frame) }
 
     @Test func whatAnEarlierProcessHadMustBeThere() {
-        var memory = StoreMemory()
+        var memory = StoreHighWaterMarks()
         memory.heard(StoreMemoryTests.process(5), frame: 100)
         memory.heard(StoreMemoryTests.process(5), frame: 90)
-        #expect(!memory.hasGoneBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(100)))
-        #expect(memory.hasGoneBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(99)))
+        #expect(!memory.hasRolledBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(100)))
+        #expect(memory.hasRolledBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(99)))
         // An older release says nothing, and whoever is not known is taken at its word.
-        #expect(!memory.hasGoneBack(StoreMemoryTests.process(6), found: nil))
+        #expect(!memory.hasRolledBack(StoreMemoryTests.process(6), found: nil))
         let other = PeerIdentity(node: NodeID(2), store: StoreID(high: 3, low: 3), incarnation: Incarnation(6))
-        #expect(!memory.hasGoneBack(other, found: StoreMemoryTests.found(0)))
+        #expect(!memory.hasRolledBack(other, found: StoreMemoryTests.found(0)))
     }
 
     /// The links of a process that runs are made anew, and its log has grown since its start.
     @Test func whatTheSameProcessWroteSinceItsStartProvesNothing() {
-        var memory = StoreMemory()
+        var memory = StoreHighWaterMarks()
         memory.heard(StoreMemoryTests.process(5), frame: 100)
         memory.heard(StoreMemoryTests.process(6), frame: 140)
-        #expect(!memory.hasGoneBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(100)))
-        #expect(memory.hasGoneBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(50)))
-        #expect(memory.hasGoneBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(139)))
+        #expect(!memory.hasRolledBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(100)))
+        #expect(memory.hasRolledBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(50)))
+        #expect(memory.hasRolledBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(139)))
     }
 
     /// All nodes are started again, and nobody but an earlier start of this one has heard anything.
     @Test func whatWasHeardOutlivesAStart() {
-        var memory = StoreMemory()
-        #expect(!memory.isRemembering)
+        var memory = StoreHighWaterMarks()
+        #expect(!memory.isRestored)
         memory.heard(StoreMemoryTests.process(5), frame: 100)
         // The next process has said nothing of its log yet.
         memory.heard(StoreMemoryTests.process(6), frame: 0)
-        var next = StoreMemory()
-        next.remember(memory.known)
-        #expect(next.isRemembering && next.known == memory.known)
-        #expect(next.hasGoneBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(99)))
-        #expect(!next.hasGoneBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(100)))
+        var next = StoreHighWaterMarks()
+        next.restore(memory.known)
+        #expect(next.isRestored && next.known == memory.known)
+        #expect(next.hasRolledBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(99)))
+        #expect(!next.hasRolledBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(100)))
     }
 
     /// An operator took an older copy for good: it is the directory from then on.
     @Test func whatWasAcceptedIsNotRefusedLater() {
-        var memory = StoreMemory()
+        var memory = StoreHighWaterMarks()
         memory.heard(StoreMemoryTests.process(5), frame: 100)
         let isNews = [memory.accept(StoreMemoryTests.process(6)), memory.accept(StoreMemoryTests.process(6))]
         #expect(isNews == [true, false])
         memory.heard(StoreMemoryTests.process(6), frame: 60)
         // What was heard of earlier processes is told again with each handshake.
         memory.heard(StoreMemoryTests.process(5), frame: 100)
-        #expect(!memory.hasGoneBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(60)))
-        #expect(memory.hasGoneBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(59)))
+        #expect(!memory.hasRolledBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(60)))
+        #expect(memory.hasRolledBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(59)))
     }
 
     @Test func whatALeaderFoundMissingCountsForThatProcess() {
-        var memory = StoreMemory()
-        memory.forgot(StoreMemoryTests.process(6))
-        #expect(memory.hasGoneBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(100)))
-        #expect(!memory.hasGoneBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(100)))
+        var memory = StoreHighWaterMarks()
+        memory.markRolledBack(StoreMemoryTests.process(6))
+        #expect(memory.hasRolledBack(StoreMemoryTests.process(6), found: StoreMemoryTests.found(100)))
+        #expect(!memory.hasRolledBack(StoreMemoryTests.process(7), found: StoreMemoryTests.found(100)))
     }
 
     /// Two directories of a node that hear of the same later start do not go on from the same number.

@@ -109,7 +109,7 @@ import Topology
         let nodes = ToyNodes()
         let known = [ToyNodes.store(NodeID(2)): ProcessFrame(incarnation: Incarnation(3), frame: 70)]
         #expect(nodes[1].rollbacks.knownStores.isEmpty)
-        nodes[1].rollbacks.remember(known)
+        nodes[1].rollbacks.restore(known)
         #expect(nodes[1].rollbacks.knownStores == known)
     }
 
@@ -139,7 +139,7 @@ import Topology
         nodes.advance(milliseconds: 300)
         #expect(nodes[1].topology.store(of: NodeID(2)) == StoreTests.empty)
         let gone = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
-        nodes[1].linkUp(gone, knowing: .newest, now: nodes.now)
+        nodes[1].peerLinkUp(gone, knowing: .newest, now: nodes.now)
         nodes.advance(milliseconds: 100)
         #expect(nodes[1].topology.store(of: NodeID(2)) == StoreTests.empty)
     }

@@ -8,7 +8,7 @@ import Testing
         var mismatch = DigestMismatch()
         return differences.filter { difference, milliseconds in
             let now = Instant.zero + .seconds(9) + .milliseconds(milliseconds)
-            return mismatch.lasts(difference, patience: .milliseconds(100), now: now)
+            return mismatch.lasts(difference, timeout: .milliseconds(100), now: now)
         }.map(\.at)
     }
 

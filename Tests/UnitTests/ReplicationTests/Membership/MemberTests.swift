@@ -119,7 +119,7 @@ import Topology
         nodes.heal(MemberTests.lost)
         nodes.advance(milliseconds: 500)
         nodes.cut(MemberTests.lost)
-        nodes[1].linkUp(old, now: nodes.now)
+        nodes[1].peerLinkUp(old, now: nodes.now)
         #expect(nodes[1].topology.isRetired(old.store, of: old.node))
         nodes.advance(milliseconds: 100)
         #expect(nodes.events[NodeID(1)]?.contains(.foreignStore(node: old.node, store: old.store)) == true)
@@ -255,11 +255,11 @@ import Topology
         return GroupDescriptor(members: members, preferredLeader: NodeID(1))
     }
 
-    private func note() -> ReplicaNote {
-        var note = ReplicaNote(LogDoubt(transferredThrough: LogIndex(7)))
+    private func note() -> ReplicaMetadata {
+        var note = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(7)))
         for (index, term, store) in [(5, 1, 50), (10, 3, 51), (20, 3, 52)] as [(UInt64, UInt64, UInt64)] {
             note.configurations.append(
-                ReplicaNote.Configuration(
+                ReplicaMetadata.Configuration(
                     index: LogIndex(index), term: Term(term), descriptor: MemberTests.descriptor(store)))
         }
         return note
@@ -267,27 +267,28 @@ import Topology
 
     @Test func notesRoundTrip() throws {
         var note = note()
-        #expect(try ReplicaNote(decoding: note.encoded()) == note)
-        note.installation = ReplicaNote.Installation(
+        #expect(try ReplicaMetadata(decoding: note.encoded()) == note)
+        note.installation = ReplicaMetadata.Installation(
             snapshot: LogIndex(30), index: .zero, descriptor: MemberTests.descriptor(1, 2))
         let bytes = note.encoded()
-        #expect(try ReplicaNote(decoding: bytes) == note)
+        #expect(try ReplicaMetadata(decoding: bytes) == note)
         for count in 0..<bytes.count {
-            #expect(throws: DecodingFailure.self) { try ReplicaNote(decoding: bytes[0..<count]) }
+            #expect(throws: DecodingFailure.self) { try ReplicaMetadata(decoding: bytes[0..<count]) }
         }
-        let plain = ReplicaNote(LogDoubt(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(3)))
+        let plain = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(3)))
         #expect(plain.encoded().toArray() == [3, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0])
-        #expect(try ReplicaNote(decoding: plain.encoded()) == plain)
+        #expect(try ReplicaMetadata(decoding: plain.encoded()) == plain)
         // Earlier versions did not tell a transfer from a loss.
-        let old = ReplicaNote(LogDoubt(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(0x0102)))
-        #expect(try ReplicaNote(decoding: Bytes([1, 2, 1, 0, 0, 0, 0, 0, 0])) == old)
-        #expect(try ReplicaNote(decoding: Bytes([2, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0])) == old)
+        let old = ReplicaMetadata(
+            UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(0x0102)))
+        #expect(try ReplicaMetadata(decoding: Bytes([1, 2, 1, 0, 0, 0, 0, 0, 0])) == old)
+        #expect(try ReplicaMetadata(decoding: Bytes([2, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0])) == old)
     }
 
     /// What counts of a note is what the log has, and everything that a snapshot covers.
     @Test func aNoteCountsAsFarAsTheLogHasItsEntries() {
         let note = note()
-        func indices(_ note: ReplicaNote, base: UInt64, terms: [UInt64: UInt64]) -> [LogIndex] {
+        func indices(_ note: ReplicaMetadata, base: UInt64, terms: [UInt64: UInt64]) -> [LogIndex] {
             note.configurations(base: LogIndex(base)) { terms[$0.rawValue].map { Term($0) } }.map(\.index)
         }
         let all = [LogIndex(5), LogIndex(10), LogIndex(20)]
@@ -302,7 +303,7 @@ import Topology
         #expect(indices(covered, base: 7, terms: [10: 3, 20: 3]) == all)
         #expect(indices(covered, base: 7, terms: [:]) == [LogIndex(5)])
         var installing = note
-        installing.installation = ReplicaNote.Installation(
+        installing.installation = ReplicaMetadata.Installation(
             snapshot: LogIndex(15), index: LogIndex(12), descriptor: MemberTests.descriptor(60))
         // Before the snapshot's mark is there, and after it.
         #expect(indices(installing, base: 7, terms: [10: 3, 20: 3]) == all)

@@ -25,7 +25,7 @@ import Testing
         while steps.count < 10 {
             let planner = MembershipPlanner(
                 leader: NodeID(1), current: steps[steps.count - 1], target: target, isReplaced: { $0 == replaced },
-                canSpare: { _ in canSpare }, keepsSeat: { _ in keepsSeat }, hasCaughtUp: { _ in hasCaughtUp })
+                canSpare: { _ in canSpare }, staysVoter: { _ in keepsSeat }, hasCaughtUp: { _ in hasCaughtUp })
             guard let next = planner.next() else { break }
             steps.append(next)
         }

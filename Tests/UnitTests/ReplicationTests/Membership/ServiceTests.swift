@@ -46,8 +46,8 @@ import Topology
     }
 
     private func unlink(_ one: UInt16, _ other: UInt16, _ nodes: ToyNodes) {
-        nodes[one].linkDown(NodeID(other), now: nodes.now)
-        nodes[other].linkDown(NodeID(one), now: nodes.now)
+        nodes[one].peerLinkDown(NodeID(other), now: nodes.now)
+        nodes[other].peerLinkDown(NodeID(one), now: nodes.now)
         nodes.settle()
     }
 
@@ -152,7 +152,7 @@ import Topology
         unlink(1, 3, nodes)
         #expect(nodes[1].readiness.serviceObstacle == .cutOff)
         #expect(nodes[2].readiness.serviceObstacle == .noMetadataLeader)
-        #expect(ServiceObstacle.cutOff.mayPass && ServiceObstacle.noMetadataLeader.mayPass)
-        #expect(!ServiceObstacle.metadataBehind.mayPass && !ServiceObstacle.notTakenIn.mayPass)
+        #expect(ServiceObstacle.cutOff.isTransient && ServiceObstacle.noMetadataLeader.isTransient)
+        #expect(!ServiceObstacle.metadataBehind.isTransient && !ServiceObstacle.notTakenIn.isTransient)
     }
 }

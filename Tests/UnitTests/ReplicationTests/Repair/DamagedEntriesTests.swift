@@ -13,7 +13,7 @@ import Testing
         var damaged = DamagedEntries()
         damaged.insert(LogIndex(3), Term(2))
         let fetched = [entry(4, term: 2), entry(3, term: 1), entry(3, term: 2), entry(3, term: 2)]
-        let taken = fetched.map { damaged.take($0) }
+        let taken = fetched.map { damaged.accept($0) }
         #expect(taken == [false, false, true, false])
     }
 
@@ -21,7 +21,7 @@ import Testing
         var damaged = DamagedEntries()
         damaged.insert(LogIndex(3), nil)
         let isEarly = damaged.arrived(location(3, term: 6))
-        let isTaken = damaged.take(entry(3, term: 6))
+        let isTaken = damaged.accept(entry(3, term: 6))
         #expect(!isEarly && isTaken && !damaged.isEmpty)
         let arrived = [location(3, term: 5), location(3, term: 6)].map { damaged.arrived($0) }
         #expect(arrived == [false, true])
@@ -32,7 +32,7 @@ import Testing
         var damaged = DamagedEntries()
         for index: UInt64 in [9, 2, 5] { damaged.insert(LogIndex(index), Term(1)) }
         #expect(damaged.first(2).map(\.index) == [LogIndex(2), LogIndex(5)])
-        _ = damaged.take(entry(9))
+        _ = damaged.accept(entry(9))
         damaged.forget { $0 >= LogIndex(5) }
         let hasArrived = damaged.arrived(location(9, term: 1))
         #expect(!hasArrived)

@@ -62,7 +62,7 @@ import Topology
     private func notes(_ nodes: ToyNodes) throws -> [LogIndex] {
         try (nodes.records[NodeID(3)] ?? []).compactMap { record in
             guard case .configuration(.topology, let bytes) = record else { return nil }
-            return try ReplicaNote(decoding: bytes).doubt.lostThrough
+            return try ReplicaMetadata(decoding: bytes).unverified.lostThrough
         }
     }
 
@@ -90,7 +90,7 @@ import Topology
     /// An older copy has forgotten more than its note says, and may have had any group before.
     @Test func aNodeThatIsHeldBackGetsNoVoteByACommitNorInANewGroup() throws {
         let nodes = nodes()
-        nodes[3].rollbacks.holdBack(now: nodes.now)
+        nodes[3].rollbacks.suspendVoting(now: nodes.now)
         propose(16, nodes)
         let name = try declareQueue(ledBy: NodeID(1), nodes)
         nodes.advance(milliseconds: 1_000)
@@ -106,7 +106,7 @@ import Topology
         nodes.found()
         for _ in 0..<1_000 where nodes.topology(of: 2)?.vote == nil { nodes.advance(milliseconds: 1) }
         try #require(nodes.topology(of: 2)?.vote == NodeID(1) && nodes.topology(of: 1)?.role == .candidate)
-        nodes[1].rollbacks.holdBack(now: nodes.now)
+        nodes[1].rollbacks.suspendVoting(now: nodes.now)
         nodes.release(NodeID(2))
         #expect(nodes.topology(of: 1)?.role != .leader && nodes.topology(of: 1)?.commit == .zero)
     }
@@ -165,7 +165,11 @@ import Topology
     /// acknowledged nothing is missing, and the third has it.
     @Test func anInterruptedTransferCostsNoVote() {
         let nodes = ToyNodes(groups: [
-            NodeID(3): [group(note: ReplicaNote(LogDoubt(transferredThrough: LogIndex(100))).encoded(), mayVote: true)]
+            NodeID(3): [
+                group(
+                    note: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(100))).encoded(),
+                    mayVote: true)
+            ]
         ])
         nodes.found()
         nodes.cut(NodeID(2))
@@ -183,16 +187,17 @@ import Topology
     }
 
     /// Entries without their beginning are a transfer's only where one is noted.
-    @Test(arguments: [LogDoubt.none, LogDoubt(transferredThrough: LogIndex(9))])
-    func strayEntriesCostTheVoteUnlessATransferLeftThem(doubt: LogDoubt) {
-        var found = group(note: ReplicaNote(doubt).encoded(), mayVote: true)
+    @Test(arguments: [UnverifiedLogRange.none, UnverifiedLogRange(transferredThrough: LogIndex(9))])
+    func strayEntriesCostTheVoteUnlessATransferLeftThem(doubt: UnverifiedLogRange) {
+        var found = group(note: ReplicaMetadata(doubt).encoded(), mayVote: true)
         found.strayThrough = LogIndex(6)
         #expect(ToyNodes(groups: [NodeID(3): [found]]).topology(of: 3)?.mayVote == (doubt != .none))
     }
 
     /// The new leader has brought its whole log, and ends before it can tell of a commit: nobody else can be elected.
     @Test func aLogThatALeaderHasGoneOverMayLeadWithoutACommit() throws {
-        var found = group(note: ReplicaNote(LogDoubt(transferredThrough: LogIndex(1))).encoded(), mayVote: true)
+        var found = group(
+            note: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(1))).encoded(), mayVote: true)
         (found.term, found.vote) = (.zero, nil)
         let nodes = ToyNodes(groups: [NodeID(3): [found]])
         nodes.found()
@@ -221,8 +226,8 @@ import Topology
         nodes.found()
         comeAndGo(nodes)
         let snapshot = try #require(nodes.topologySnapshot(of: NodeID(3)))
-        func restart(_ doubt: LogDoubt) throws -> (state: ReplicaState, doubts: [LogDoubt]) {
-            var group = group(note: ReplicaNote(doubt).encoded(), mayVote: true)
+        func restart(_ doubt: UnverifiedLogRange) throws -> (state: ReplicaState, doubts: [UnverifiedLogRange]) {
+            var group = group(note: ReplicaMetadata(doubt).encoded(), mayVote: true)
             group.snapshot = snapshot
             let store = RecoveredStore(
                 storeID: ToyNodes.store(NodeID(3)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
@@ -232,17 +237,19 @@ import Topology
                 services: [QueueService.self],
                 seed: 1, now: nodes.now)
             let records = shard.flush(now: nodes.now, wall: .zero).records
-            let doubts = records.compactMap { record -> LogDoubt? in
+            let doubts = records.compactMap { record -> UnverifiedLogRange? in
                 guard case .configuration(.topology, let bytes) = record else { return nil }
-                return try? ReplicaNote(decoding: bytes).doubt
+                return try? ReplicaMetadata(decoding: bytes).unverified
             }
             return (try #require(shard.replicaState(of: .topology)), doubts)
         }
-        for doubt in [LogDoubt(transferredThrough: snapshot.index), LogDoubt(lostThrough: snapshot.index)] {
+        for doubt in [
+            UnverifiedLogRange(transferredThrough: snapshot.index), UnverifiedLogRange(lostThrough: snapshot.index),
+        ] {
             let (state, doubts) = try restart(doubt)
             #expect(state.mayVote && state.isJoined && doubts == [.none])
         }
-        let (state, doubts) = try restart(LogDoubt(lostThrough: snapshot.index.next))
+        let (state, doubts) = try restart(UnverifiedLogRange(lostThrough: snapshot.index.next))
         #expect(!state.mayVote && doubts.isEmpty)
     }
 
@@ -349,8 +356,8 @@ import Topology
     }
 
     /// The replica's own entry of an old branch lies under one of an earlier term.
-    private func withFallingTerms(_ doubt: LogDoubt) -> ToyNodes {
-        var found = group(note: ReplicaNote(doubt).encoded(), mayVote: true)
+    private func withFallingTerms(_ doubt: UnverifiedLogRange) -> ToyNodes {
+        var found = group(note: ReplicaMetadata(doubt).encoded(), mayVote: true)
         found.term = Term(3)
         found.entries = [(1, 1), (2, 3), (3, 2)].map { index, term in
             EntryLocation(
@@ -361,7 +368,7 @@ import Topology
     }
 
     @Test func fallingTermsOfAnInterruptedTransferCostNoVote() throws {
-        let nodes = withFallingTerms(LogDoubt(transferredThrough: LogIndex(3)))
+        let nodes = withFallingTerms(UnverifiedLogRange(transferredThrough: LogIndex(3)))
         let state = try #require(nodes.topology(of: 3))
         #expect(state.mayVote && !state.isJoined && state.lastIndex == LogIndex(2))
         nodes.found()
@@ -371,14 +378,16 @@ import Topology
         #expect(nodes.topology(of: 3)?.isJoined == true)
     }
 
-    @Test(arguments: [LogDoubt.none, LogDoubt(transferredThrough: LogIndex(3), lostThrough: LogIndex(3))])
-    func termsThatFallForAnotherReasonCostTheVote(doubt: LogDoubt) {
+    @Test(arguments: [
+        UnverifiedLogRange.none, UnverifiedLogRange(transferredThrough: LogIndex(3), lostThrough: LogIndex(3)),
+    ])
+    func termsThatFallForAnotherReasonCostTheVote(doubt: UnverifiedLogRange) {
         #expect(withFallingTerms(doubt).topology(of: 3)?.mayVote == false)
     }
 
     /// What a later start could take for the continuation of the log goes before the log grows.
     @Test func anInterruptedTransferIsCutOffAtTheStart() {
-        let nodes = withFallingTerms(LogDoubt(transferredThrough: LogIndex(3)))
+        let nodes = withFallingTerms(UnverifiedLogRange(transferredThrough: LogIndex(3)))
         let cuts = nodes[3].flush(now: nodes.now, wall: .zero).records.compactMap { record -> LogIndex? in
             if case .truncate(.topology, let from) = record { from } else { nil }
         }
@@ -406,7 +415,7 @@ import Topology
         let first = try installed(over: group(note: nil, mayVote: true))
         #expect(first.replacesLog)
         var found = group(
-            note: ReplicaNote(LogDoubt(transferredThrough: first.index)).encoded(), mayVote: true)
+            note: ReplicaMetadata(UnverifiedLogRange(transferredThrough: first.index)).encoded(), mayVote: true)
         found.term = first.term
         found.entries = (1...first.index.rawValue).map { index in
             EntryLocation(
