@@ -55,14 +55,14 @@ package final class AMQP10Connection: ProtocolAdapter {
     }
 
     package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
-        input.take(buffer, parse)
+        input.receive(buffer, parse)
         return buffer.count
     }
 
     package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
 
     package func resume() {
-        input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
+        input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         if gateway.output.hasLostSocket && input.isDrained { leave() }
     }
 
@@ -71,7 +71,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         while input.isReady {
             let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
             do throws(AMQP10Error) {
-                let size = try handshake.expectsHeader ? takeHeader(rest) : takeFrame(rest)
+                let size = try handshake.expectsHeader ? parseHeader(rest) : parseFrame(rest)
                 guard size > 0 else { break }
                 offset += size
             } catch {
@@ -82,7 +82,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     }
 
     /// - Returns: the bytes consumed; 0 if more are needed.
-    private func takeHeader(_ bytes: UnsafeRawBufferPointer) -> Int {
+    private func parseHeader(_ bytes: UnsafeRawBufferPointer) -> Int {
         guard bytes.count >= AMQP10ProtocolHeader.size else { return 0 }
         perform(handshake.receive(header: UnsafeRawBufferPointer(rebasing: bytes[..<AMQP10ProtocolHeader.size])))
         return AMQP10ProtocolHeader.size
@@ -90,7 +90,7 @@ package final class AMQP10Connection: ProtocolAdapter {
 
     /// - Returns: the bytes consumed; 0 if more are needed.
     @inline(__always)
-    private func takeFrame(_ bytes: UnsafeRawBufferPointer) throws(AMQP10Error) -> Int {
+    private func parseFrame(_ bytes: UnsafeRawBufferPointer) throws(AMQP10Error) -> Int {
         let size: Int?
         do { size = try AMQP10Frame.size(in: bytes) } catch { throw AMQP10Error(.framingError, error.reason) }
         guard let size else { return 0 }
@@ -211,7 +211,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     // MARK: Calls of the gateway
 
     package func flush() {
-        while let session = confirming.popLast() { session.publishing.takeConfirms() }
+        while let session = confirming.popLast() { session.publishing.processConfirms() }
     }
 
     package func writeHeartbeat() { gateway.output.bytes.write(AMQP10Frame.heartbeat) }
@@ -235,8 +235,8 @@ package final class AMQP10Connection: ProtocolAdapter {
         case .leaving(let since):
             // Publishes that are held back get more time: while the client is there, or while they make progress.
             let publishers = sessions.values.map(\.channel.publisher).filter(\.isWaiting)
-            let isPatient = !publishers.isEmpty && !gateway.output.hasLostSocket
-            if !isPatient && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { confirmClose() }
+            let mayWait = !publishers.isEmpty && !gateway.output.hasLostSocket
+            if !mayWait && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { confirmClose() }
         case .closing(let since): if now - since > timeout { answerClose() }
         }
         var isActive = writer.releaseIdleMemory()

@@ -11,7 +11,7 @@ final class ConnectionTransactions {
 
     private final class Open {
         let id: Bytes
-        let coordinator: Link
+        let coordinator: AMQP10Link
         /// In the order in which they joined, without those that have ended.
         var participants: [Session] = []
         /// Why the transaction can only be rolled back.
@@ -20,7 +20,7 @@ final class ConnectionTransactions {
         var discharge: (commits: Bool, answer: Answer)?
         var isCommitting = false
 
-        init(_ id: Bytes, coordinator: Link) { (self.id, self.coordinator) = (id, coordinator) }
+        init(_ id: Bytes, coordinator: AMQP10Link) { (self.id, self.coordinator) = (id, coordinator) }
     }
 
     static let unknownID = AMQP10Error(.unknownTransaction, "this connection has no such transaction")
@@ -40,7 +40,7 @@ final class ConnectionTransactions {
 
     // MARK: Open transactions
 
-    func declare(by coordinator: Link) throws(AMQP10Error) -> Bytes {
+    func declare(by coordinator: AMQP10Link) throws(AMQP10Error) -> Bytes {
         declaredCount += 1
         let id = Bytes("\(declaredCount)")
         // The coordinator's channel counts the transaction towards its limit, even if it gets no steps.
@@ -84,7 +84,7 @@ final class ConnectionTransactions {
     }
 
     /// Rolls back the transactions that a detached link has declared and not discharged.
-    func rollBackAll(of coordinator: Link) {
+    func rollBackAll(of coordinator: AMQP10Link) {
         let abandoned = inOrder { $0.coordinator === coordinator && $0.discharge == nil }
         for transaction in abandoned { transaction.discharge = (false, { _ in }) }
         for transaction in abandoned { schedule(transaction, from: coordinator.session) }
@@ -100,8 +100,8 @@ final class ConnectionTransactions {
     func resume() {
         guard !isResuming else { return }
         isResuming = true
-        while let place = waiting.firstIndex(where: { !$0.participants.contains(where: \.isBusy) }) {
-            start(waiting.remove(at: place))
+        while let index = waiting.firstIndex(where: { !$0.participants.contains(where: \.isBusy) }) {
+            start(waiting.remove(at: index))
         }
         isResuming = false
     }

@@ -91,7 +91,7 @@ extension Session {
         return max(lower, 1) <= upper ? UInt64(max(lower, 1))...UInt64(upper) : nil
     }
 
-    private func link(ofDelivery tag: UInt64) -> Link? {
+    private func link(ofDelivery tag: UInt64) -> AMQP10Link? {
         guard let subscription = channel.subscriptions.subscription(ofDelivery: tag) else { return nil }
         return links.values.first { ($0 as? ConsumingLink)?.subscription === subscription }
     }

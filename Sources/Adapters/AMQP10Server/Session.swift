@@ -20,7 +20,7 @@ final class Session: AdapterChannel {
     let outbox: TransferOutbox
     private(set) lazy var publishing = SessionPublisher(self)
     private(set) lazy var transactions = SessionTransactions(self)
-    private(set) var links: [UInt32: Link] = [:]
+    private(set) var links: [UInt32: AMQP10Link] = [:]
     private(set) var hasEnded = false
     /// When the frame that is being executed arrived; nil for now.
     private(set) var frameAge: MetadataAge?
@@ -59,8 +59,8 @@ final class Session: AdapterChannel {
         channel.adapter = self
     }
 
-    var broker: BrokerLoop { connection.gateway.broker }
-    private var linksInOrder: [Link] { links.values.sorted { $0.handle < $1.handle } }
+    var broker: GatewayLoop { connection.gateway.broker }
+    private var linksInOrder: [AMQP10Link] { links.values.sorted { $0.handle < $1.handle } }
 
     // MARK: Frames from the client
 
@@ -106,7 +106,7 @@ final class Session: AdapterChannel {
     }
 
     /// Returns nil for a link that the server has detached.
-    private func link(_ handle: UInt32) throws(AMQP10Error) -> Link? {
+    private func link(_ handle: UInt32) throws(AMQP10Error) -> AMQP10Link? {
         guard links[handle] != nil || detaching.contains(handle) else {
             throw AMQP10Error(.unattachedHandle, "no link has the handle \(handle)")
         }
@@ -128,7 +128,7 @@ final class Session: AdapterChannel {
         guard abandonedOperations < Session.abandonedLimit else {
             throw AMQP10Error(.resourceLimitExceeded, "too many links were detached before they were attached")
         }
-        let link = Link.make(request, in: self)
+        let link = AMQP10Link.make(request, in: self)
         links[request.handle] = link
         do { try link.start() } catch { link.fail(error) }
     }
@@ -201,7 +201,7 @@ final class Session: AdapterChannel {
     /// Forgets a link that has been detached.
     ///
     /// - Parameter awaitsClient: the client has yet to send its own `detach`.
-    func remove(_ link: Link, awaitsClient: Bool) {
+    func remove(_ link: AMQP10Link, awaitsClient: Bool) {
         (links[link.handle], recent) = (nil, nil)
         if awaitsClient { detaching.insert(link.handle) }
     }
@@ -213,7 +213,7 @@ final class Session: AdapterChannel {
         connection.gateway.markDirty()
     }
 
-    func takeReply(_ reply: MessageView) {
+    func receiveReply(_ reply: MessageView) {
         for case let link as DirectReplyLink in links.values where link.accepts(reply) { link.deliver(reply) }
     }
 

@@ -20,7 +20,7 @@ final class SessionPublisher {
         var end: UInt64 { firstNumber + count }
     }
 
-    private static let leastCompaction = 1_024
+    private static let minCompaction = 1_024
 
     /// The session owns this object.
     private unowned let session: Session
@@ -28,7 +28,7 @@ final class SessionPublisher {
     private let writer: FrameWriter
     /// By ascending publish number. Confirms come in any order, so runs in the middle may be complete.
     private var runs = Ring<Run>()
-    private var nextCompaction = SessionPublisher.leastCompaction
+    private var nextCompaction = SessionPublisher.minCompaction
     /// Continues a commit once all earlier publishes are confirmed.
     private var afterConfirms: (() -> Void)?
 
@@ -95,7 +95,7 @@ final class SessionPublisher {
         // One queue without a leader must not keep the runs of all the others.
         var open = Ring<Run>()
         while let run = runs.popFirst() { if run.confirmedCount < run.count { open.append(run) } }
-        (runs, nextCompaction) = (open, max(SessionPublisher.leastCompaction, 2 * open.count))
+        (runs, nextCompaction) = (open, max(SessionPublisher.minCompaction, 2 * open.count))
     }
 
     private func untrackLast() {
@@ -107,7 +107,7 @@ final class SessionPublisher {
 
     // MARK: Confirms
 
-    func takeConfirms() {
+    func processConfirms() {
         // A commit takes the confirms of its own messages.
         guard !session.hasEnded, session.channel.transaction == nil else { return }
         publisher.takeConfirms(answer)
@@ -137,13 +137,13 @@ final class SessionPublisher {
 
     func whenConfirmed(_ action: @escaping () -> Void) {
         afterConfirms = action
-        takeConfirms()
+        processConfirms()
     }
 
     /// Answers what has been confirmed, and forgets the rest.
     func end() {
         afterConfirms = nil
-        takeConfirms()
+        processConfirms()
         runs.removeAll()
     }
 }

@@ -90,7 +90,7 @@ final class TransferOutbox {
         let end =
             offset
             + output.bytes.writeHead(of: transfer, payloadSize: left, channel: channel, maximumSize: writer.frameLimit)
-        if body.bytes.count < OutgoingBody.least {
+        if body.bytes.count < OutgoingBody.minSize {
             output.bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[offset..<end]))
         } else {
             output.write(&body, offset..<end)

@@ -52,7 +52,7 @@ extension ClientChannel: Subscriber {
                 if isLink, let identity = run.identity {
                     LinkFrame.mark(identity, mayRepeat: isRedelivered).encode(channel: number, into: &output.bytes)
                 }
-                let isLarge = delivery.body.count >= OutgoingBody.least
+                let isLarge = delivery.body.count >= OutgoingBody.minSize
                 output.bytes.write(
                     DeliveryFrames(
                         channel: number, consumerTag: consumerTag, deliveryTag: delivery.tag,

@@ -14,7 +14,7 @@ extension ClientChannel {
         }
     }
 
-    private func write(_ got: GotMessage, noAck: Bool) {
+    private func write(_ got: FetchedMessage, noAck: Bool) {
         let tag = subscriptions.track(got, isAutoAck: noAck)
         got.withEnvelope { envelope in
             gateway.noteDelivery(envelope, from: got.queue.name, tag: noAck ? nil : tag, redelivered: got.redelivered)

@@ -52,7 +52,9 @@ extension ClientChannel {
         if isComplete && body.isEmpty { return try finishPublish(payload) }
         if body.isEmpty { body.reserve(publisher.bodySize) }
         body.write(payload)
-        if publisher.bodySize >= OutgoingBody.least { publisher.reserve(received: body.count, of: publisher.bodySize) }
+        if publisher.bodySize >= OutgoingBody.minSize {
+            publisher.reserve(received: body.count, of: publisher.bodySize)
+        }
         guard isComplete else { return }
         let whole = body.take()
         try whole.withUnsafeBytes { bytes throws(AMQPError) in try finishPublish(bytes) }
@@ -64,7 +66,7 @@ extension ClientChannel {
             try publisher.finish(body, age: replayedAge)
         }
         if !isRouted {
-            finishWhenSure(Bytes(copying: body))
+            finishAfterMetadataSync(Bytes(copying: body))
         } else if publisher.mustWait {
             awaitPublisher()
         }
@@ -77,9 +79,9 @@ extension ClientChannel {
     }
 
     /// What follows on the channel waits.
-    private func finishWhenSure(_ body: Bytes) {
+    private func finishAfterMetadataSync(_ body: Bytes) {
         let token = begin(BasicPublish.id)
-        publisher.finishWhenSure(body) { [self] refusal in
+        publisher.finishAfterMetadataSync(body) { [self] refusal in
             finish(token) { () throws(AMQPError) in if let refusal { throw AMQPError(refusal, method: BasicPublish.id) }
             }
         }
@@ -91,7 +93,7 @@ extension ClientChannel {
         let start = output.bytes.count
         head.withParts { exchange, key, properties in
             output.bytes.writeReturn(channel: number, .noRoute, exchange: exchange, routingKey: key)
-            ContentRoom.returned(properties, room: gateway.connection.propertiesRoom).withUnsafeBytes {
+            PropertyTrimmer.returned(properties, maxSize: gateway.connection.propertiesLimit).withUnsafeBytes {
                 output.bytes.writeContent(
                     channel: number, properties: $0, body: body, frameMax: connection.tuning.frameMax)
             }

@@ -21,16 +21,16 @@ extension ClientChannel {
         guard replyTag == nil else { throw refuse("reply consumer already set") }
         let tag = consume.consumerTag.isEmpty ? broker.uniqueName("amq.ctag-") : consume.consumerTag
         replyTag = Bytes(tag)
-        gateway.takeReplies()
+        gateway.openReplyAddress()
         if !consume.noWait { send(.basicConsumeOk(BasicConsumeOk(consumerTag: tag))) }
     }
 
-    func takeReply(_ reply: MessageView) { reply.withAMQP091(writeReply) }
+    func receiveReply(_ reply: MessageView) { reply.withAMQP091(writeReply) }
 
     private func writeReply(_ reply: MessageView) {
         guard let replyTag, output.waitingBytes < ClientChannel.replyBacklog else { return }
-        guard let properties = reply.properties(MessageHistory(), room: gateway.connection.propertiesRoom) else {
-            return tellLostReply(reply)
+        guard let properties = reply.properties(MessageHistory(), maxSize: gateway.connection.propertiesLimit) else {
+            return logLostReply(reply)
         }
         gateway.earlierTraffic[.classic].toAutoAckConsumers &+= 1
         let deliveryTag = subscriptions.skipTag()
@@ -47,7 +47,7 @@ extension ClientChannel {
     }
 
     /// There is no queue where the reply could wait for somebody else.
-    private func tellLostReply(_ reply: MessageView) {
+    private func logLostReply(_ reply: MessageView) {
         broker.logger.warning(
             "dropped a direct reply: its headers exceed the requester's frame_max",
             metadata: [

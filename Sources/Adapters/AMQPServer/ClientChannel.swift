@@ -22,7 +22,7 @@ final class ClientChannel {
     let subscriptions: SubscriptionTable
     let connection: ClientConnection
     let output: ConnectionOutput
-    let broker: BrokerLoop
+    let broker: GatewayLoop
 
     /// Our `channel.close` is out: frames are thrown away until its answer.
     private(set) var isClosing = false
@@ -81,11 +81,11 @@ final class ClientChannel {
         if operation == 0 && !isClosing && deferred.isEmpty {
             try perform(type, payload)
         } else {
-            try keepBack(type, payload)
+            try deferFrame(type, payload)
         }
     }
 
-    private func keepBack(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+    private func deferFrame(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         guard !isClosing else {
             try receiveWhileClosing(type, payload)
             return
@@ -229,7 +229,7 @@ final class ClientChannel {
         isReplaying = false
         replayedAge = nil
         if isClosing || hasEnded { dropDeferred() }
-        if connection.leavesSince != nil && !isBusy && connection.stage == .open { connection.leave() }
+        if connection.leavingSince != nil && !isBusy && connection.stage == .open { connection.leave() }
     }
 
     private func dropDeferred() {
@@ -277,9 +277,9 @@ final class ClientChannel {
 
     /// The client's `channel.close` is among the frames kept back.
     private var isClosedByClient: Bool {
-        (0..<deferred.count).contains { place in
-            deferred[place].type == .method
-                && deferred[place].payload.withUnsafeBytes { MethodID.peek($0) == ChannelClose.id }
+        (0..<deferred.count).contains { index in
+            deferred[index].type == .method
+                && deferred[index].payload.withUnsafeBytes { MethodID.peek($0) == ChannelClose.id }
         }
     }
 

@@ -15,7 +15,7 @@ extension ClientConnection {
             "connection closed: \(error.replyText)",
             metadata: ["connection": "\(endpoints.name)", "code": "\(error.code.rawValue)", "user": "\(gateway.user)"])
         guard stage == .open || (stage == .handshake && handshake.mayExplain) else { return finish() }
-        sayLast(.connectionClose(error.connectionClose), isOrderly: isOrderly)
+        sendFinal(.connectionClose(error.connectionClose), isOrderly: isOrderly)
     }
 
     /// The client has closed the connection or its socket. What it sent before is done first. Once it hears that all
@@ -23,10 +23,10 @@ extension ClientConnection {
     func leave() {
         if openChannels.contains(where: \.isBusy) {
             (gateway.deadlines.heartbeatAfter, gateway.deadlines.silenceLimit) = (nil, nil)
-            guard let leavesSince else { return leavesSince = broker.now }
+            guard let leavingSince else { return leavingSince = broker.now }
             // Publishes that are held back get more time: while the client is there, or while they make progress.
-            if hasWaitingPublisher && !output.hasLostSocket { return self.leavesSince = broker.now }
-            let since = openChannels.reduce(leavesSince) { max($0, $1.publisher.lastProgress) }
+            if hasWaitingPublisher && !output.hasLostSocket { return self.leavingSince = broker.now }
+            let since = openChannels.reduce(leavingSince) { max($0, $1.publisher.lastProgress) }
             guard broker.now - since > broker.configuration.closeTimeout else { return }
         }
         guard !output.hasLostSocket else { return release() }
@@ -38,11 +38,11 @@ extension ClientConnection {
 
     /// The client may close its connection. It closes the socket, too, and is given `closeTimeout` for that: one that
     /// reads the socket's end before it has acted on the answer takes the connection for lost.
-    func confirmClose() { sayLast(.connectionCloseOk(ConnectionCloseOk()), isOrderly: true) }
+    func confirmClose() { sendFinal(.connectionCloseOk(ConnectionCloseOk()), isOrderly: true) }
 
     /// What is left is the client's answer or the end of its socket. The time for it runs from the first such word on:
     /// closing again does not put off the end.
-    private func sayLast(_ method: Method, isOrderly: Bool) {
+    private func sendFinal(_ method: Method, isOrderly: Bool) {
         if stage != .closing { closingSince = broker.now }
         tearDown(to: .closing, isOrderly: isOrderly)
         send(method, channel: 0)

@@ -5,7 +5,7 @@ import Topology
 
 /// From `connection.start` to `connection.open`: what the handshake machine leaves to be checked.
 extension ClientConnection {
-    func takeHandshake(_ method: Method) throws(AMQPError) {
+    func handleHandshake(_ method: Method) throws(AMQPError) {
         if case .connectionClose = method { return confirmClose() }
         switch try handshake.receive(method) {
         case .authenticate(let credentials): logIn { gateway.logIn(credentials, $0) }

@@ -23,7 +23,7 @@ package final class ClientConnection: ProtocolAdapter {
     package var protocolName: String { "AMQP 0-9-1" }
 
     package let gateway: GatewayConnection
-    let broker: BrokerLoop
+    let broker: GatewayLoop
     let output: ConnectionOutput
     var endpoints: ConnectionEndpoints { gateway.endpoints }
 
@@ -34,9 +34,9 @@ package final class ClientConnection: ProtocolAdapter {
     private var hasLostFraming = false
     var closingSince = Instant.zero
     /// When the client closed the connection or its socket while channels had something to do.
-    var leavesSince: Instant?
+    var leavingSince: Instant?
 
-    var tuning: ConnectionTuning { didSet { gateway.propertiesRoom = tuning.propertiesRoom } }
+    var tuning: ConnectionTuning { didSet { gateway.propertiesLimit = tuning.propertiesLimit } }
     var capabilities: ClientCapabilities { handshake.capabilities }
 
     private var channels = ChannelTable()
@@ -90,7 +90,7 @@ package final class ClientConnection: ProtocolAdapter {
         }
         do throws(AMQPError) {
             while let frame = try parser.next(buffer, at: &offset) {
-                try take(frame, UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
+                try handle(frame, UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
                 if stage == .closed { return buffer.count }
             }
         } catch {
@@ -115,7 +115,7 @@ package final class ClientConnection: ProtocolAdapter {
     }
 
     @inline(__always)
-    private func take(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+    private func handle(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         if let channel = channels[frame.channel], stage == .open {
             do throws(AMQPError) {
                 try channel.receive(frame.type, payload)
@@ -124,20 +124,20 @@ package final class ClientConnection: ProtocolAdapter {
                 channel.fail(error)
             }
         } else {
-            try takeRare(frame, payload)
+            try handleSlowPath(frame, payload)
         }
     }
 
-    private func takeRare(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+    private func handleSlowPath(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         if frame.type == .heartbeat || stage == .leaving { return }
         if stage == .closing {
-            if frame.channel == 0 && frame.type == .method { try takeWhileClosing(try Method(payload: payload)) }
+            if frame.channel == 0 && frame.type == .method { try handleWhileClosing(try Method(payload: payload)) }
             return
         }
         if frame.channel == 0 {
             guard frame.type == .method else { throw .unexpectedFrame("content on channel 0") }
             let method = try Method(payload: payload)
-            if stage == .open { try takeOpen(method) } else { try takeHandshake(method) }
+            if stage == .open { try handleWhileOpen(method) } else { try handleHandshake(method) }
             return
         }
         guard stage == .open else { throw .channel("frame on channel \(frame.channel) before connection.open") }
@@ -150,7 +150,7 @@ package final class ClientConnection: ProtocolAdapter {
         try openChannel(frame.channel)
     }
 
-    private func takeWhileClosing(_ method: Method) throws(AMQPError) {
+    private func handleWhileClosing(_ method: Method) throws(AMQPError) {
         switch method {
         case .connectionCloseOk: finish()
         case .connectionClose: confirmClose()
@@ -158,7 +158,7 @@ package final class ClientConnection: ProtocolAdapter {
         }
     }
 
-    private func takeOpen(_ method: Method) throws(AMQPError) {
+    private func handleWhileOpen(_ method: Method) throws(AMQPError) {
         switch method {
         case .connectionClose: leave()
         case .connectionUpdateSecret(let update): updateSecret(update)
@@ -263,7 +263,7 @@ package final class ClientConnection: ProtocolAdapter {
         case .open:
             var isBusy = false
             channels.forEach { if $0.tick(now: now) { isBusy = true } }
-            guard stage == .open, leavesSince != nil else { return isBusy }
+            guard stage == .open, leavingSince != nil else { return isBusy }
             leave()
         }
         return true

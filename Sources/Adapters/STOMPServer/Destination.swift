@@ -65,7 +65,7 @@ enum Destination {
     }
 
     /// Returns the queue that a frame's headers ask for, or nil if the destination declares none.
-    func queueRequest(_ frame: STOMPFrame, _ broker: BrokerLoop) throws(STOMPFailure) -> QueueRequest? {
+    func queueRequest(_ frame: STOMPFrame, _ broker: GatewayLoop) throws(STOMPFailure) -> QueueRequest? {
         if case .existingQueue = self { return nil }
         let arguments = try Destination.queueArguments(frame)
         let (autoDelete, exclusive) = (try frame.flag("auto-delete"), try frame.flag("exclusive"))

@@ -57,14 +57,14 @@ package final class STOMPConnection: ProtocolAdapter {
     }
 
     package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
-        input.take(buffer, parse)
+        input.receive(buffer, parse)
         return buffer.count
     }
 
     package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
 
     package func resume() {
-        input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
+        input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         if output.hasLostSocket && input.isDrained { close() }
     }
 
@@ -247,7 +247,7 @@ package final class STOMPConnection: ProtocolAdapter {
     package func writeHeartbeat() { endFrame() }
 
     package func flush() {
-        if case .open(let session) = state { session.takeConfirms() }
+        if case .open(let session) = state { session.processConfirms() }
     }
 
     /// STOMP has no frame for this. The client notices only that it is not read.

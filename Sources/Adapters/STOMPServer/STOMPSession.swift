@@ -135,7 +135,7 @@ final class STOMPSession: AdapterChannel {
     func confirmsAreDue() { connection.gateway.markDirty() }
 
     /// Writes the receipts of confirmed publishes, in order, and fails the connection if a queue has refused one.
-    func takeConfirms() {
+    func processConfirms() {
         guard channel.transaction == nil else { return }
         if let refused = writeReceipts() {
             return connection.fail(
@@ -160,7 +160,7 @@ final class STOMPSession: AdapterChannel {
 
     private func whenConfirmed(_ action: @escaping () -> Void) {
         afterConfirms = action
-        takeConfirms()
+        processConfirms()
     }
 
     // MARK: Transactions

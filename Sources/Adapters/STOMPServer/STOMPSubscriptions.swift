@@ -214,7 +214,7 @@ private final class MessageWriter: Subscriber {
             output.bytes.write(redelivered)
             HeaderMapping.write(delivery.properties, version, into: &output.bytes)
             // Over a WebSocket, a frame has to be one message.
-            if delivery.body.count < OutgoingBody.least || connection.gateway.endpoints.isWebSocket {
+            if delivery.body.count < OutgoingBody.minSize || connection.gateway.endpoints.isWebSocket {
                 output.bytes.writeSTOMPBody(delivery.body)
             } else {
                 var body = OutgoingBody(delivery.body)

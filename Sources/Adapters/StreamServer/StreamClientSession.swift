@@ -226,11 +226,11 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     private func query(_ request: StreamClientRequest, _ operations: Operations, _ responder: Responder) {
         func ask<Value>(
             _ stream: String, _ answer: @escaping Operations.Answer<Value>,
-            _ question: @escaping (@escaping Operations.Answer<Value>) -> Void
+            _ operation: @escaping (@escaping Operations.Answer<Value>) -> Void
         ) {
             operations.withStream(stream, .read, answer) { [self] record throws(Refusal) in
                 try streams.checkAvailable(record)
-                question(answer)
+                operation(answer)
             }
         }
         switch request {

@@ -59,15 +59,15 @@ package final class StreamConnection: ProtocolAdapter {
     package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
         // The incomplete frame is finished by itself, so that the frames after it are parsed without a copy.
         let split = missingBytes < buffer.count ? missingBytes : 0
-        if split > 0 { input.take(UnsafeRawBufferPointer(rebasing: buffer[..<split]), parse) }
-        input.take(UnsafeRawBufferPointer(rebasing: buffer[split...]), parse)
+        if split > 0 { input.receive(UnsafeRawBufferPointer(rebasing: buffer[..<split]), parse) }
+        input.receive(UnsafeRawBufferPointer(rebasing: buffer[split...]), parse)
         return buffer.count
     }
 
     package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
 
     package func resume() {
-        input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
+        input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         if output.hasLostSocket && input.isDrained && session?.order.isIdle != false { close() }
     }
 

@@ -8,7 +8,7 @@ struct SplitBackend: Authenticator {
 
     var name: String { "\(authentication.name)+\(authorization.name)" }
 
-    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         authentication.authenticate(request, on: broker) { result in
             guard case .success(let proven) = result else { return answer(result) }
             authorization.authorize(proven.name, request, on: broker) { result in
@@ -29,7 +29,7 @@ struct SplitBackend: Authenticator {
     }
 
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         authorization.authorize(user, request, on: broker, answer)
     }

@@ -32,7 +32,7 @@ struct PerDeferral<Value> {
 }
 
 /// Defers commands so that they share log entries. Thousands of queues may wait, so they share one timer per kind.
-extension BrokerLoop {
+extension GatewayLoop {
     func wait(_ handle: QueueHandle, _ deferral: Deferral) {
         guard handle.deferredRounds[deferral] == nil else { return }
         handle.deferredRounds[deferral] = handle.client.openBatch

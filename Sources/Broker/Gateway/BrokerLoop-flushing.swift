@@ -11,7 +11,7 @@ struct Flushing {
     /// Queues whose commands wait until the peer link to the leader has drained, or the lease is renewed.
     fileprivate var heldUp: [QueueHandle] = []
     /// Connections that sent direct replies to another node and are not read until a peer link has drained.
-    var waitingForLink: [GatewayConnection] = []
+    var waitingForPeerLink: [GatewayConnection] = []
     /// Queues whose commands are deferred, to be batched with later ones.
     var deferring = PerDeferral<[QueueHandle]>([])
     /// The work that publishers may still cause before the next flush.
@@ -35,23 +35,23 @@ struct Flushing {
     }
 }
 
-extension BrokerLoop {
-    func linkDrained() {
+extension GatewayLoop {
+    func peerLinkDrained() {
         var held: [QueueHandle] = []
         swap(&held, &flushing.heldUp)
         for handle in held {
             handle.isHeldUp = false
             handle.markDirty()
         }
-        readOn()
+        resumeReading()
     }
 
     /// Resumes reading from senders of direct replies. Another reply over a congested peer link pauses them again.
-    func readOn() {
-        guard !flushing.waitingForLink.isEmpty else { return }
-        let waiting = flushing.waitingForLink
-        flushing.waitingForLink = []
-        for connection in waiting { connection.linkDrained() }
+    func resumeReading() {
+        guard !flushing.waitingForPeerLink.isEmpty else { return }
+        let waiting = flushing.waitingForPeerLink
+        flushing.waitingForPeerLink = []
+        for connection in waiting { connection.peerLinkDrained() }
     }
 
     /// Sends all buffered output at the end of an event loop iteration.
@@ -76,7 +76,7 @@ extension BrokerLoop {
             if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.holdUp(handle) }
             handle.noteUnanswered()
             // The queue client has dropped the commands that a new leader reports as applied, so publishers may resume.
-            handle.relieve()
+            handle.unblockPublishers()
         }
         endTurn()
         admitBodies()
@@ -93,17 +93,17 @@ extension BrokerLoop {
     private func flush(_ handle: QueueHandle, _ messages: inout [(NodeID, ClientMessage)]) {
         guard let leader = handle.client.leader else { return }
         handle.withdrawUnawaited()
-        let room = node.commandRoom(to: leader)
-        let isPatient = !handle.isDeferralOver
-        handle.client.flush(budget: room ?? 0, mayDefer: isPatient, into: &messages)
+        let budget = node.commandBudget(to: leader)
+        let mayDefer = !handle.isDeferralOver
+        handle.client.flush(budget: budget ?? 0, mayDefer: mayDefer, into: &messages)
         handle.isDeferralOver = false
         for (node, message) in messages { self.node.send(message, group: handle.group, to: node) }
         messages.removeAll(keepingCapacity: true)
-        if !handle.followed.isEmpty { handle.tellTraces() }
+        if !handle.pendingTraces.isEmpty { handle.reportTraces() }
         guard handle.client.needsFlush else { return }
-        if isPatient, let deferral = handle.client.deferral {
+        if mayDefer, let deferral = handle.client.deferral {
             wait(handle, deferral)
-        } else if room != nil {
+        } else if budget != nil {
             handle.markDirty()
         } else {
             flushing.holdUp(handle)

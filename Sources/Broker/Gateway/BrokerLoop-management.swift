@@ -4,7 +4,7 @@ import QuorumQueue
 package import Topology
 
 /// Management operations other than snapshots.
-extension BrokerLoop {
+extension GatewayLoop {
     /// The type of queues that are declared in a virtual host without one.
     package func defaultQueueType(in vhost: String) -> QueueType { configuredQueueType(in: vhost) ?? .quorum }
 
@@ -76,7 +76,7 @@ extension BrokerLoop {
     }
 
     /// Returns the target number of replicas of a queue.
-    package func intendedCopies(of queue: QueueRecord) -> Int {
+    package func targetReplicaCount(of queue: QueueRecord) -> Int {
         if queue.type == .stream { return streamReplicaCount(node.topology.effectiveArguments(of: queue)) }
         if case .int(let size)? = queue.arguments["x-quorum-initial-group-size"] { return Int(clamping: size) }
         return configuration.queueDefaults.groupSize

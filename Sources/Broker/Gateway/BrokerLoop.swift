@@ -8,16 +8,16 @@ import Topology
 
 /// The gateway of one event loop: its client connections of all protocols, and the queue clients that serve them.
 ///
-/// All methods run on the event loop. The node passes events to `take`, and the gateway calls the node through
+/// All methods run on the event loop. The node passes events to `receive`, and the gateway calls the node through
 /// `BrokerNode`. Output is buffered and sent by `flush`, once per event loop iteration.
-package final class BrokerLoop {
+package final class GatewayLoop {
     package unowned let node: any BrokerNode
     package let configuration: BrokerConfiguration
     package let logger: Logger
     /// The ID by which queues address this event loop.
     package let gateway: GatewayID
 
-    /// The time of the last timer tick; see `take` for the interval.
+    /// The time of the last timer tick; see `receive` for the interval.
     package private(set) var now: Instant
     private var random: SeededRandom
     /// The last serial number, the last generation of a queue client, and the time of the last sweep.
@@ -25,7 +25,7 @@ package final class BrokerLoop {
     /// Incremented on every topology change. A cached route is valid for one generation.
     package internal(set) var topologyGeneration: UInt64 = 1
     /// Tracks how far the local metadata replica is confirmed to be up to date.
-    var certainty = MetadataCertainty()
+    var freshness = MetadataFreshness()
 
     var alarms: Alarms
     /// The memory budget for large message bodies.
@@ -53,7 +53,7 @@ package final class BrokerLoop {
     #if TEST_HOOKS
         let sabotage: Sabotage?
     #endif
-    package var mail = GatewayMail()
+    package var messaging = GatewayMessaging()
     package var metadataWork = MetadataWork()
 
     var flushing = Flushing()
@@ -64,18 +64,18 @@ package final class BrokerLoop {
 
     /// - Parameters:
     ///   - node: must outlive the broker.
-    ///   - shard: the loop's number within the node.
+    ///   - loop: the loop's number within the node.
     ///   - connectionCount: shared by all loops of the node.
     ///   - seed: entropy for generated names.
     ///   - now: the current time, because clients may connect before the first tick.
     package init(
-        node: any BrokerNode, configuration: BrokerConfiguration, logger: Logger, shard: UInt16 = 0,
+        node: any BrokerNode, configuration: BrokerConfiguration, logger: Logger, loop: UInt16 = 0,
         connectionCount: ConnectionCount = ConnectionCount(), seed: UInt64, now: Instant
     ) {
         self.node = node
         self.configuration = configuration
         self.logger = logger
-        gateway = GatewayID(node: node.nodeID, loop: shard)
+        gateway = GatewayID(node: node.nodeID, loop: loop)
         alarms = Alarms(
             monitor: ResourceMonitor(configuration.resourceLimits),
             clientBudget: ClientBudget(connectionCount.memory, configuration))
@@ -92,27 +92,27 @@ package final class BrokerLoop {
     // MARK: Events from the node
 
     /// Handles an event from the node. Ticks must arrive every 10 to 100 ms.
-    package func take(_ news: GatewayEvent) {
-        switch news {
+    package func receive(_ event: GatewayEvent) {
+        switch event {
         case .tick(let now): tick(now: now)
         case .leaderChanged(let group, let leader, let term): leaderChanged(group, node: leader, term: term)
         case .leaderMessage(.stream(let answer), _, let sender, _): streams.receive(answer, from: sender)
         case .leaderMessage(let message, let group, let sender, _): received(message, group: group, from: sender)
         case .topologyApplied(let applied):
             for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
-        case .gatewayMessage(let payload, let sender, _): takeGateway(payload, from: sender)
+        case .gatewayMessage(let payload, let sender, _): receiveGatewayPayload(payload, from: sender)
         case .deadLettersWait(let group): deadLetters.serve(group)
         case .nodeUp(let node): nodeUp(node)
         case .nodeDown(let node):
-            if mail.silentSince[node] == nil { mail.silentSince[node] = now }
-            linkReset(node)
-        case .peerLinkReset(let node): linkReset(node)
-        case .peerLinkDrained: linkDrained()
+            if messaging.silentSince[node] == nil { messaging.silentSince[node] = now }
+            peerLinkReset(node)
+        case .peerLinkReset(let node): peerLinkReset(node)
+        case .peerLinkDrained: peerLinkDrained()
         case .logSpaceChanged(let space): observe(logSpace: space)
         case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataSyncRequest: break
         }
-        switch news {
-        case .tick, .leaderChanged, .nodeUp, .nodeDown, .peerLinkReset: bridge?.take(news)
+        switch event {
+        case .tick, .leaderChanged, .nodeUp, .nodeDown, .peerLinkReset: bridge?.handle(event)
         default: break
         }
     }
@@ -120,7 +120,7 @@ package final class BrokerLoop {
     private func leaderChanged(_ group: GroupID, node: NodeID?, term: Term) {
         guard let handle = queues[group] else { return }
         handle.client.leaderChanged(to: node, term: term)
-        if term == .zero { turn(handle, to: node) }
+        if term == .zero { redirect(handle, to: node) }
         handle.markDirty()
     }
 
@@ -132,56 +132,56 @@ package final class BrokerLoop {
         for event in events { handle.handle(event) }
         events.removeAll(keepingCapacity: true)
         swap(&events, &flushing.spareEvents)
-        handle.relieve()
+        handle.unblockPublishers()
         handle.markDirty()
     }
 
     private func nodeUp(_ node: NodeID) {
-        mail.silentSince[node] = nil
+        messaging.silentSince[node] = nil
         for handle in handles {
             handle.client.nodeUp(node)
-            askAnother(handle)
+            redirectIfLeaderIsDown(handle)
             handle.markDirty()
         }
-        if isHome && node != self.node.nodeID { reportResources(to: node) }
+        if isMainLoop && node != self.node.nodeID { reportResources(to: node) }
     }
 
     /// The queue handles, sorted so that iteration is deterministic.
     private var handles: [QueueHandle] { queues.values.sorted { $0.group < $1.group } }
 
-    private func linkReset(_ node: NodeID) {
+    private func peerLinkReset(_ node: NodeID) {
         for handle in handles {
             handle.client.peerLinkReset(node)
-            askAnother(handle)
+            redirectIfLeaderIsDown(handle)
             handle.markDirty()
         }
-        streams.linkReset(node)
+        streams.peerLinkReset(node)
         gatewayLost(node)
         forgetRequesterQueries(at: node)
-        endQuestions(of: node)
+        failRequests(of: node)
         forgetResources(of: node)
     }
 
     /// A longer gap between two ticks means that the event loop was stalled.
-    private static let stall = Interval.seconds(1)
+    private static let stallThreshold = Interval.seconds(1)
 
     private func tick(now: Instant) {
         // Input that arrived while the loop was stalled has not been read yet, so no client counts as silent.
-        if now - self.now > BrokerLoop.stall {
+        if now - self.now > GatewayLoop.stallThreshold {
             for connection in connections.values { connection.deadlines.lastReceived = now }
         }
         self.now = now
         guard now - last.sweep >= Interval.milliseconds(100) else { return }
         let isHalfSecond = now.nanoseconds / 500_000_000 != last.sweep.nanoseconds / 500_000_000
         last.sweep = now
-        if isHome { tellUsage() }
-        endQuestions()
+        if isMainLoop { reportUsage() }
+        failRequests()
         lease.answerDeclarations()
         takeSample()
         admitBodies()
         clientBudget.recount()
         // A congested peer link that is reset never reports that it has drained.
-        readOn()
+        resumeReading()
         var idle: [QueueHandle] = []
         let due = queues.values.filter {
             $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
@@ -192,7 +192,7 @@ package final class BrokerLoop {
             if handle.client.needsTick {
                 handle.client.tick(now: now)
                 if handle.client.leader == nil { node.expediteElection(of: handle.group) }
-                askAnother(handle)
+                redirectIfLeaderIsDown(handle)
                 handle.markDirty()
             } else if handle.client.isIdle {
                 idle.append(handle)
@@ -239,7 +239,7 @@ package final class BrokerLoop {
         let isRemote = transport != nil && transport?.principal == nil
         if isRemote && lease.status.isInMinority && configuration.closesConnectionsInMinority { return nil }
         // A few clients beyond the limit are accepted, so that they can be told why they are refused.
-        guard connectionCount.admit(limit: configuration.connectionLimit + BrokerLoop.connectionSpare) else {
+        guard connectionCount.admit(limit: configuration.connectionLimit + GatewayLoop.connectionSpare) else {
             logger.warning(
                 "connection refused: connection limit reached", metadata: ["connection": "\(endpoints.name)"])
             return nil
@@ -311,14 +311,14 @@ package final class BrokerLoop {
 
     /// Redirects the queue client to a reachable member if its leader is unreachable. A node without a replica of the
     /// queue is notified neither of a new leader nor of the old leader's return, so it must ask a member.
-    private func askAnother(_ handle: QueueHandle) {
+    private func redirectIfLeaderIsDown(_ handle: QueueHandle) {
         guard handle.client.needsRedirect(isUp: node.isUp) else { return }
         let (member, _) = node.leader(of: handle.group)
         if let member, node.isUp(member) { handle.client.redirect(to: member) }
     }
 
     /// Redirects the queue client to a member that may know the leader. Used on nodes without a replica of the queue.
-    private func turn(_ handle: QueueHandle, to member: NodeID?) {
+    private func redirect(_ handle: QueueHandle, to member: NodeID?) {
         guard let member, handle.client.needsRedirect(isUp: node.isUp) else { return }
         handle.client.redirect(to: member)
     }

@@ -14,7 +14,7 @@ package enum ProposeFailure: Error, Hashable, Sendable {
 /// The gateway's interface to its node. All calls and completions run on the gateway's event loop.
 ///
 /// The gateway never holds exclusive access to its own state across one of these calls, so an implementation may call
-/// back into `BrokerLoop` synchronously.
+/// back into `GatewayLoop` synchronously.
 package protocol BrokerNode: AnyObject {
     /// This node's configured number.
     var nodeID: NodeID { get }
@@ -30,8 +30,8 @@ package protocol BrokerNode: AnyObject {
     /// Gives the election of a leaderless queue priority over those of idle queues, because a client is waiting.
     func expediteElection(of group: GroupID)
     /// Returns how many bytes of queue commands may be sent to a node in this tick. The local node has no limit.
-    /// Returns nil while the peer link is congested, until `GatewayEvent.linkDrained`.
-    func commandRoom(to node: NodeID) -> Int?
+    /// Returns nil while the peer link is congested, until `GatewayEvent.peerLinkDrained`.
+    func commandBudget(to node: NodeID) -> Int?
     /// Sends a message to a queue's local or remote leader. If it is lost, the queue client resends it.
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID)
     /// Proposes a metadata change. `completion` runs once the local replica has applied it, or on failure.
@@ -48,15 +48,15 @@ package protocol BrokerNode: AnyObject {
     func isUp(_ node: NodeID) -> Bool
     /// Whether the process of another node is known to have ended.
     func hasEnded(_ node: NodeID) -> Bool
-    /// Whether the peer link to a node is established, so that `GatewayEvent.linkReset` will report its loss.
+    /// Whether the peer link to a node is established, so that `GatewayEvent.peerLinkReset` will report its loss.
     func isLinked(_ node: NodeID) -> Bool
-    /// Asks for `BrokerLoop.flush()` at the end of this tick of the event loop.
+    /// Asks for `GatewayLoop.flush()` at the end of this tick of the event loop.
     func setNeedsFlush()
     /// Reports that the latest commands for a queue that this node leads contain a traced message.
     func trace(_ trace: String, in group: GroupID)
     /// Reports that an alarm of this node was raised or cleared.
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool)
-    /// The current monotonic time. `BrokerLoop.now` is the time of the last tick.
+    /// The current monotonic time. `GatewayLoop.now` is the time of the last tick.
     var instant: Instant { get }
     /// This machine's wall clock, read now.
     var wallTime: WallTime { get }

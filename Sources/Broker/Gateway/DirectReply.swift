@@ -100,11 +100,11 @@ struct RequesterQuery {
     var answer: (Bool) -> Void
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Sends a reply envelope to the requester's channel. It is dropped silently if the channel no longer exists.
     func deliverReply(_ message: Bytes, to address: ReplyAddress) {
         if address.gateway == gateway {
-            channels[address.channel]?.takeReply(message)
+            channels[address.channel]?.receiveReply(message)
         } else {
             post(.directReply(.deliver(channel: address.channel, message: message)), to: address.gateway)
         }
@@ -117,7 +117,7 @@ extension BrokerLoop {
         }
         guard address.gateway != gateway else { return answer(hasRequester(address.channel, name)) }
         let request = nextSerial()
-        mail.requesterQueries[request] = RequesterQuery(node: address.node, answer: answer)
+        messaging.requesterQueries[request] = RequesterQuery(node: address.node, answer: answer)
         post(.directReply(.find(request: request, channel: address.channel, name: name)), to: address.gateway)
     }
 
@@ -128,23 +128,23 @@ extension BrokerLoop {
     /// Whether a node is a cluster member. Reply addresses come from clients, so they can name any node.
     func isMember(_ other: NodeID) -> Bool { other == node.nodeID || node.topology.nodes.contains { $0.id == other } }
 
-    func take(_ message: DirectReplyMessage, from sender: NodeID) {
+    func receive(_ message: DirectReplyMessage, from sender: NodeID) {
         switch message {
-        case .deliver(let channel, let message): channels[channel]?.takeReply(message)
+        case .deliver(let channel, let message): channels[channel]?.receiveReply(message)
         case .find(let request, let channel, let name):
             post(
                 .directReply(.found(request: request, hasRequester(channel, name))),
                 to: GatewayID(of: request, on: sender))
         case .found(let request, let isThere):
-            guard mail.requesterQueries[request]?.node == sender else { return }
-            mail.requesterQueries.removeValue(forKey: request)?.answer(isThere)
+            guard messaging.requesterQueries[request]?.node == sender else { return }
+            messaging.requesterQueries.removeValue(forKey: request)?.answer(isThere)
         }
     }
 
     /// Answers the pending queries to a node with false, after the peer link to it was lost.
     func forgetRequesterQueries(at lost: NodeID) {
-        for (request, query) in mail.requesterQueries.sorted(by: { $0.key < $1.key }) where query.node == lost {
-            mail.requesterQueries[request] = nil
+        for (request, query) in messaging.requesterQueries.sorted(by: { $0.key < $1.key }) where query.node == lost {
+            messaging.requesterQueries[request] = nil
             query.answer(false)
         }
     }
@@ -152,19 +152,19 @@ extension BrokerLoop {
 
 extension GatewayChannel {
     /// Returns a new reply name. The channel accepts direct replies to it until it is removed from `replyNames`.
-    @discardableResult package func takeReplies() -> String {
+    @discardableResult package func openReplyAddress() -> String {
         let name = ReplyAddress(node: broker.node.nodeID, channel: serial).name(secret: broker.node.newSecret())
         replyNames.append(name)
         return name
     }
 
     /// Passes a reply to the adapter, if its routing key is one of the channel's names.
-    fileprivate func takeReply(_ message: Bytes) {
+    fileprivate func receiveReply(_ message: Bytes) {
         message.withUnsafeBytes { buffer in
             guard let reply = try? MessageView(buffer),
                 replyNames.contains(where: { reply.routingKey.elementsEqual($0.utf8) })
             else { return }
-            adapter?.takeReply(reply)
+            adapter?.receiveReply(reply)
         }
     }
 }

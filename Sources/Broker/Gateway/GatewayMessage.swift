@@ -12,7 +12,7 @@ package enum GatewayMessage: Sendable {
     case directReply(DirectReplyMessage)
     /// The sender's counts towards the limits of virtual hosts and users.
     case usage([Usage: Int])
-    case question(NodeQuestion)
+    case rpc(NodeRPC)
     /// Tells a queue's leader that a message is traced. It is sent after the commands that contain the message.
     case trace(String, in: GroupID)
 }
@@ -39,11 +39,11 @@ extension GatewayMessage {
             writer.write(UInt8(16))
             writer.writeVarint(UInt64(counts.count))
             for (usage, count) in counts { usage.encode(count, into: &writer) }
-        case .question(.question(let number, let text)):
+        case .rpc(.request(let number, let text)):
             writer.write(UInt8(17))
             writer.writeVarint(number)
             writer.writeLengthPrefixed(text)
-        case .question(.answer(let number, let text)):
+        case .rpc(.answer(let number, let text)):
             writer.write(UInt8(18))
             writer.writeVarint(number)
             writer.writeLengthPrefixed(text)
@@ -60,8 +60,8 @@ extension GatewayMessage {
         case 14: self = .resources(try reader.resources())
         case 15: self = .directReply(try DirectReplyMessage(decoding: &reader))
         case 16: self = .usage(try reader.usage())
-        case 17: self = .question(.question(try reader.readVarint(), try reader.question()))
-        case 18: self = .question(.answer(try reader.readVarint(), try reader.question()))
+        case 17: self = .rpc(.request(try reader.readVarint(), try reader.rpcPayload()))
+        case 18: self = .rpc(.answer(try reader.readVarint(), try reader.rpcPayload()))
         case 19:
             let group = GroupID(try reader.readVarint())
             self = .trace(try reader.name(), in: group)
@@ -111,8 +111,8 @@ extension ByteReader {
         return counts
     }
 
-    fileprivate mutating func question() throws(DecodingFailure) -> Bytes {
-        Bytes(copying: try readLengthPrefixed(limit: NodeQuestion.limit))
+    fileprivate mutating func rpcPayload() throws(DecodingFailure) -> Bytes {
+        Bytes(copying: try readLengthPrefixed(limit: NodeRPC.limit))
     }
 
     fileprivate mutating func name() throws(DecodingFailure) -> String {

@@ -58,7 +58,7 @@ struct TrafficInterval: Sendable {
     var before: TrafficSample
     var now: TrafficSample
 
-    init(_ loop: BrokerLoop) { (before, now) = (loop.earlierSample, loop.sample) }
+    init(_ loop: GatewayLoop) { (before, now) = (loop.earlierSample, loop.sample) }
 }
 
 extension [TrafficInterval] {

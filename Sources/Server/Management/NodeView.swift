@@ -42,19 +42,19 @@ package struct NodeView: Sendable {
 
     /// Collects what all loops have of something, and runs `look` on the main one with it.
     func look<Part: Sendable, Value: Sendable>(
-        at parts: @escaping @Sendable (BrokerLoop) -> [Part],
+        at parts: @escaping @Sendable (GatewayLoop) -> [Part],
         _ look: @escaping @Sendable (NodeBroker, [Part]) throws -> Value
     ) async throws -> Value {
         let broker = self.broker
         return try await eventLoop.flatSubmit {
-            broker.value.lookIntoLoops(parts).flatMapThrowing { try look(broker.value, $0.flatMap { $0 }) }
+            broker.value.mapLoops(parts).flatMapThrowing { try look(broker.value, $0.flatMap { $0 }) }
         }.get()
     }
 
     /// Collects what all loops have of something, for the caller to process off the loops.
-    func collect<Part: Sendable>(_ parts: @escaping @Sendable (BrokerLoop) -> [Part]) async throws -> [Part] {
+    func collect<Part: Sendable>(_ parts: @escaping @Sendable (GatewayLoop) -> [Part]) async throws -> [Part] {
         let broker = self.broker
-        return try await eventLoop.flatSubmit { broker.value.lookIntoLoops(parts) }.get().flatMap { $0 }
+        return try await eventLoop.flatSubmit { broker.value.mapLoops(parts) }.get().flatMap { $0 }
     }
 
     /// Calls `start` on the loop and waits for what it passes to its completion.

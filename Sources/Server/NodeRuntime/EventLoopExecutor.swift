@@ -23,8 +23,8 @@ package struct EventLoopExecutor: LoopExecutor {
 }
 
 /// One of a node's event loops, with its broker.
-struct LoopPlace: Sendable {
+struct LoopHandle: Sendable {
     let eventLoop: any EventLoop
     /// Returns the broker, or nil while the node is being initialized. Must be called on `eventLoop`.
-    let broker: @Sendable () -> BrokerLoop?
+    let broker: @Sendable () -> GatewayLoop?
 }

@@ -67,17 +67,17 @@ extension NodeBroker {
 
     private func open(_ listener: ListenerDescription, at address: ListenAddress) -> EventLoopFuture<Void> {
         guard let brokers else { return replication.eventLoop.makeSucceededVoidFuture() }
-        let places = self.places.map { place in
-            (place: place, outgoing: NIOLoopBoundBox.makeBoxSendingValue(WriteBuffer(), eventLoop: place.eventLoop))
+        let loopHandles = self.loopHandles.map { handle in
+            (handle: handle, outgoing: NIOLoopBoundBox.makeBoxSendingValue(WriteBuffer(), eventLoop: handle.eventLoop))
         }
-        let dealer = ConnectionDealer(loops)
+        let balancer = ConnectionBalancer(loops)
         let logger = brokers.main.logger
         let count = brokers.connectionCount
         let limit = brokers.main.configuration.connectionLimit
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return brokers.main.bind(listener, to: address, on: replication.eventLoop, loops: loops) { channel in
-            guard let (place, outgoing) = places.first(where: { $0.place.eventLoop === channel.eventLoop }),
-                let broker = place.broker()
+            guard let (handle, outgoing) = loopHandles.first(where: { $0.handle.eventLoop === channel.eventLoop }),
+                let broker = handle.broker()
             else { throw ChannelError.eof }
             // Some clients beyond the limit are accepted so that they can be told about it. A small limit may be due to
             // a lack of descriptors, so their number is proportional to it.
@@ -86,19 +86,19 @@ extension NodeBroker {
                 throw ChannelError.eof
             }
             try listener.addHandlers(to: channel, broker: broker, outgoing: outgoing.value, logger: logger)
-            dealer.dealt(to: channel.eventLoop, until: channel.closeFuture)
+            balancer.assigned(to: channel.eventLoop, until: channel.closeFuture)
         }.map { _ in
             // The node may have been drained while the address was being bound.
             if let main = bound.value.brokers?.main, bound.value.isDrained, main.isShuttingDown { main.stopListening() }
         }
     }
 
-    /// Runs `look` on each event loop with its broker, and collects the results. The main loop's result is first.
-    package func lookIntoLoops<Value: Sendable>(
-        _ look: @escaping @Sendable (BrokerLoop) -> Value
+    /// Runs `body` on each event loop with its broker, and collects the results. The main loop's result is first.
+    package func mapLoops<Value: Sendable>(
+        _ body: @escaping @Sendable (GatewayLoop) -> Value
     ) -> EventLoopFuture<[Value]> {
-        let looks = places.map { place in place.eventLoop.submit { place.broker().map { look($0) } } }
-        return EventLoopFuture.whenAllSucceed(looks, on: replication.eventLoop).map { $0.compactMap { $0 } }
+        let results = loopHandles.map { handle in handle.eventLoop.submit { handle.broker().map { body($0) } } }
+        return EventLoopFuture.whenAllSucceed(results, on: replication.eventLoop).map { $0.compactMap { $0 } }
     }
 
     // MARK: Maintenance
@@ -131,7 +131,7 @@ extension NodeBroker {
         replication.reclaimLeaderships()
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         // This runs after any `shutDown` that is already queued on the event loops.
-        lookIntoLoops { if !$0.isHome { $0.reopen() } }.whenSuccess { _ in bound.value.reopen() }
+        mapLoops { if !$0.isMainLoop { $0.reopen() } }.whenSuccess { _ in bound.value.reopen() }
     }
 
     /// Reopens the listeners if a drain has closed them.
@@ -152,7 +152,7 @@ extension NodeBroker {
     /// node accepts clients again.
     private func closeClients() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        return lookIntoLoops { $0.shutDown() }.flatMap { _ in
+        return mapLoops { $0.shutDown() }.flatMap { _ in
             let promise = bound.eventLoop.makePromise(of: Void.self)
             bound.value.awaitClients(until: .now + .seconds(5), promise)
             return promise.futureResult

@@ -12,9 +12,9 @@ extension NodeBroker {
 
     /// Reads a part of an image; see `QueueService.readImage`.
     package func readImage(
-        _ id: UInt64, of group: GroupID, from place: Int, _ answer: @escaping (QueueImageAnswer) -> Void
+        _ id: UInt64, of group: GroupID, from position: Int, _ answer: @escaping (QueueImageAnswer) -> Void
     ) {
-        imageRequests[withShard(of: group) { $0.queues.readImage(id, of: group, from: place, now: .now) }] = answer
+        imageRequests[withShard(of: group) { $0.queues.readImage(id, of: group, from: position, now: .now) }] = answer
         setNeedsFlush(of: group)
     }
 }

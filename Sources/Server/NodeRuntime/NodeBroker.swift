@@ -17,12 +17,12 @@ package final class NodeBroker {
     /// The callbacks that wait for answers about images, by request number.
     var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
     /// The gateway of the main event loop; nil only during initialization.
-    package var loop: BrokerLoop? { brokers?.main }
+    package var loop: GatewayLoop? { brokers?.main }
     package private(set) var wiring: NodeWiring!
-    var brokers: BrokerLoops? { wiring?.brokers }
+    var brokers: GatewayLoops? { wiring?.brokers }
     let loops: any EventLoopGroup
     /// All event loops with their brokers, the main one first.
-    private(set) var places: [LoopPlace] = []
+    private(set) var loopHandles: [LoopHandle] = []
     /// The node is out of service: see `drain`.
     package internal(set) var isDrained = false
     /// Whether clients can be served: the metadata is bootstrapped and this node is part of it.
@@ -69,12 +69,12 @@ package final class NodeBroker {
         var configuration = configuration
         configuration.eventVirtualHost = defaults.vhost
         let others = loops.makeIterator().filter { $0 !== main }
-        let brokers = BrokerLoops(
+        let brokers = GatewayLoops(
             node: self, configuration: configuration, main: EventLoopExecutor(main),
             others: others.map { EventLoopExecutor($0) }, logger: logger, seed: .random(in: .min ... .max), now: .now)
         wiring = NodeWiring(self, brokers: brokers, record: record, defaults: defaults)
         wiring.announcer.onAnnounced = { [unowned self] in noteReadiness() }
-        places = zip([main] + others, brokers.accessors).map { LoopPlace(eventLoop: $0, broker: $1) }
+        loopHandles = zip([main] + others, brokers.accessors).map { LoopHandle(eventLoop: $0, broker: $1) }
     }
 
     /// Runs `body` with the shard that hosts a group. See `WorkerShards.withShard(of:_:)`.
@@ -140,12 +140,12 @@ extension NodeBroker: ReplicationNodeDelegate {
                 self?.setNeedsFlush()
             }
         }
-        output.forEachEvent(with: queueOutput) { wiring.take($0) }
+        output.forEachEvent(with: queueOutput) { wiring.handle($0) }
     }
 
     package func observe(_ event: NodeEvent) {
         if case .tick = event { noteReadiness() }
-        wiring.take(GatewayEvent(event))
+        wiring.handle(GatewayEvent(event))
     }
 
     /// Ends the process through `onFailure`.

@@ -75,7 +75,7 @@ extension ServerConfiguration {
                     guard !value.isEmpty, value.allSatisfy({ $0.isLetter || $0.isNumber || "-_".contains($0) }) else {
                         return "an OpenSSL cipher suite name, such as ECDHE-RSA-AES256-GCM-SHA384"
                     }
-                    configuration[keyPath: options].hasCiphers.append(value)
+                    configuration[keyPath: options].configuredCiphers.append(value)
                     return nil
                 }
             }

@@ -13,7 +13,7 @@ extension TLSOptions {
         var options = self
         options.section = section
         options.hasVersions = false
-        options.hasCiphers = []
+        options.configuredCiphers = []
         return options
     }
 
@@ -23,8 +23,8 @@ extension TLSOptions {
     /// - Returns: a warning that lists the unsupported suites, if there are any.
     /// - Throws: if only TLS 1.3 suites remain and that version is disabled.
     mutating func settleCiphers() throws(ConfigurationError) -> String? {
-        guard !hasCiphers.isEmpty else { return nil }
-        let older = hasCiphers.filter { !$0.hasPrefix("TLS_") }
+        guard !configuredCiphers.isEmpty else { return nil }
+        let older = configuredCiphers.filter { !$0.hasPrefix("TLS_") }
         // A name without a hyphen is an alias for a group of suites.
         let missing = older.filter { $0.contains("-") && !TLSOptions.suites.contains($0) }
         ciphers = older.filter { !missing.contains($0) }

@@ -17,7 +17,7 @@ final class CostNode {
     private unowned let cluster: CostCluster
     let shard: Shard
     let eventLoop = EmbeddedEventLoop()
-    private(set) var broker: BrokerLoop!
+    private(set) var broker: GatewayLoop!
     private var log: NodeLog<FileDisk>
     private var reader: EntryReader<FileDisk>
     /// What became durable since the last turn.
@@ -57,7 +57,7 @@ final class CostNode {
             node: id, peers: nodes.filter { $0 != id }, recovered: recovered, configuration: limits,
             services: [QueueService.self],
             seed: random.next(), now: cluster.now)
-        broker = BrokerLoop(
+        broker = GatewayLoop(
             node: self, configuration: configuration,
             logger: Logger(label: "cost", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: cluster.now)
@@ -71,7 +71,7 @@ final class CostNode {
             links[member.node] = Link()
             shard.peerLinkUp(identity, now: cluster.now)
             shard.nodeUp(member.node, identity.incarnation, now: cluster.now)
-            broker.take(.nodeUp(member.node))
+            broker.receive(.nodeUp(member.node))
         }
         needsFlush = true
     }
@@ -112,7 +112,7 @@ final class CostNode {
     /// Lets time pass.
     func tick() {
         shard.tick(now: cluster.now)
-        broker.take(.tick(cluster.now))
+        broker.receive(.tick(cluster.now))
         announcer.announce(metadataLeader: shard.topologyLeader)
         needsFlush = true
     }
@@ -147,7 +147,7 @@ final class CostNode {
             }
         }
         output.forEachEvent(with: shard.queues.takeOutput()) { news in
-            broker.take(news)
+            broker.receive(news)
             guard case .topologyApplied(let applied) = news else { return }
             for one in applied where one.request.node == nodeID {
                 completions.removeValue(forKey: one.request.counter)?(.success(one.outcome))
@@ -191,7 +191,7 @@ extension CostNode: BrokerNode {
     var topology: Topology { shard.topology }
 
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
-    func commandRoom(to node: NodeID) -> Int? { shard.commandBudget(to: node) }
+    func commandBudget(to node: NodeID) -> Int? { shard.commandBudget(to: node) }
 
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
         shard.queues.send(message, group: group, to: node, now: cluster.now)

@@ -58,7 +58,7 @@ private enum TokenTarget {
             }
             guard let policy = try? options.principal(ofVerified: token, for: client, now: .zero).authorization?.policy
             else { continue }
-            let questions: [AccessQuestion] = [
+            let questions: [PermissionRequest] = [
                 .topic(vhost: "/", exchange: "aaa", key: "/", .read),
                 .resource(vhost: "/", .exchange, name: "aaa", .read),
                 .virtualHost("/"),

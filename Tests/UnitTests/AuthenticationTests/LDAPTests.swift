@@ -123,7 +123,7 @@ private final class FakeDirectory: LDAPDirectory {
     @Test func aPermissionWithoutAGroupIsDeniedOnceAnotherHasOne() throws {
         let options = options(["user_dn_pattern": "uid=${username},dc=x", "groups.read": "cn=${name},dc=x"])
         let login = try logIn("ann", "right", options)
-        let questions: [AccessQuestion] = [
+        let questions: [PermissionRequest] = [
             .virtualHost("/"), .resource(vhost: "/", .queue, name: "inner", .read),
             .resource(vhost: "/", .queue, name: "outer", .read), .resource(vhost: "/", .queue, name: "inner", .write),
         ]

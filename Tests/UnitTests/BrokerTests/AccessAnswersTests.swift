@@ -3,13 +3,13 @@ import Primitives
 import Testing
 
 struct AccessAnswersTests {
-    private let known = AccessQuestion.virtualHost("known")
-    private let other = AccessQuestion.virtualHost("other")
+    private let known = PermissionRequest.virtualHost("known")
+    private let other = PermissionRequest.virtualHost("other")
 
     private func at(_ seconds: UInt64) -> Instant { Instant.zero + .seconds(seconds) }
 
     @Test func anAllowedAccessOutlastsFailuresForFiveMinutes() {
-        var answers = AccessAnswers()
+        var answers = AccessCache()
         _ = answers.record(.allowed, on: known, now: at(0))
         for second in stride(from: UInt64(60), through: 300, by: 5) {
             #expect(answers.decision(on: known, now: at(second)) == nil)
@@ -20,7 +20,7 @@ struct AccessAnswersTests {
     }
 
     @Test func aFailureDoesNotRestoreARevokedAccess() {
-        var answers = AccessAnswers()
+        var answers = AccessCache()
         _ = answers.record(.allowed, on: known, now: at(0))
         _ = answers.record(.denied, on: known, now: at(60))
         _ = answers.record(.unavailable, on: known, now: at(70))
@@ -28,7 +28,7 @@ struct AccessAnswersTests {
     }
 
     @Test func provokedFailuresDoNotPutOffARenewalForLong() {
-        var answers = AccessAnswers()
+        var answers = AccessCache()
         _ = answers.record(.allowed, on: known, now: at(0))
         _ = answers.record(.unavailable, on: known, now: at(60))
         for second in UInt64(61)...95 { _ = answers.record(.unavailable, on: other, now: at(second)) }
@@ -36,7 +36,7 @@ struct AccessAnswersTests {
     }
 
     @Test func aFailureOnANewQuestionProlongsNoOtherAnswer() {
-        var answers = AccessAnswers()
+        var answers = AccessCache()
         _ = answers.record(.allowed, on: known, now: at(0))
         _ = answers.record(.unavailable, on: other, now: at(59))
         #expect(answers.decision(on: known, now: at(60)) == nil)

@@ -201,13 +201,13 @@ import Topology
         let cluster = cluster(3)
         let clients = (1...3).map { client(cluster, node: $0) }
         observe(cluster, 2, AlarmTests.fine)
-        cluster[2].broker.take(.logSpaceChanged(.short))
+        cluster[2].broker.receive(.logSpaceChanged(.short))
         cluster.run()
         for client in clients {
             client.publish("a", key: "nowhere")
             #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         }
-        cluster[2].broker.take(.logSpaceChanged(.sufficient))
+        cluster[2].broker.receive(.logSpaceChanged(.sufficient))
         cluster.run()
         for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
     }
@@ -233,7 +233,7 @@ import Topology
         cluster.reset(1, 2)
         #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].broker.resources(of: NodeID(2)) == nil)
-        cluster[2].broker.take(.nodeUp(NodeID(1)))
+        cluster[2].broker.receive(.nodeUp(NodeID(1)))
         cluster.run()
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
@@ -263,7 +263,7 @@ import Topology
         let cluster = cluster(2)
         observe(cluster, 2, AlarmTests.low)
         cluster.reset(1, 2)
-        cluster[1].broker.take(.nodeUp(NodeID(2)))
+        cluster[1].broker.receive(.nodeUp(NodeID(2)))
         cluster.run()
         #expect(cluster[1].broker.alarmedNodes == [NodeID(2)])
     }

@@ -11,12 +11,13 @@ import Topology
         let name = "slow"
 
         func authorize(
-            _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+            _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
         ) {
             answer(.failure(.unknownUser))
         }
 
-        func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+        func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer)
+        {
             guard case .password(let user, let bytes) = request.credentials else {
                 return answer(.failure(.unknownUser))
             }

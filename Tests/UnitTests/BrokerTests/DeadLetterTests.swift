@@ -23,7 +23,7 @@ import Topology
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
         client.send(.queueDeclare(QueueDeclare(queue: "dead", durable: true)))
         cluster.configure("q") { $0.hasDeadLetterExchange = true }
-        if let group = cluster.group("q") { cluster[1].broker.take(.deadLettersWait(group)) }
+        if let group = cluster.group("q") { cluster[1].broker.receive(.deadLettersWait(group)) }
         cluster.run()
     }
 

@@ -142,15 +142,15 @@ import Topology
     @Test func changesAreAnsweredOnceAllLoopsKnow() {
         let cluster = FakeCluster(loops: 3)
         var isAnswered = false
-        cluster[1].brokers.take(.topologyStepped([]))
-        cluster[1].brokers.whenAllKnow { isAnswered = true }
+        cluster[1].brokers.receive(.topologyStepped([]))
+        cluster[1].brokers.whenAllApplied { isAnswered = true }
         cluster[1].brokers.flush()
         #expect(!isAnswered)
         cluster.run()
         #expect(isAnswered)
         // Nothing would cause another flush now, so an answer must not wait for one.
         isAnswered = false
-        cluster[1].brokers.whenAllKnow { isAnswered = true }
+        cluster[1].brokers.whenAllApplied { isAnswered = true }
         #expect(isAnswered)
     }
 }
@@ -160,7 +160,7 @@ import Topology
     @Test func theLoopWithTheFewestIsNext() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 3)
         let loops = Array(group.makeIterator())
-        let dealer = ConnectionDealer(group)
+        let dealer = ConnectionBalancer(group)
         func next() -> Int? {
             let next = group.next()
             return loops.firstIndex { $0 === next }
@@ -168,13 +168,13 @@ import Topology
         let ends = loops.map { $0.makePromise(of: Void.self) }
         // Without a word in between they are dealt in turn.
         #expect((next(), next(), next()) == (2, 0, 1))
-        for loop in [2, 1] { dealer.dealt(to: loops[loop], until: ends[loop].futureResult) }
+        for loop in [2, 1] { dealer.assigned(to: loops[loop], until: ends[loop].futureResult) }
         #expect(next() == 0)
-        dealer.dealt(to: loops[0], until: ends[0].futureResult)
+        dealer.assigned(to: loops[0], until: ends[0].futureResult)
         #expect(next() == 2)
         ends[1].succeed()
         try await ends[1].futureResult.get()
-        dealer.dealt(to: loops[2], until: ends[2].futureResult)
+        dealer.assigned(to: loops[2], until: ends[2].futureResult)
         #expect(next() == 1)
         for end in [ends[0], ends[2]] { end.succeed() }
         try await group.shutdownGracefully()

@@ -52,7 +52,7 @@ final class FakeCluster {
         nodes = (1...count).map { FakeNode(NodeID($0), self) }
         for node in nodes { node.start(configuration, loops: loops) }
         for node in nodes where loops > 1 {
-            for other in nodes where other !== node { node.brokers.take(.nodeUp(other.nodeID)) }
+            for other in nodes where other !== node { node.brokers.receive(.nodeUp(other.nodeID)) }
         }
         let hash = PasswordHash(password: "guest", salt: 7)
         change(
@@ -100,7 +100,7 @@ final class FakeCluster {
             let mail = gatewayMail
             gatewayMail = []
             for (from, to, payload) in mail {
-                self[Int(to.node.rawValue)].brokers.take(.gatewayMessage(payload, from: from, loop: to.loop))
+                self[Int(to.node.rawValue)].brokers.receive(.gatewayMessage(payload, from: from, loop: to.loop))
                 isQuiet = false
             }
             if isQuiet && !waitAMoment() { return }
@@ -123,7 +123,7 @@ final class FakeCluster {
             let passed = TimeAmount.nanoseconds(Int64((next - now).nanoseconds))
             now = next
             for node in nodes {
-                node.brokers.take(.tick(now))
+                node.brokers.receive(.tick(now))
                 node.eventLoop.advanceTime(by: passed)
             }
             run()
@@ -133,7 +133,7 @@ final class FakeCluster {
     /// Lets time pass without a tick: the processes stand still.
     func stall(_ milliseconds: UInt64) {
         now = now + .milliseconds(milliseconds)
-        for node in nodes { node.brokers.take(.tick(now)) }
+        for node in nodes { node.brokers.receive(.tick(now)) }
         run()
     }
 
@@ -176,9 +176,9 @@ final class FakeCluster {
                     host(applied.changes)
                     each.broker.topologyChanged(applied.changes)
                 }
-                each.brokers.take(.topologyStepped([.entry(entry)]))
+                each.brokers.receive(.topologyStepped([.entry(entry)]))
             }
-            node.brokers.whenAllKnow { completion(.success(outcome)) }
+            node.brokers.whenAllApplied { completion(.success(outcome)) }
         }
         return !due.isEmpty
     }
@@ -195,7 +195,8 @@ final class FakeCluster {
             case .queueDeleted(let record):
                 guard queues.removeValue(forKey: record.group) != nil else { continue }
                 for node in nodes {
-                    node.brokers.take(.leaderMessage(.groupGone, group: record.group, from: nodes[0].nodeID, loop: nil))
+                    node.brokers.receive(
+                        .leaderMessage(.groupGone, group: record.group, from: nodes[0].nodeID, loop: nil))
                 }
             default: break
             }
@@ -219,7 +220,7 @@ final class FakeCluster {
         queue.port.lead(term: queue.term)
         append(.noop, CommandBatch(headers: Bytes(), bodies: Bytes(), commandCount: 0), group, queue)
         queue.port.caughtUp(machine: queue.machine)
-        for each in nodes { each.brokers.take(.leaderChanged(group, node, queue.term)) }
+        for each in nodes { each.brokers.receive(.leaderChanged(group, node, queue.term)) }
     }
 
     /// Gives a queue rules, as its leader does.
@@ -255,7 +256,7 @@ final class FakeCluster {
         queue.leader = nil
         queue.inbox = []
         queue.term = queue.term.next
-        for each in nodes { each.brokers.take(.leaderChanged(group, nil, queue.term)) }
+        for each in nodes { each.brokers.receive(.leaderChanged(group, nil, queue.term)) }
     }
 
     func deliver(_ message: ClientMessage, _ group: GroupID, from: NodeID, to node: NodeID) {
@@ -288,7 +289,7 @@ final class FakeCluster {
         }
         if queue.losesAnswers { return !inbox.isEmpty }
         for (gateway, message) in out {
-            self[Int(gateway.node.rawValue)].brokers.take(
+            self[Int(gateway.node.rawValue)].brokers.receive(
                 .leaderMessage(message, group: group, from: leader, loop: gateway.loop))
         }
         return !inbox.isEmpty || !out.isEmpty
@@ -329,13 +330,13 @@ final class FakeCluster {
             ($0.from == self[a].nodeID && $0.to.node == self[b].nodeID)
                 || ($0.from == self[b].nodeID && $0.to.node == self[a].nodeID)
         }
-        self[a].brokers.take(.peerLinkReset(self[b].nodeID))
-        self[b].brokers.take(.peerLinkReset(self[a].nodeID))
+        self[a].brokers.receive(.peerLinkReset(self[b].nodeID))
+        self[b].brokers.receive(.peerLinkReset(self[a].nodeID))
     }
 
     /// A node loses its link to another for good, and is told of that before what the link has brought.
     func lose(_ lost: Int, at node: Int) {
         self[node].unlinked.insert(self[lost].nodeID)
-        self[node].brokers.take(.peerLinkReset(self[lost].nodeID))
+        self[node].brokers.receive(.peerLinkReset(self[lost].nodeID))
     }
 }

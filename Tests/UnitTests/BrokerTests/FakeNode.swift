@@ -17,9 +17,9 @@ final class FakeNode: BrokerNode {
     var topology = Topology()
     private unowned let cluster: FakeCluster
     var members: [NodeID] { cluster.nodes.map(\.nodeID) }
-    private(set) var brokers: BrokerLoops!
+    private(set) var brokers: GatewayLoops!
     /// The broker of the main loop.
-    var broker: BrokerLoop { brokers.main }
+    var broker: GatewayLoop { brokers.main }
     let eventLoop = EmbeddedEventLoop()
     /// The other event loops.
     private var clientLoops: [EmbeddedEventLoop] = []
@@ -38,7 +38,7 @@ final class FakeNode: BrokerNode {
 
     func start(_ configuration: BrokerConfiguration, loops: Int) {
         clientLoops = (1..<loops).map { _ in EmbeddedEventLoop() }
-        brokers = BrokerLoops(
+        brokers = GatewayLoops(
             node: self, configuration: configuration, main: EventLoopExecutor(eventLoop),
             others: clientLoops.map { EventLoopExecutor($0) },
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), seed: UInt64(nodeID.rawValue),
@@ -66,12 +66,12 @@ final class FakeNode: BrokerNode {
     }
 
     /// The broker of an event loop, by its number.
-    func broker(on loop: Int) -> BrokerLoop {
+    func broker(on loop: Int) -> GatewayLoop {
         runLoops()
         return brokers.accessors[loop]()!
     }
 
-    func commandRoom(to node: NodeID) -> Int? {
+    func commandBudget(to node: NodeID) -> Int? {
         node == nodeID ? Int.max : linkRoom.map { max(0, $0 - forwarded) }
     }
 

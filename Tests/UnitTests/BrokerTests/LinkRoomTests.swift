@@ -46,7 +46,7 @@ import Testing
         cluster.tick(2_000)
         #expect(ready(cluster) == [1, 1, 1, 1] && cluster[1].mostForwarded == 0)
         cluster[1].linkRoom = Int.max
-        cluster[1].broker.take(.peerLinkDrained(NodeID(2)))
+        cluster[1].broker.receive(.peerLinkDrained(NodeID(2)))
         cluster.run()
         #expect(ready(cluster) == [4, 4, 4, 4])
     }

@@ -74,7 +74,7 @@ import Topology
         let (cluster, client, old) = startWithSuccessor()
         client.send(method)
         #expect(client.hear() == [])
-        cluster[2].brokers.take(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
+        cluster[2].brokers.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
         #expect(client.hear() == [answer])
         // The old one was exclusive to somebody else.
         let (_, another, _) = startWithSuccessor(exclusive: true)
@@ -99,7 +99,7 @@ import Topology
             return isSo
         }
         client.send(.basicGet(BasicGet(queue: "q")))
-        cluster[2].brokers.take(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
+        cluster[2].brokers.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
     }
 

@@ -144,11 +144,11 @@ import Topology
         #expect(take(2, multiple: true, isHeld: true) == [1...2])
         #expect(take(1, isHeld: true) == nil && ring.count == 3)
         #expect(take(4) == [4...4])
-        ring.giveHeldBack()
+        ring.restoreHeld()
         #expect(ring.count == 4)
         #expect(take(1, isHeld: true) == [1...1])
         ring.dropHeld()
-        ring.giveHeldBack()
+        ring.restoreHeld()
         #expect(take(1) == nil && ring.count == 3)
         // Times wrap around.
         var expired: [UInt64] = []
@@ -208,7 +208,7 @@ import Topology
             var bytes = (0..<Int(random.next(below: 40))).map { _ in UInt8(truncatingIfNeeded: random.next()) }
             if !bytes.isEmpty { bytes[0] = GatewayMessage.version }
             if bytes.count > 1 { bytes[1] = UInt8(random.next(below: 14)) }
-            cluster[1].broker.take(.gatewayMessage(Bytes(bytes), from: NodeID(2), loop: 0))
+            cluster[1].broker.receive(.gatewayMessage(Bytes(bytes), from: NodeID(2), loop: 0))
         }
         cluster.run()
         #expect(cluster[1].broker.resources(of: NodeID(2)) == nil)

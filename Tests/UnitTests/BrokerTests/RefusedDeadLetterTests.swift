@@ -31,7 +31,7 @@ import Topology
             $0.hasDeadLetterExchange = true
             rules(&$0)
         }
-        if let group = cluster.group(name) { cluster[1].broker.take(.deadLettersWait(group)) }
+        if let group = cluster.group(name) { cluster[1].broker.receive(.deadLettersWait(group)) }
         cluster.run()
     }
 

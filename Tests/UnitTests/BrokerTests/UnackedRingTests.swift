@@ -45,7 +45,7 @@ import Testing
             }
             guard random.oneIn(700) else { continue }
             if random.oneIn(2) {
-                ring.giveHeldBack()
+                ring.restoreHeld()
                 open.formUnion(held)
             } else {
                 ring.dropHeld()

@@ -35,9 +35,9 @@ import Topology
     }
 
     private func contents(of queue: String) throws -> [Bytes] {
-        var seen: [SeenMessage] = []
+        var seen: [PeekedMessage] = []
         let record = try #require(cluster[1].topology.queue(queue, vhost: "/"))
-        cluster[1].broker.look(at: record, skipping: 0, count: 10) { seen = $0 ?? [] }
+        cluster[1].broker.peek(at: record, skipping: 0, count: 10) { seen = $0 ?? [] }
         cluster.run()
         return seen.map(\.message)
     }
@@ -66,7 +66,7 @@ import Topology
         client.send(.queueDeclare(QueueDeclare(queue: "target", durable: true)))
         let source = try fill(["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"])
         cluster.configure("q") { ($0.hasDeadLetterExchange, $0.maxLength) = (true, 0) }
-        cluster[1].broker.take(.deadLettersWait(try #require(cluster.group("q"))))
+        cluster[1].broker.receive(.deadLettersWait(try #require(cluster.group("q"))))
         for _ in 0..<30 { cluster.tick(1_000) }
         #expect(cluster.queue("target")?.machine.messagesReady == 1)
         #expect(source.machine.messagesDead + source.machine.deadLettersInFlight == 1)

@@ -18,7 +18,7 @@ final class BrowsingLink: BufferedLink {
     private var isThrottled = false
 
     override func start() throws(AMQP10Error) {
-        let filters = try takeFilters()
+        let filters = try parseFilters()
         try filters.refuseNoLocal()
         try filters.refuseMessageFilter()
         selector = filters.selector
@@ -64,7 +64,7 @@ final class BrowsingLink: BufferedLink {
 
     /// - Returns: false if the message has to be asked for again. One that the client cannot read, or that its
     ///   selector excludes, is skipped.
-    private func show(_ seen: SeenMessage) -> Bool {
+    private func show(_ seen: PeekedMessage) -> Bool {
         var message = ByteWriter(capacity: seen.message.count + 256)
         seen.message.withUnsafeBytes {
             try? MessageView($0).appendAMQP10(

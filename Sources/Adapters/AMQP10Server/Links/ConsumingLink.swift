@@ -16,7 +16,7 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     // MARK: Attaching
 
     override func start() throws(AMQP10Error) {
-        let filters = try takeFilters()
+        let filters = try parseFilters()
         try filters.refuseSelector()
         try filters.refuseNoLocal()
         guard var source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }

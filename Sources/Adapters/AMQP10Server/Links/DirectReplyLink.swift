@@ -17,11 +17,11 @@ final class DirectReplyLink: BufferedLink {
         guard var terminus = request.source?.terminus, terminus.isDynamic else {
             throw AMQP10Error(.invalidField, "a source for direct replies must be dynamic")
         }
-        let filters = try takeFilters()
+        let filters = try parseFilters()
         try filters.refuseSelector()
         try filters.refuseNoLocal()
         try filters.refuseMessageFilter()
-        name = session.channel.takeReplies()
+        name = session.channel.openReplyAddress()
         terminus.address = AMQP10Address.text(ofQueue: name)
         accept(SourceTerminus(terminus), isSettled: true)
     }

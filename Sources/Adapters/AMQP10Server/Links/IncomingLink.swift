@@ -10,7 +10,7 @@ struct IncomingDelivery {
 }
 
 /// A link on which the client sends. It grants credit, and joins the frames of each message.
-class IncomingLink: Link {
+class IncomingLink: AMQP10Link {
     /// The messages that count against the link's credit until they have been dealt with.
     var unconfirmed = 0
     private var deliveryCount: UInt32 = 0

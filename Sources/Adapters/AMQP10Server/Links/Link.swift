@@ -9,7 +9,7 @@ import Topology
 /// The server's end of a link: attaching, detaching, and the operations that only this link waits for.
 ///
 /// Its subclasses are the `IncomingLink`s, on which the client sends, and the `OutgoingLink`s.
-class Link {
+class AMQP10Link {
     /// The session and its links hold each other until the link is detached or the session ends.
     let session: Session
     /// The client's `attach`. Its termini and properties are dropped once it has been answered.
@@ -30,9 +30,9 @@ class Link {
     }
 
     /// Creates the kind of link that the client's terminus asks for.
-    static func make(_ request: Performative.Attach, in session: Session) -> Link {
+    static func make(_ request: Performative.Attach, in session: Session) -> AMQP10Link {
         let source = request.source
-        let kind: Link.Type =
+        let kind: AMQP10Link.Type =
             switch (request.role, request.target) {
             case (.sender, .coordinator?): CoordinatorLink.self
             case (.sender, .node(let target)?) where target.address == AMQP10Address.management:
@@ -159,7 +159,7 @@ class Link {
     }
 
     /// Parses the source's filters. Their decoded form can be twenty times as large as the frame, so it is dropped.
-    func takeFilters() throws(AMQP10Error) -> SourceFilters {
+    func parseFilters() throws(AMQP10Error) -> SourceFilters {
         defer { request.source?.filters = [] }
         let filters = try SourceFilters(request.source?.filters ?? [])
         if let name = filters.unknownName {

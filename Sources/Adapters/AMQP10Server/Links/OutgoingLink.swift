@@ -2,7 +2,7 @@ import AMQP10
 import Primitives
 
 /// A link on which the client receives. It tracks the client's credit, and keeps `flow`s behind their transfers.
-class OutgoingLink: Link {
+class OutgoingLink: AMQP10Link {
     private(set) var allowance = SendAllowance()
     /// Whether the client has asked the server to use its credit up.
     private(set) var drains = false

@@ -26,7 +26,7 @@ final class TopicLink: ConsumingLink {
     private var containerID: String { session.connection.gateway.containerID ?? "" }
 
     override func start() throws(AMQP10Error) {
-        let filters = try takeFilters()
+        let filters = try parseFilters()
         try filters.refuseMessageFilter()
         guard let source = request.source?.terminus else {
             let isGlobal = request.extensions.desired.contains("global")

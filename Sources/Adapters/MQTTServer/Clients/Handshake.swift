@@ -147,13 +147,13 @@ final class Handshake {
             session.checksBacklog = !request.cleanStart && stored.queued > 0
             session.hasForeignBacklog = session.checksBacklog && !ownsStoredSession
             require(
-                { [self] () throws(Refusal) in try checkTaking(stored, for: session) },
+                { [self] () throws(Refusal) in try checkTakeover(stored, for: session) },
                 then: { [self] in claim(session) })
         }
     }
 
     /// Checks, before anything changes, that a user may discard or resume the session of another user.
-    private func checkTaking(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
+    private func checkTakeover(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
         guard !ownsStoredSession, stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
         try gateway.access.check(request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
         if !request.cleanStart { try session.checkPermissions(for: stored.subscriptions) }

@@ -47,14 +47,14 @@ final class Inbound {
 
     /// - Returns: false if the packet must be executed again, after an operation that it has started.
     func publish(_ packet: Publish) throws(MQTTError) -> Bool {
-        guard !connection.waitsForAlarm(), !waitsForWill(), hasRoomOrWaits() else { return false }
+        guard !connection.waitsForAlarm(), !waitsForWill(), hasCapacityOrWaits() else { return false }
         if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
             let serial = expect(.pubrec, packet.packetID)
             (answers[serial - answered].isRepetition, hasRepetitions) = (true, true)
             complete(serial, .success)
             return true
         }
-        // Some clients ignore the Receive Maximum. At QoS 1, `hasRoomOrWaits` slows them down instead.
+        // Some clients ignore the Receive Maximum. At QoS 1, `hasCapacityOrWaits` slows them down instead.
         guard session.version != .v5 || packet.qos != .exactlyOnce || unreleased.count < receiveMaximum else {
             throw MQTTError(
                 .receiveMaximumExceeded, "the client has more than \(receiveMaximum) unacknowledged messages")
@@ -177,7 +177,7 @@ final class Inbound {
     }
 
     /// Not all clients keep to the Receive Maximum, and repeated packets do not count towards it.
-    private func hasRoomOrWaits() -> Bool {
+    private func hasCapacityOrWaits() -> Bool {
         guard answers.count >= 2 * receiveMaximum else { return true }
         connection.wait(in: host.router.turns) { [self] in answers.count <= receiveMaximum }
         return false
@@ -210,7 +210,7 @@ final class Inbound {
 
     /// - Returns: false if the packet must be executed again later.
     func release(_ packetID: UInt16) -> Bool {
-        guard hasRoomOrWaits() else { return false }
+        guard hasCapacityOrWaits() else { return false }
         unreleased.remove(packetID)
         let serial = expect(.pubcomp, packetID)
         guard session.isPersistent else {

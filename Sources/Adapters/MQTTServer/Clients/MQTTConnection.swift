@@ -66,14 +66,14 @@ package final class MQTTConnection: ProtocolAdapter {
 
     package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
         inputAge = gateway.broker.metadataAge
-        input.take(buffer, parse)
+        input.receive(buffer, parse)
         return buffer.count
     }
 
     package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
 
     package func resume() {
-        input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
+        input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         guard output.hasLostSocket else { return }
         guard input.isDrained else {
             // Only a publisher that has left in order is worth waiting for. Others have a will, or get messages.
@@ -169,7 +169,7 @@ package final class MQTTConnection: ProtocolAdapter {
     }
 
     /// Stops executing packets until `isReady` holds. That is usually soon, so the connection is not read at first.
-    func wait(in turns: Turns, until isReady: @escaping () -> Bool) {
+    func wait(in turns: TurnScheduler, until isReady: @escaping () -> Bool) {
         begin(limit: nil)
         gateway.holdReading()
         unreadSince = gateway.broker.now

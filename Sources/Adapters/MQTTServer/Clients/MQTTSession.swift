@@ -100,7 +100,7 @@ final class MQTTSession {
         switch packet.type {
         case .publish: return try publisher.publish(try Publish(packet, version))
         case .pubrel: return publisher.release(try Acknowledgement(packet, version).packetID)
-        case .puback, .pubrec, .pubcomp: try outbox.take(try Acknowledgement(packet, version))
+        case .puback, .pubrec, .pubcomp: try outbox.handle(try Acknowledgement(packet, version))
         case .subscribe:
             var subscribe = try Subscribe(packet, version)
             if receiver.isBridge { subscribe.addBridgeOptions() }
@@ -332,7 +332,7 @@ final class MQTTSession {
     private func removeSubscriptions() {
         let filters: [Bytes] = subscriptions.keys.prefix(MQTTSession.removalsPerTurn).sorted { $0.precedes($1) }
         for filter in filters { set(nil, for: filter) }
-        host.router.turns.charge(Turns.filterChange * filters.count)
+        host.router.turns.charge(TurnScheduler.filterChange * filters.count)
         guard !subscriptions.isEmpty else { return }
         host.router.turns.wait { [self] in removeSubscriptions() }
     }

@@ -64,7 +64,7 @@ final class Outbox: VolatileBacklog {
     private var awaitsTurn = false
     private var awaitsBackend = false
     /// The bytes that the socket had been given when it last had room.
-    private var hadRoomAt: UInt64?
+    private var hadCapacityAt: UInt64?
     private var dropped: UInt64 = 0
 
     init(_ session: MQTTSession) {
@@ -96,7 +96,8 @@ final class Outbox: VolatileBacklog {
             return session.connection.fail(
                 MQTTError(.quotaExceeded, "\(count) messages wait for the client, which does not keep up with them"))
         }
-        guard !isFull, header.qos != .atMostOnce || count < options.mailboxSoftLimit || output.hasRoomOrWaits() else {
+        guard !isFull, header.qos != .atMostOnce || count < options.mailboxSoftLimit || output.hasCapacityOrWaits()
+        else {
             dropped += 1
             return host.count { $0.overflowed += 1 }
         }
@@ -104,7 +105,7 @@ final class Outbox: VolatileBacklog {
     }
 
     /// Takes a stored message. A leader sends the unfinished ones again after each attachment.
-    func take(_ stored: MQTTStoreDelivery, _ message: MQTTMessage?) {
+    func handle(_ stored: MQTTStoreDelivery, _ message: MQTTMessage?) {
         guard stored.number > receivedThrough else { return }
         receivedThrough = stored.number
         var header = PublishHeader(qos: stored.item.qos)
@@ -186,7 +187,7 @@ final class Outbox: VolatileBacklog {
 
     func expectRetained(through number: UInt64) { retainedThrough = number }
 
-    func hasRoom(forRetained count: Int) -> Bool {
+    func hasCapacity(forRetained count: Int) -> Bool {
         unfetched.isEmpty || unfetched.count + count <= 2 * host.broker.configuration.mqtt.maxRetainedMessages
     }
 
@@ -196,10 +197,10 @@ final class Outbox: VolatileBacklog {
     func replay(_ matches: [RetainedMatch], _ page: MessagePage, for subscriptions: [MQTTSubscription]) {
         let isFirst = unfetched.isEmpty && waiting.isEmpty
         unfetched.append(matches, for: subscriptions)
-        if isFirst { take(page) }
+        if isFirst { handle(page) }
     }
 
-    private func take(_ page: MessagePage) {
+    private func handle(_ page: MessagePage) {
         for fetched in page.messages {
             guard let wanted = unfetched.popFirst(), let fetched else { continue }
             var header = PublishHeader(qos: min(wanted.qos, fetched.content.qos))
@@ -212,7 +213,7 @@ final class Outbox: VolatileBacklog {
     private func fetchRetained() {
         isFetching = true
         host.store.ask(.messages(unfetched.messages(atMost: 2_048))) { [self] answer in
-            if case .messages(let page) = answer { take(page) } else { unfetched = UnfetchedRetained() }
+            if case .messages(let page) = answer { handle(page) } else { unfetched = UnfetchedRetained() }
             // A store on this event loop answers at once, so page would follow page without a poll of the sockets.
             isFetching = !unfetched.isEmpty
             if isFetching {
@@ -296,9 +297,9 @@ final class Outbox: VolatileBacklog {
             return false
         }
         // The socket can become full only when it is handed more bytes.
-        guard hadRoomAt != output.sentBytes else { return true }
-        guard output.hasRoomOrWaits() else { return false }
-        hadRoomAt = output.sentBytes
+        guard hadCapacityAt != output.sentBytes else { return true }
+        guard output.hasCapacityOrWaits() else { return false }
+        hadCapacityAt = output.sentBytes
         return true
     }
 
@@ -321,7 +322,7 @@ final class Outbox: VolatileBacklog {
         // A message that is too large for the client counts as delivered (MQTT-3.1.2-25).
         guard fits(message, header) else { return finish(delivery.number) }
         if session.receiver.topicAliasMaximum > 0 { useAlias(&header, for: message) }
-        let isLarge = message.bytes.count >= OutgoingBody.least
+        let isLarge = message.bytes.count >= OutgoingBody.minSize
         output.bytes.writePublish(message, header, session.version, withPayload: !isLarge)
         if isLarge { output.write(message.bytes, message.payloadRange) }
         output.didWrite()
@@ -365,7 +366,7 @@ final class Outbox: VolatileBacklog {
     // MARK: Acknowledgements
 
     /// Takes a PUBACK, PUBREC or PUBCOMP packet.
-    func take(_ packet: Acknowledgement) throws(MQTTError) {
+    func handle(_ packet: Acknowledgement) throws(MQTTError) {
         let id = packet.packetID
         guard let flight = inFlight[id] else {
             // A persistent session may still send this message again, and the client must then recognize it.

@@ -50,7 +50,7 @@ final class SubscriptionChange {
                 continue
             }
             let replaced = session.subscriptions[subscription.filter]
-            if replaced == nil, let reason = lackOfRoom(for: subscription.filter) {
+            if replaced == nil, let reason = exceededLimit(for: subscription.filter) {
                 if !hasLogged { log(reason) }
                 hasLogged = true
                 codes.append(.quotaExceeded)
@@ -76,7 +76,7 @@ final class SubscriptionChange {
         SubscriptionAnnouncement(for: session, retainedFilter: reading?.subscription.filter, done: updateStore).start()
     }
 
-    private func lackOfRoom(for filter: Bytes) -> String? {
+    private func exceededLimit(for filter: Bytes) -> String? {
         let options = host.broker.configuration.mqtt
         guard session.subscriptions.count < options.maxSubscriptions else {
             return "the client has \(options.maxSubscriptions) subscriptions"
@@ -128,7 +128,7 @@ final class SubscriptionChange {
             guard !connection.isClosed else { return }
             switch answer {
             case .retained(let matches, _) where matches.isEmpty: break
-            case .retained(let matches, let page) where session.outbox.hasRoom(forRetained: matches.count):
+            case .retained(let matches, let page) where session.outbox.hasCapacity(forRetained: matches.count):
                 session.outbox.replay(matches, page, for: wanting.map(\.subscription))
             case .retained, .tooManyRetained: refuse(wanting, "its filters match or search too many retained messages")
             default: break

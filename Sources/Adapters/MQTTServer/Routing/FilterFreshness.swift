@@ -25,13 +25,13 @@ struct FilterFreshness {
     private var announced: Version?
     private var deleted: GroupID?
     /// Counts the reasons for doubt, and those after which the leader has answered a read.
-    private(set) var doubts: UInt64 = 0
-    var resolvedDoubts: UInt64 = 0
+    private(set) var invalidations: UInt64 = 0
+    var revalidated: UInt64 = 0
 
     /// - Parameter store: nil if this node's metadata has no store.
     func isCurrent(for store: GroupID?) -> Bool {
         guard let store else { return required == nil }
-        return doubts == resolvedDoubts && required.map { $0 <= Version(store: store, number: known) } ?? true
+        return invalidations == revalidated && required.map { $0 <= Version(store: store, number: known) } ?? true
     }
 
     mutating func require(_ version: Version) {
@@ -46,7 +46,7 @@ struct FilterFreshness {
         return announced.map { $0 < version } ?? true
     }
 
-    mutating func doubt() { doubts += 1 }
+    mutating func invalidate() { invalidations += 1 }
 
     mutating func storeWasDeleted(_ store: GroupID) {
         (known, deleted) = (0, store)

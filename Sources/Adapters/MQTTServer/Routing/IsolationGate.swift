@@ -14,13 +14,13 @@ final class IsolationGate {
     /// How long the other gateways need to hear a node that is back, if necessary through a relay.
     private static let returnDelay = Interval.seconds(1)
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private var opensAt = Instant.zero
     private var waiters = Ring<(size: Int, done: () -> Void)>()
     private var bytes = 0
     private var isChecking = false
 
-    init(_ broker: BrokerLoop) { self.broker = broker }
+    init(_ broker: GatewayLoop) { self.broker = broker }
 
     var isClosed: Bool { broker.now < opensAt || !broker.lease.admitsCommands() }
     var isFull: Bool { bytes >= IsolationGate.limit }

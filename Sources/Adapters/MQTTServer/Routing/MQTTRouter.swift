@@ -18,9 +18,9 @@ package final class MQTTRouter: TopicBridge {
     /// How long the gateways of other nodes may take to find a process that has just started.
     private static let discoveryTime = Interval.seconds(10)
 
-    unowned let broker: BrokerLoop
+    unowned let broker: GatewayLoop
     private(set) lazy var mesh = Mesh(self, broker)
-    let turns: Turns
+    let turns: TurnScheduler
     let queues: PooledPublisher
     let isolation: IsolationGate
     var forwarded = ForwardedMessages()
@@ -53,9 +53,9 @@ package final class MQTTRouter: TopicBridge {
     /// Nil once the gateways of other nodes have had time to announce their subscriptions.
     private var discoveryEnd: Instant?
 
-    package init(_ broker: BrokerLoop) {
+    package init(_ broker: GatewayLoop) {
         self.broker = broker
-        (turns, lastAwake) = (Turns(broker), broker.node.wallTime)
+        (turns, lastAwake) = (TurnScheduler(broker), broker.node.wallTime)
         (queues, isolation) = (PooledPublisher(broker), IsolationGate(broker))
         discoveryEnd = broker.node.instant + MQTTRouter.discoveryTime
     }
@@ -262,14 +262,14 @@ package final class MQTTRouter: TopicBridge {
 
     // MARK: The event loop
 
-    package func take(_ news: GatewayEvent) {
-        switch news {
+    package func handle(_ event: GatewayEvent) {
+        switch event {
         case .tick(let now): if now - lastTick >= MQTTRouter.tickInterval { tick(now: now) }
         case .leaderChanged(let group, let node, let term):
             hostsByStore[group]?.store.leaderChanged(to: node, term: term)
         case .nodeUp(let node), .nodeDown(let node), .peerLinkReset(let node):
-            mesh.linkChanged(node)
-            for host in hostsInOrder { host.store.linkChanged(node) }
+            mesh.peerLinkChanged(node)
+            for host in hostsInOrder { host.store.peerLinkChanged(node) }
         case .gatewayMessage(let payload, let sender, _):
             do { try receive(payload, from: sender) } catch { logUndecodable(from: sender) }
         default: break
@@ -316,7 +316,7 @@ package final class MQTTRouter: TopicBridge {
         }
         minoritySince = hasMajority ? nil : minoritySince ?? now
         for host in hostsInOrder {
-            if isIsolated || (missedNode && !missesNode) { host.store.doubtFilters() }
+            if isIsolated || (missedNode && !missesNode) { host.store.invalidateFilters() }
             host.store.tick()
             for session in isCutOff ? host.sessionsInOrder : [] {
                 session.connection.fail(

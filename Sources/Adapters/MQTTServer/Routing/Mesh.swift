@@ -24,7 +24,7 @@ final class Mesh {
     static let holdLimit = Interval.seconds(1)
 
     private unowned let router: MQTTRouter
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private(set) var isActive = false
     /// Ascending by gateway.
     private(set) var peers: [MeshPeer] = []
@@ -40,7 +40,7 @@ final class Mesh {
     /// When a gateway last became unreachable.
     private var lastLoss: Instant?
 
-    init(_ router: MQTTRouter, _ broker: BrokerLoop) {
+    init(_ router: MQTTRouter, _ broker: GatewayLoop) {
         (self.router, self.broker) = (router, broker)
         (processes, relay) = (MeshProcesses(router, broker), MeshRelay(broker))
     }
@@ -240,7 +240,7 @@ final class Mesh {
             guard !router.turns.isSpent else { return router.turns.wait { [self] in process(peer) } }
             let end = try? records.decode { reader throws(DecodingFailure) in
                 while !reader.isAtEnd && !router.turns.isSpent {
-                    take(try MeshRecord(decoding: &reader, in: records), from: peer, batch: number)
+                    handle(try MeshRecord(decoding: &reader, in: records), from: peer, batch: number)
                 }
                 return reader.offset
             }
@@ -254,8 +254,8 @@ final class Mesh {
         }
     }
 
-    private func take(_ record: MeshRecord, from peer: MeshPeer, batch: UInt64) {
-        func hold(for store: StoreClient, _ sequence: UInt64) {
+    private func handle(_ record: MeshRecord, from peer: MeshPeer, batch: UInt64) {
+        func hold(for store: MQTTStoreClient, _ sequence: UInt64) {
             guard !store.hasApplied(sequence) else { return }
             if let last = peer.holds.last, last.batch == batch, last.store === store, last.sequence >= sequence {
                 return
@@ -280,7 +280,7 @@ final class Mesh {
         case .interest(let vhost, let filter, let interest):
             let host = router.host(vhost)
             host.interests.set(interest, in: filter, of: peer)
-            router.turns.charge(Turns.filterChange)
+            router.turns.charge(TurnScheduler.filterChange)
             peer.hasSubscribed = true
             // The subscriber reads the retained messages next, and has not been forwarded those that are on their way.
             if !interest.isEmpty { hold(for: host.store, host.store.lastRetained) }
@@ -377,11 +377,11 @@ final class Mesh {
 
     private func noteReachability(of peer: MeshPeer) {
         if !peer.isReachable { lastLoss = broker.now }
-        peer.givenUpAt = peer.isReachable ? nil : broker.now + MeshProcesses.patience
+        peer.givenUpAt = peer.isReachable ? nil : broker.now + MeshProcesses.giveUpTimeout
     }
 
     /// A node has come up or gone down, or its link has been reset.
-    func linkChanged(_ node: NodeID) {
+    func peerLinkChanged(_ node: NodeID) {
         guard isActive else { return }
         followMembers()
         processes.review(node)

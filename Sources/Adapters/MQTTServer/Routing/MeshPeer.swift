@@ -18,7 +18,7 @@ final class MeshPeer {
     /// Delays the acknowledgement of a batch until a store has applied this gateway's earlier commands.
     struct Hold {
         let batch: UInt64
-        let store: StoreClient
+        let store: MQTTStoreClient
         let sequence: UInt64
         let deadline: Instant
     }
@@ -34,7 +34,7 @@ final class MeshPeer {
     var lastProbe = Instant.zero
     /// When a frame last arrived although its node counted as down, usually through a relay.
     var heardWhileDownAt: Instant?
-    /// When it will have been unreachable for `MeshProcesses.patience`. Nil while it is reachable, and after that time.
+    /// When it will have been unreachable for `MeshProcesses.giveUpTimeout`. Nil while it is reachable, and after that time.
     var givenUpAt: Instant?
     var lease: MeshLease
 

@@ -36,15 +36,15 @@ final class MeshProcesses {
     }
 
     /// How long a process may stay unheard before its report of a gap is no longer waited for.
-    static let patience = Interval.seconds(10)
+    static let giveUpTimeout = Interval.seconds(10)
     /// How long after a restart a relay may still deliver frames of the previous process.
     private static let relayDelay = Interval.seconds(5)
 
     private unowned let router: MQTTRouter
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private var processes: [NodeID: Process] = [:]
 
-    init(_ router: MQTTRouter, _ broker: BrokerLoop) { (self.router, self.broker) = (router, broker) }
+    init(_ router: MQTTRouter, _ broker: GatewayLoop) { (self.router, self.broker) = (router, broker) }
 
     func incarnation(of node: NodeID) -> Incarnation? { processes[node]?.incarnation }
 
@@ -53,7 +53,7 @@ final class MeshProcesses {
     /// False if the node's process has ended, and the metadata shows no later one.
     func mayBeRunning(_ node: NodeID) -> Bool { !hasEnded(node) || processes[node]?.registered != nil }
 
-    /// A gateway of this node has been unreachable for `patience`, and may never report what it has skipped.
+    /// A gateway of this node has been unreachable for `giveUpTimeout`, and may never report what it has skipped.
     func giveUp(on node: NodeID) {
         guard !hasEnded(node), incarnation(of: node) != nil || router.voters.contains(node) else { return }
         disconnect(nil)
@@ -103,7 +103,7 @@ final class MeshProcesses {
             process.registered = process.registered ?? latest
             if process.newest != latest {
                 process.newest = latest
-                process.newestIsDueAt = process.newestIsDueAt ?? broker.now + MeshProcesses.patience
+                process.newestIsDueAt = process.newestIsDueAt ?? broker.now + MeshProcesses.giveUpTimeout
             }
         }
         if !broker.node.hasEnded(node) { process.canEnd = true }

@@ -31,10 +31,10 @@ final class MeshRelay {
     /// A relay is given up if no frame has come through it for this long.
     private static let timeout = Interval.milliseconds(500)
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private var routes: [NodeID: Route] = [:]
 
-    init(_ broker: BrokerLoop) { self.broker = broker }
+    init(_ broker: GatewayLoop) { self.broker = broker }
 
     var isEnabled: Bool { broker.node.topology.isEnabled(.mqttStore2) }
 

@@ -8,8 +8,8 @@ import Topology
 
 /// One gateway's side of a virtual host's MQTT store. Each command takes effect once and in order, across link failures
 /// and leader changes. The first command creates the store if there is none.
-final class StoreClient {
-    private enum Link {
+final class MQTTStoreClient {
+    private enum AttachState {
         case detached
         case attaching(NodeID)
         case attached(NodeID)
@@ -37,11 +37,11 @@ final class StoreClient {
     private static let attachTimeout = Interval.milliseconds(500)
 
     private unowned let host: VirtualHostRouter
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private(set) var group: GroupID?
     private var isCreating = false
-    private var link = Link.detached
-    private var linkChangedAt = Instant.zero
+    private var attachState = AttachState.detached
+    private var stateChangedAt = Instant.zero
     /// The redirections since the last tick. Two nodes may name each other as the leader for a moment.
     private var redirections = 0
     /// The epoch, and the number of the last frame in each direction.
@@ -64,13 +64,13 @@ final class StoreClient {
 
     var freshness = FilterFreshness()
 
-    init(_ host: VirtualHostRouter, _ broker: BrokerLoop) { (self.host, self.broker) = (host, broker) }
+    init(_ host: VirtualHostRouter, _ broker: GatewayLoop) { (self.host, self.broker) = (host, broker) }
 
     /// Whether the store exists or is being created.
     var isInUse: Bool { group != nil || sequence.last > 0 }
-    var isAttached: Bool { if case .attached = link { true } else { false } }
+    var isAttached: Bool { if case .attached = attachState { true } else { false } }
     private var hasUnsent: Bool { transmitted < batches.count || !unsentQueries.isEmpty }
-    var isCongested: Bool { weight.open + weight.closed + weight.queries > StoreClient.window }
+    var isCongested: Bool { weight.open + weight.closed + weight.queries > MQTTStoreClient.window }
 
     /// Whether the store may have subscriptions that this gateway does not know.
     var mayHaveOtherFilters: Bool {
@@ -79,17 +79,17 @@ final class StoreClient {
     }
 
     /// Distrusts the filters until the leader has answered a read, which follows all earlier changes of them.
-    func doubtFilters() {
+    func invalidateFilters() {
         guard group != nil else { return }
-        freshness.doubt()
-        if freshness.doubts == freshness.resolvedDoubts + 1 { resolveDoubts() }
+        freshness.invalidate()
+        if freshness.invalidations == freshness.revalidated + 1 { revalidateFilters() }
     }
 
-    private func resolveDoubts() {
-        let doubts = freshness.doubts
+    private func revalidateFilters() {
+        let invalidations = freshness.invalidations
         ask(.hasSession(clientID: Bytes())) { [self] _ in
-            freshness.resolvedDoubts = doubts
-            if freshness.doubts > doubts { resolveDoubts() }
+            freshness.revalidated = invalidations
+            if freshness.invalidations > invalidations { revalidateFilters() }
         }
     }
 
@@ -102,7 +102,7 @@ final class StoreClient {
     ///   - done: never called at once.
     func submit(_ command: MQTTStoreCommand, holding: Int = 0, _ done: ((MQTTStoreOutcome) -> Void)? = nil) {
         if sequence.last == 0 { append(.configure(MQTTStoreLimits(broker.configuration.mqtt)), weight: 0) }
-        append(command, weight: done == nil ? 0 : StoreClient.overhead + holding)
+        append(command, weight: done == nil ? 0 : MQTTStoreClient.overhead + holding)
         if let done { completions.append((sequence.last, done)) }
         switch command {
         case .publish(_, _, _, let message?) where message.retain: lastRetained = sequence.last
@@ -117,7 +117,7 @@ final class StoreClient {
         command.encode(into: &open)
         sequence.last += 1
         weight.open += open.count - before + extra
-        if open.count >= StoreClient.batchSize { closeBatch() }
+        if open.count >= MQTTStoreClient.batchSize { closeBatch() }
     }
 
     private func closeBatch() {
@@ -132,13 +132,13 @@ final class StoreClient {
         let id = host.router.nextEpoch()
         queries[id] = Query(query: query, after: sequence.last, done: done)
         unsentQueries.append(id)
-        weight.queries += StoreClient.overhead + query.size
+        weight.queries += MQTTStoreClient.overhead + query.size
         host.markDirty()
     }
 
     func flush() {
         guard group != nil else { return create() }
-        guard case .attached(let leader) = link else { return }
+        guard case .attached(let leader) = attachState else { return }
         closeBatch()
         guard hasUnsent, broker.lease.admitsCommands() else { return }
         var (requests, size) = ([MQTTStoreRequest](), 0)
@@ -146,8 +146,8 @@ final class StoreClient {
             unsentQueries.popFirst()
             guard let query = queries[id]?.query else { continue }
             requests.append(.query(id: id, query))
-            size += StoreClient.overhead + query.size
-            guard size >= StoreClient.batchSize else { continue }
+            size += MQTTStoreClient.overhead + query.size
+            guard size >= MQTTStoreClient.batchSize else { continue }
             send(requests, to: leader, size: size)
             (requests, size) = ([], 0)
         }
@@ -182,24 +182,24 @@ final class StoreClient {
     func receive(_ frame: Bytes, from node: NodeID) throws(DecodingFailure) {
         try frame.decode { reader throws(DecodingFailure) in
             let header = try MQTTStoreFrameHeader(decoding: &reader)
-            guard header.gateway == sender, header.epoch == frames.epoch, link.node == node else { return }
+            guard header.gateway == sender, header.epoch == frames.epoch, attachState.node == node else { return }
             guard header.number == 0 || header.number == frames.received + 1 else { return attach(to: node) }
             frames.received = header.number
             var messages: [MQTTMessage] = []
             while !reader.isAtEnd && header.epoch == frames.epoch {
-                take(try MQTTStoreEvent(decoding: &reader, in: frame), from: node, &messages)
+                handle(try MQTTStoreEvent(decoding: &reader, in: frame), from: node, &messages)
             }
         }
     }
 
-    private func take(_ event: MQTTStoreEvent, from node: NodeID, _ messages: inout [MQTTMessage]) {
+    private func handle(_ event: MQTTStoreEvent, from node: NodeID, _ messages: inout [MQTTMessage]) {
         switch event {
         case .detached(let hint):
-            setLink(.detached)
+            setAttachState(.detached)
             redirections += 1
             if let hint, hint != node, redirections <= 3 { attach(to: hint) }
         case .attached(let lastStamp, let connections):
-            setLink(.attached(node))
+            setAttachState(.attached(node))
             host.router.observe(stamp: lastStamp)
             host.closeStoredSessions(except: Set(connections), .nodeLost)
             host.markDirty()
@@ -223,7 +223,7 @@ final class StoreClient {
         case .answer(let id, let answer):
             guard let answer = resolved(answer) else { return attach(to: node) }
             guard let asked = queries.removeValue(forKey: id) else { break }
-            weight.queries -= StoreClient.overhead + asked.query.size
+            weight.queries -= MQTTStoreClient.overhead + asked.query.size
             asked.done(answer)
         case .keep(let id, let message): kept[id] = message.compacted()
         case .kept(let id):
@@ -260,16 +260,16 @@ final class StoreClient {
 
     // MARK: The leader
 
-    private func setLink(_ new: Link) {
-        (link, linkChangedAt) = (new, broker.now)
+    private func setAttachState(_ new: AttachState) {
+        (attachState, stateChangedAt) = (new, broker.now)
         guard !isAttached else { return }
         kept = [:]
         host.wills.detached()
     }
 
     private func attach(to node: NodeID) {
-        guard group != nil, broker.node.isUp(node) else { return setLink(.detached) }
-        setLink(.attaching(node))
+        guard group != nil, broker.node.isUp(node) else { return setAttachState(.detached) }
+        setAttachState(.attaching(node))
         (frames, transmitted) = ((host.router.nextEpoch(), 0, 0), 0)
         unsentQueries = Ring()
         for id in queries.keys.sorted() { unsentQueries.append(id) }
@@ -277,27 +277,27 @@ final class StoreClient {
     }
 
     private func findLeader() {
-        setLink(.detached)
+        setAttachState(.detached)
         if let leader = group.flatMap({ broker.node.leader(of: $0).node }) { attach(to: leader) }
     }
 
     /// - Parameter term: zero if the node is only a member that may know the leader.
     func leaderChanged(to node: NodeID?, term: Term) {
-        guard let node, link.node == nil || (link.node != node && term != .zero) else { return }
+        guard let node, attachState.node == nil || (attachState.node != node && term != .zero) else { return }
         attach(to: node)
     }
 
     /// A node has come up or gone down, or its link has been reset.
-    func linkChanged(_ node: NodeID) {
-        if link.node == node || link.node == nil { findLeader() }
+    func peerLinkChanged(_ node: NodeID) {
+        if attachState.node == node || attachState.node == nil { findLeader() }
     }
 
     func tick() {
         redirections = 0
-        switch link {
+        switch attachState {
         case .detached where group != nil: findLeader()
         // The request may have been sent while there was no link.
-        case .attaching where frames.received == 0 && broker.now - linkChangedAt > StoreClient.attachTimeout:
+        case .attaching where frames.received == 0 && broker.now - stateChangedAt > MQTTStoreClient.attachTimeout:
             findLeader()
         case .detached: create()
         // The node's lease may have been renewed.
@@ -333,7 +333,7 @@ final class StoreClient {
         guard current != group else { return }
         if let deleted = group.take() {
             freshness.storeWasDeleted(deleted)
-            setLink(.detached)
+            setAttachState(.detached)
             host.interests.removeStoreInterests()
             host.closeStoredSessions(except: nil, .deleted)
             fail(.gone)

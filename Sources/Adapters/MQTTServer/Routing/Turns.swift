@@ -5,7 +5,7 @@ import Primitives
 ///
 /// One message can have thousands of subscribers, so the size of a read does not bound the work that it causes. Work is
 /// counted and not timed, so that the simulator sees the same pauses in every run.
-final class Turns {
+final class TurnScheduler {
     /// One unit is a delivery of a small message, so a turn takes about ten milliseconds.
     private static let limit = 65_536
     /// The work of adding or removing a filter.
@@ -15,14 +15,14 @@ final class Turns {
     /// The time between two checks of waiters that could not continue.
     private static let idlePause = Interval.milliseconds(2)
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private var spent = 0
     private var waiters: [(isReady: () -> Bool, resume: () -> Void)] = []
     private var isScheduled = false
 
-    init(_ broker: BrokerLoop) { self.broker = broker }
+    init(_ broker: GatewayLoop) { self.broker = broker }
 
-    var isSpent: Bool { spent >= Turns.limit }
+    var isSpent: Bool { spent >= TurnScheduler.limit }
 
     func charge(_ work: Int) { spent += work }
 
@@ -37,7 +37,7 @@ final class Turns {
     /// Calls `resume` in a later turn in which `isReady` holds.
     func wait(until isReady: @escaping () -> Bool = { true }, _ resume: @escaping () -> Void) {
         waiters.append((isReady, resume))
-        schedule(after: Turns.pause)
+        schedule(after: TurnScheduler.pause)
     }
 
     private func schedule(after pause: Interval) {
@@ -65,6 +65,7 @@ final class Turns {
         guard !waiters.isEmpty else { return }
         // Checking many waiters must not take most of the loop's time.
         let hasContinued = skipped.count < due.count
-        schedule(after: hasContinued ? Turns.pause : Turns.idlePause + .microseconds(UInt64(waiters.count)))
+        schedule(
+            after: hasContinued ? TurnScheduler.pause : TurnScheduler.idlePause + .microseconds(UInt64(waiters.count)))
     }
 }

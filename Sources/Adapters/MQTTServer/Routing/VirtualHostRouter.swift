@@ -10,11 +10,11 @@ import Topology
 /// The MQTT clients that one gateway has in one virtual host, and the routes of messages to all of its subscribers.
 final class VirtualHostRouter {
     unowned let router: MQTTRouter
-    unowned let broker: BrokerLoop
+    unowned let broker: GatewayLoop
     let name: String
     private let nameBytes: Bytes
     var interests = InterestTable()
-    private(set) lazy var store = StoreClient(self, broker)
+    private(set) lazy var store = MQTTStoreClient(self, broker)
     private(set) lazy var wills = WillForwarder(self)
     /// By client identifier.
     private(set) var sessions: [Bytes: MQTTSession] = [:]
@@ -258,8 +258,8 @@ final class VirtualHostRouter {
     /// Takes a message from the store. It is nil for a delivery that only needs its PUBREL.
     func deliver(_ delivery: MQTTStoreDelivery, _ message: MQTTMessage?) {
         guard delivery.connection == MQTTStoreCommand.noConnection else {
-            return storedSessions[delivery.connection]?.outbox.take(delivery, message) ?? ()
+            return storedSessions[delivery.connection]?.outbox.handle(delivery, message) ?? ()
         }
-        if let message { wills.take(delivery, message) }
+        if let message { wills.handle(delivery, message) }
     }
 }

@@ -37,7 +37,7 @@ final class WillForwarder {
         }
     }
 
-    func take(_ delivery: MQTTStoreDelivery, _ message: MQTTMessage) {
+    func handle(_ delivery: MQTTStoreDelivery, _ message: MQTTMessage) {
         guard last?.store != host.store.group || delivery.number > last?.number ?? 0 else { return }
         waiting.append((delivery, message))
         prepare()

@@ -79,13 +79,13 @@ package struct LDAPLogin: Sendable {
 
     /// - Throws: a `LoginRefusal` if the access is denied because a group is missing.
     package func allows(
-        _ question: AccessQuestion, client: LoginClient, _ options: LDAPOptions, _ directory: any LDAPDirectory
+        _ request: PermissionRequest, client: LoginClient, _ options: LDAPOptions, _ directory: any LDAPDirectory
     ) throws -> Bool {
         var variables = LDAPText.variables(user: name)
         variables["user_dn"] = dn
-        variables["vhost"] = question.vhost
+        variables["vhost"] = request.vhost
         variables["client_id"] = client.id
-        switch question {
+        switch request {
         case .virtualHost: break
         case .resource(_, let kind, let name, let permission):
             variables.merge(["resource": kind.rawValue, "name": name, "permission": permission.rawValue]) { $1 }
@@ -96,7 +96,7 @@ package struct LDAPLogin: Sendable {
         }
         try LDAPLogin.bind(identity, directory)
         let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: options.groupBase ?? "")
-        let answer = try evaluator.evaluate(options.rules.query(LDAPRules.Subject(question)))
+        let answer = try evaluator.evaluate(options.rules.query(LDAPRules.Subject(request)))
         if answer == nil, let group = evaluator.missingGroup {
             throw LoginRefusal.refused(LDAPLogin.describe(missingGroup: group))
         }

@@ -72,8 +72,8 @@ extension LDAPQuery {
         do {
             return try ErlangTerm(parsing: Array(text.utf8), allowsControlEscapes: false)
         } catch {
-            let place = error.excerpt.isEmpty ? "at the end" : "before '\(error.excerpt)'"
-            throw LDAPQueryError(expected: "an Erlang term, with \(error.expected) \(place)")
+            let location = error.excerpt.isEmpty ? "at the end" : "before '\(error.excerpt)'"
+            throw LDAPQueryError(expected: "an Erlang term, with \(error.expected) \(location)")
         }
     }
 

@@ -8,8 +8,8 @@ struct LDAPRules: Sendable {
         case resource = "resource_access"
         case topic = "topic_access"
 
-        init(_ question: AccessQuestion) {
-            switch question {
+        init(_ request: PermissionRequest) {
+            switch request {
             case .virtualHost: self = .virtualHost
             case .resource: self = .resource
             case .topic: self = .topic

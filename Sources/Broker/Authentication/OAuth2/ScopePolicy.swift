@@ -37,8 +37,8 @@ struct ScopePolicy: AccessPolicy {
         }
     }
 
-    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool? {
-        switch question {
+    func decision(on request: PermissionRequest, for client: LoginClient) -> Bool? {
+        switch request {
         case .virtualHost(let vhost): allows(nil, [vhost])
         case .resource(let vhost, _, let name, let permission): allows(permission, [vhost, name])
         case .topic(let vhost, let exchange, let key, let permission): allows(permission, [vhost, exchange, key])

@@ -34,19 +34,19 @@ final class CacheBackend: Authenticator {
 
     var name: String { "cache(\(backend.name))" }
 
-    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         logIn(request, authorizing: nil, on: broker, answer) { backend.authenticate(request, on: broker, $0) }
     }
 
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         logIn(request, authorizing: user, on: broker, answer) { backend.authorize(user, request, on: broker, $0) }
     }
 
     private func logIn(
-        _ request: LoginRequest, authorizing user: String?, on broker: BrokerLoop,
-        _ answer: @escaping BrokerLoop.LoginAnswer, ask: (@escaping BrokerLoop.LoginAnswer) -> Void
+        _ request: LoginRequest, authorizing user: String?, on broker: GatewayLoop,
+        _ answer: @escaping GatewayLoop.LoginAnswer, ask: (@escaping GatewayLoop.LoginAnswer) -> Void
     ) {
         guard let key = key(of: request, authorizing: user) else { return ask(answer) }
         if let known = logins.value(for: key, now: broker.now), known.isCurrent(in: broker.node.topology) {
@@ -96,7 +96,7 @@ final class CacheBackend: Authenticator {
 private struct CachedPolicy: AccessPolicy {
     struct Key: Hashable {
         let login: [UInt8]
-        let question: AccessQuestion
+        let request: PermissionRequest
         /// The client's address is part of the question about a virtual host.
         let address: String?
     }
@@ -112,21 +112,21 @@ private struct CachedPolicy: AccessPolicy {
 
     var summary: [String] { policy.summary }
 
-    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool? {
-        policy.decision(on: question, for: client)
+    func decision(on request: PermissionRequest, for client: LoginClient) -> Bool? {
+        policy.decision(on: request, for: client)
     }
 
     func ask(
-        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
-        guard question.size <= CachedPolicy.sizeLimit else {
-            return policy.ask(question, for: client, on: broker, answer)
+        guard request.size <= CachedPolicy.sizeLimit else {
+            return policy.ask(request, for: client, on: broker, answer)
         }
-        let isEntry = if case .virtualHost = question { true } else { false }
-        let key = Key(login: login, question: question, address: isEntry ? client.address : nil)
+        let isEntry = if case .virtualHost = request { true } else { false }
+        let key = Key(login: login, request: request, address: isEntry ? client.address : nil)
         if let known = decisions.value(for: key, now: broker.now) { return answer(.success(known)) }
-        policy.ask(question, for: client, on: broker) { result in
+        policy.ask(request, for: client, on: broker) { result in
             if case .success(let isAllowed) = result, isAllowed || cachesRefusals {
                 decisions.set(isAllowed, for: key, until: broker.now + lifetime)
             }

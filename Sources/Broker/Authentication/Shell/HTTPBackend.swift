@@ -27,7 +27,7 @@ final class HTTPBackend: Authenticator {
 
     var name: String { "http" }
 
-    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         var password: [UInt8]?
         if case .password(_, let given) = request.credentials { password = given }
         logIn(request.credentials.user, password: password, request.client, answer)
@@ -35,13 +35,13 @@ final class HTTPBackend: Authenticator {
 
     /// As in RabbitMQ, the service gets a user request without a password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         logIn(user, password: nil, request.client, answer)
     }
 
     private func logIn(
-        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping BrokerLoop.LoginAnswer
+        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         var parameters = HTTPBackend.parameters(["username": user, "vhost": client.vhost, "client_id": client.id])
         if let password { parameters.insert(("password", password), at: 1) }
@@ -109,15 +109,15 @@ private struct HTTPPolicy: AccessPolicy {
 
     var summary: [String] { ["the HTTP service decides each request"] }
 
-    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool? { nil }
+    func decision(on request: PermissionRequest, for client: LoginClient) -> Bool? { nil }
 
     func ask(
-        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         let path: HTTPBackendOptions.Path
-        var parameters = HTTPBackend.parameters(["username": user, "vhost": question.vhost])
-        switch question {
+        var parameters = HTTPBackend.parameters(["username": user, "vhost": request.vhost])
+        switch request {
         case .virtualHost:
             path = .virtualHost
             parameters += HTTPBackend.parameters(["ip": client.address, "tags": tags, "client_id": client.id])
@@ -138,7 +138,7 @@ private struct HTTPPolicy: AccessPolicy {
         backend.ask(path, parameters, for: user) { result in
             guard case .success(.deny(let reason)) = result else { return answer(result.map { _ in true }) }
             if !reason.isEmpty {
-                backend.logger.info("the HTTP backend denied \(question): \(reason)", metadata: ["user": "\(user)"])
+                backend.logger.info("the HTTP backend denied \(request): \(reason)", metadata: ["user": "\(user)"])
             }
             answer(.success(false))
         }

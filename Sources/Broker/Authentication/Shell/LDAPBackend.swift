@@ -24,13 +24,13 @@ final class LDAPBackend: Authenticator {
 
     var name: String { "ldap" }
 
-    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         logIn(request.credentials.user, password: LDAPBackend.password(of: request), request.client, answer)
     }
 
     /// Without `other_bind`, queries run as the user, so the directory must accept the same password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         let password = options.otherAccount.identity == nil ? LDAPBackend.password(of: request) : nil
         logIn(user, password: password, request.client, answer)
@@ -41,7 +41,7 @@ final class LDAPBackend: Authenticator {
     }
 
     private func logIn(
-        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping BrokerLoop.LoginAnswer
+        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         if let refusal = LDAPLogin.refusal(user: user, password: password, options) { return answer(.failure(refusal)) }
         pool.run(for: user) { [options] in
@@ -76,19 +76,19 @@ private struct LDAPPolicy: AccessPolicy {
             }
     }
 
-    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool? {
-        backend.constants[LDAPRules.Subject(question)]
+    func decision(on request: PermissionRequest, for client: LoginClient) -> Bool? {
+        backend.constants[LDAPRules.Subject(request)]
     }
 
     func ask(
-        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         if password?.isRejected == true { return answer(.failure(.unavailable(LDAPPasswords.rejection))) }
         backend.pool.run(for: login.name) { connection -> Result<Bool, LoginRefusal> in
             let directory = password?.guarding(connection) ?? connection
             do {
-                return .success(try login.allows(question, client: client, backend.options, directory))
+                return .success(try login.allows(request, client: client, backend.options, directory))
             } catch let denial as LoginRefusal {
                 return .failure(denial)
             }

@@ -23,7 +23,7 @@ final class OAuth2Backend: Authenticator {
 
     var name: String { "oauth2" }
 
-    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         guard case .password(_, let password) = request.credentials, WebToken.isCandidate(password) else {
             let hint = request.credentials.hasBearerPrefix ? "; leave out 'Bearer '" : ""
             return answer(.failure(.refused("the password is not a token" + hint)))
@@ -37,7 +37,7 @@ final class OAuth2Backend: Authenticator {
 
     /// As in RabbitMQ, the permissions come from the token that the client gave to the other backend.
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         authenticate(request, on: broker, answer)
     }

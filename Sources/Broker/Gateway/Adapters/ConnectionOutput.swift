@@ -36,11 +36,11 @@ package final class ConnectionOutput {
     private let socket: SocketQueue
     /// The connection owns this object, and everything that holds the output also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
-    private let broker: BrokerLoop
+    private let broker: GatewayLoop
     private var holdsMemory = false
     private var waitsForClientToClose = false
     /// The connection is to be flushed when the socket accepts output again.
-    private var waitsForRoom = false
+    private var awaitsWritability = false
     private var partEnds: [Int] = []
     private var replies = UnreadReplies()
     private var records = UnreadRecords()
@@ -78,7 +78,7 @@ package final class ConnectionOutput {
     /// Appends a part of a large body, without passing it through `bytes`. It must not lie within a WebSocket message
     /// that `endPart` ends.
     package func write(_ body: inout OutgoingBody, _ range: Range<Int>) {
-        let mustShare = body.bytes.count >= OutgoingBody.least && !range.isEmpty && !socket.isWritable
+        let mustShare = body.bytes.count >= OutgoingBody.minSize && !range.isEmpty && !socket.isWritable
         guard range.count >= ConnectionOutput.directSize || mustShare, partEnds.isEmpty, !hasLostSocket else {
             bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[range]))
             if bytes.count >= ConnectionOutput.spillSize { spill() }
@@ -98,9 +98,9 @@ package final class ConnectionOutput {
     }
 
     /// Returns whether the socket keeps up. If it does not, the connection is flushed as soon as it does.
-    package func hasRoomOrWaits() -> Bool {
-        waitsForRoom = hasLostSocket || !socket.isWritable
-        return !waitsForRoom
+    package func hasCapacityOrWaits() -> Bool {
+        awaitsWritability = hasLostSocket || !socket.isWritable
+        return !awaitsWritability
     }
 
     /// Closes the socket once the output is written.
@@ -143,13 +143,13 @@ package final class ConnectionOutput {
         if !socket.isEmpty {
             if socket.drain() { connection.markDirty() }
             // The adapter's flush ran before the socket became writable, so it needs another.
-            if socket.isWritable && waitsForRoom { connection.markDirty() }
+            if socket.isWritable && awaitsWritability { connection.markDirty() }
         }
         guard !isFinished else {
             guard socket.isEmpty else { return }
             return waitsForClientToClose ? transport.closeAfterClient() : transport.close()
         }
-        if replies.bytes >= UnreadReplies.least { countReplies() }
+        if replies.bytes >= UnreadReplies.minBytes { countReplies() }
         settleAutoAcks()
         if isBackedUp { checkBacklog() }
         guard !isBackedUp && !throttled.isEmpty else { return }
@@ -159,7 +159,7 @@ package final class ConnectionOutput {
     }
 
     func becameWritable() {
-        if !autoAcks.isEmpty || isBackedUp || isBehindOnReplies || waitsForRoom || !socket.isEmpty {
+        if !autoAcks.isEmpty || isBackedUp || isBehindOnReplies || awaitsWritability || !socket.isEmpty {
             connection.markDirty()
         }
     }
@@ -248,12 +248,12 @@ package final class ConnectionOutput {
     ///
     /// Stream messages can be read again at any time, so only a few are buffered. They are counted separately from
     /// other deliveries, which may keep the socket busy indefinitely.
-    func hasRoomForRecords() -> Bool {
+    func canWriteRecords() -> Bool {
         guard !isBackedUp else { return false }
         guard !socket.isWritable else { return true }
         countRecords()
         guard records.bytes >= broker.configuration.outputHighWater else { return true }
-        waitsForRoom = true
+        awaitsWritability = true
         return false
     }
 
@@ -277,13 +277,13 @@ package final class ConnectionOutput {
     /// replies.
     package var isBehindOnReplies: Bool { replies.isBehind }
 
-    var hasUnreadReplies: Bool { replies.bytes >= UnreadReplies.least }
+    var hasUnreadReplies: Bool { replies.bytes >= UnreadReplies.minBytes }
 
     /// Returns whether the client has read nothing for too long while the node needs the memory of its replies.
     func haveRepliesExpired(now: Instant) -> Bool {
         if hasUnreadReplies { countReplies() }
-        let isInTheWay = replies.isBehind || (replies.reported > 0 && broker.clientMemory.isShort)
-        return isInTheWay && now - replies.lastProgress > UnreadReplies.timeout
+        let isBlocking = replies.isBehind || (replies.reported > 0 && broker.clientMemory.isShort)
+        return isBlocking && now - replies.lastProgress > UnreadReplies.timeout
     }
 
     private func countReplies() {
@@ -301,9 +301,9 @@ package final class ConnectionOutput {
     /// until its socket keeps up again.
     private func reportReplies(_ count: Int, socketKeepsUp: Bool) {
         precondition(count >= 0)
-        if count != replies.reported { broker.clientMemory.addAnswerBytes(count - replies.reported) }
+        if count != replies.reported { broker.clientMemory.addReplyBytes(count - replies.reported) }
         replies.reported = count
-        let isOverShare = broker.clientMemory.answerBytes > broker.configuration.resourceLimits.unreadAnswers
+        let isOverShare = broker.clientMemory.replyBytes > broker.configuration.resourceLimits.unreadReplies
         let isBehind = count > 0 && !socketKeepsUp && (replies.isBehind || isOverShare)
         guard isBehind != replies.isBehind else { return }
         replies.isBehind = isBehind
@@ -316,7 +316,7 @@ package final class ConnectionOutput {
 /// The replies that a client has asked for and may not have read.
 private struct UnreadReplies {
     /// Fewer bytes than this are not counted, so that most flushes need not query the socket.
-    static let least = 64 << 10
+    static let minBytes = 64 << 10
     /// How long a client may read nothing while the node needs the memory.
     static let timeout = Interval.seconds(30)
 

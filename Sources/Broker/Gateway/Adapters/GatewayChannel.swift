@@ -33,7 +33,7 @@ package final class GatewayChannel {
     /// Unique on this node in this incarnation. Other nodes address the channel by it.
     let serial: UInt64
     package let connection: GatewayConnection
-    let broker: BrokerLoop
+    let broker: GatewayLoop
     package let access: Access
     package var adapter: (any AdapterChannel)?
     package private(set) lazy var publisher = Publisher(self)
@@ -91,7 +91,7 @@ package final class GatewayChannel {
 
     // MARK: Messages taken one by one
 
-    func hold(_ got: GotMessage, _ envelope: MessageView) {
+    func hold(_ got: FetchedMessage, _ envelope: MessageView) {
         held.append((got.queue, got.session, got.number))
         noteDelivery(envelope, from: got.queue.name, tag: UInt64(held.count), redelivered: got.redelivered)
     }
@@ -160,7 +160,7 @@ package final class GatewayChannel {
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// RabbitMQ 4.3 does not count a `basic.nack` towards the delivery limit, so a message that no consumer can handle
     /// is redelivered for ever. In Warren a queue has to ask for that behaviour.
     func nackReason(at queue: QueueRecord) -> ReturnReason {

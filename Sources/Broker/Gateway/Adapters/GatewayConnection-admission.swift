@@ -133,9 +133,9 @@ extension GatewayConnection {
 
     private func checkAccess(of principal: Principal, to name: String) throws(Refusal) {
         guard !principal.mayEnter(name, broker.node.topology) else { return }
-        let question = AccessQuestion.virtualHost(name)
-        guard principal.authorization?.decision(on: question, now: nil) != .unavailable else {
-            throw .unchecked(question.description)
+        let accessRequest = PermissionRequest.virtualHost(name)
+        guard principal.authorization?.decision(on: accessRequest, now: nil) != .unavailable else {
+            throw .unchecked(accessRequest.description)
         }
         throw .notAllowed("access to vhost '\(name)' refused for user '\(principal.name)'")
     }

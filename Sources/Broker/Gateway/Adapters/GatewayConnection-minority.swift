@@ -7,10 +7,10 @@ extension GatewayConnection {
 
     /// Whether the client could use another node. HTTP requests have timeouts, and a shovel's local end has no choice.
     /// MQTT clients are always disconnected, by their router.
-    private var canMove: Bool { !isOperators && clientProtocol != .mqtt && !isAuthenticatedByTransport }
+    private var canUseOtherNode: Bool { !isOperatorRequest && clientProtocol != .mqtt && !isAuthenticatedByTransport }
 
     /// Whether the client has to be told that its node cannot serve it.
-    package var isInMinority: Bool { broker.lease.status.isInMinority && canMove }
+    package var isInMinority: Bool { broker.lease.status.isInMinority && canUseOtherNode }
 
     /// Whether the client is a shovel or a federation link of another Warren cluster. These wait for a blocked broker
     /// without a time limit, but try their next address when they are disconnected.
@@ -21,7 +21,7 @@ extension GatewayConnection {
     /// Tells the client that its node has entered or left a minority. An adapter that announces blocking with a frame
     /// also calls this for a connection that opens while `isInMinority` is true.
     package func announceMinority() {
-        guard canMove else { return }
+        guard canUseOtherNode else { return }
         if isInMinority && broker.configuration.closesConnectionsInMinority || isRefusedInMinority {
             shutDown(GatewayConnection.minorityReason)
         } else if limitsPublishersByCredit {

@@ -30,7 +30,7 @@ package final class GatewayConnection {
 
     /// Unique on this node in this incarnation.
     package let id: UInt64
-    package let broker: BrokerLoop
+    package let broker: GatewayLoop
     package var endpoints: ConnectionEndpoints
     package let connectedAt: Instant
     package internal(set) var clientProtocol: ClientProtocol
@@ -51,7 +51,7 @@ package final class GatewayConnection {
     /// The `Authorization` header of the request that opened a WebSocket.
     package var httpAuthorization: String?
     /// The largest encoded message properties that the client can receive, in bytes.
-    package var propertiesRoom = Int.max
+    package var propertiesLimit = Int.max
     package var deadlines: ConnectionDeadlines
     /// Whether the connection's end must be recorded in the metadata, to delete its exclusive queues.
     package internal(set) var ownsExclusiveQueues = false
@@ -71,12 +71,12 @@ package final class GatewayConnection {
     package var limitsPublishersByCredit = false
     private var publishedDuringAlarm = 0
     /// The connection is not read because a peer link cannot take its direct replies yet.
-    private var waitsForLink = false
+    private var waitsForPeerLink = false
     /// The memory that is reserved for the large bodies that its channels are receiving.
-    var reservedRoom = 0
+    var reservedBytes = 0
 
     init(
-        _ broker: BrokerLoop, _ clientProtocol: ClientProtocol, transport: any ConnectionTransport,
+        _ broker: GatewayLoop, _ clientProtocol: ClientProtocol, transport: any ConnectionTransport,
         endpoints: ConnectionEndpoints
     ) {
         id = broker.nextSerial()
@@ -104,7 +104,7 @@ package final class GatewayConnection {
     /// True from `open` to `close`.
     package var isOpen: Bool { phase == .open }
     /// Whether this is an operator's HTTP request, which may get messages despite a single active consumer.
-    var isOperators: Bool { clientProtocol == .http }
+    var isOperatorRequest: Bool { clientProtocol == .http }
     package var certificateSubject: CertificateSubject? { output.transport.certificateSubject }
 
     /// The connection as the owner of exclusive queues.
@@ -117,7 +117,7 @@ package final class GatewayConnection {
     /// Logs a routine event. HTTP requests have log lines of their own, so theirs are at the debug level.
     package func log(_ message: Logger.Message, level: Logger.Level = .info) {
         broker.logger.log(
-            level: isOperators ? .debug : level, message,
+            level: isOperatorRequest ? .debug : level, message,
             metadata: ["connection": "\(endpoints.name)", "user": "\(user)", "vhost": "\(vhost)"])
     }
 
@@ -229,15 +229,15 @@ package final class GatewayConnection {
     }
 
     /// Stops reading from a connection that has sent a direct reply over a congested peer link.
-    func waitForLink() {
-        guard !waitsForLink else { return }
-        waitsForLink = true
+    func waitForPeerLink() {
+        guard !waitsForPeerLink else { return }
+        waitsForPeerLink = true
         holdReading()
-        broker.flushing.waitingForLink.append(self)
+        broker.flushing.waitingForPeerLink.append(self)
     }
 
-    func linkDrained() {
-        waitsForLink = false
+    func peerLinkDrained() {
+        waitsForPeerLink = false
         releaseReading()
     }
 

@@ -94,7 +94,7 @@ package protocol AdapterChannel: AnyObject {
     /// A mandatory message had no route. Its confirm follows.
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer)
     /// Delivers a direct reply, which is in the format that it was published in.
-    func takeReply(_ reply: MessageView)
+    func receiveReply(_ reply: MessageView)
     /// Adds the fields that only the adapter knows.
     func describe(_ snapshot: inout ChannelSnapshot)
 }
@@ -103,6 +103,6 @@ package protocol AdapterChannel: AnyObject {
 extension AdapterChannel {
     package func congestionChanged() {}
     package func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {}
-    package func takeReply(_ reply: MessageView) {}
+    package func receiveReply(_ reply: MessageView) {}
     package func describe(_ snapshot: inout ChannelSnapshot) {}
 }

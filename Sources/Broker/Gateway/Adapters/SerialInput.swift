@@ -42,7 +42,7 @@ package final class SerialInput {
     /// Whether an operation is pending.
     package var isPaused: Bool { pausedSince != nil }
 
-    /// Whether every complete frame has been executed. It is meaningful just after `take`.
+    /// Whether every complete frame has been executed. It is meaningful just after `receive`.
     package var isDrained: Bool { isReady && !isParsing }
 
     /// Holds further frames back until `unpause`.
@@ -52,10 +52,10 @@ package final class SerialInput {
         connection.wake()
     }
 
-    /// Ends the pending operation. The adapter then calls `take` without new input.
+    /// Ends the pending operation. The adapter then calls `receive` without new input.
     package func unpause() { (pausedSince, overtake) = (nil, nil) }
 
-    /// Lets frames such as acknowledgements pass the pending operation, from the next `take` on.
+    /// Lets frames such as acknowledgements pass the pending operation, from the next `receive` on.
     package func allowOvertaking(_ overtake: @escaping (UnsafeRawBufferPointer) -> Overtaking) {
         (self.overtake, passedBytes) = (overtake, 0)
     }
@@ -91,7 +91,7 @@ package final class SerialInput {
     ///
     /// - Parameter parse: executes frames while `isReady`. It returns the bytes consumed, and the largest size that
     ///   the next, incomplete frame can have.
-    package func take(
+    package func receive(
         _ new: UnsafeRawBufferPointer, _ parse: (UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int)
     ) {
         guard !isParsing && !isClosed else { return }
@@ -111,7 +111,7 @@ package final class SerialInput {
         compact()
         let waiting = buffer.count - start
         setHeldBytes(isReady ? 0 : waiting)
-        guard isReady, waiting >= LargeBodies.least, let channel else { return }
+        guard isReady, waiting >= LargeBodies.minSize, let channel else { return }
         hasReservation = true
         channel.publisher.reserve(received: waiting, of: max(result.nextSize, waiting))
     }
@@ -126,7 +126,7 @@ package final class SerialInput {
     package func frameIsComplete() {
         guard hasReservation else { return }
         hasReservation = false
-        channel?.publisher.giveRoomBack()
+        channel?.publisher.releaseMemory()
     }
 
     /// Discards all input, now and in the future.

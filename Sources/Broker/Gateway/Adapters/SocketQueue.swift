@@ -4,7 +4,7 @@ package import Primitives
 /// once for all receivers.
 package struct OutgoingBody {
     /// Smaller bodies are copied to the output.
-    package static let least = 256 << 10
+    package static let minSize = 256 << 10
 
     package let bytes: UnsafeRawBufferPointer
     private let owner: Bytes?
@@ -43,14 +43,14 @@ final class SocketQueue {
     private static let overhead = 160
 
     let transport: any ConnectionTransport
-    private let broker: BrokerLoop
+    private let broker: GatewayLoop
     private var segments = Ring<Segment>()
     /// The bytes of all segments, and those of their heads.
     private var queuedBytes = 0
     private var headBytes = 0
     private var isNarrow = false
 
-    init(_ transport: any ConnectionTransport, _ broker: BrokerLoop) {
+    init(_ transport: any ConnectionTransport, _ broker: GatewayLoop) {
         (self.transport, self.broker) = (transport, broker)
     }
 

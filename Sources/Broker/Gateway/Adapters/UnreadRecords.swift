@@ -3,7 +3,7 @@ import Primitives
 /// The messages from streams that a connection has written and its socket has not accepted yet.
 struct UnreadRecords {
     /// A connection with fewer unread bytes than this is not closed as stalled.
-    private static let least = 64 << 10
+    private static let minBytes = 64 << 10
     /// How long a client may read nothing while the node needs the memory.
     private static let timeout = Interval.seconds(10)
 
@@ -25,5 +25,7 @@ struct UnreadRecords {
         bytes = max(0, min(bytes, end - total))
     }
 
-    func isStalled(now: Instant) -> Bool { bytes >= UnreadRecords.least && now - lastProgress > UnreadRecords.timeout }
+    func isStalled(now: Instant) -> Bool {
+        bytes >= UnreadRecords.minBytes && now - lastProgress > UnreadRecords.timeout
+    }
 }

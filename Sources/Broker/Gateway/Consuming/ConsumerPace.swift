@@ -15,7 +15,7 @@ package struct ConsumerPace: Sendable {
     package init() {}
 
     /// Takes a sample. It is called about twice a second while the consumer holds messages or its rate is not zero.
-    package mutating func look(at now: Instant, delivered: UInt64, acknowledged: UInt64, held: Int) {
+    package mutating func sample(at now: Instant, delivered: UInt64, acknowledged: UInt64, held: Int) {
         let answered = delivered &- UInt64(truncatingIfNeeded: held)
         if held == 0 { quietSince = nil } else if quietSince == nil || answered != self.answered { quietSince = now }
         self.answered = answered

@@ -5,7 +5,7 @@ package import QuorumQueue
 
 /// Fits message properties into one frame. Unlike a body, headers cannot be split across frames. They may exceed a
 /// consumer's frame size if the publisher negotiated a larger `frame_max`, or if the broker has added headers.
-package enum ContentRoom {
+package enum PropertyTrimmer {
     /// The headers that the broker sets, in the order in which they are dropped.
     private static let ownHeaders: [StaticString] = [
         "x-acquired-count", "x-delivery-count", "x-death", "x-first-death-exchange", "x-first-death-queue",
@@ -13,24 +13,24 @@ package enum ContentRoom {
         "x-opt-amqp-sections",
     ]
 
-    /// Returns the property flags and list, with enough of the broker's headers removed to fit into `room` bytes.
+    /// Returns the property flags and list, with enough of the broker's headers removed to fit into `maxSize` bytes.
     ///
     /// - Returns: nil if the properties are malformed, or too large even without those headers.
-    package static func shorten(_ properties: UnsafeRawBufferPointer, to room: Int) -> Bytes? {
+    package static func shorten(_ properties: UnsafeRawBufferPointer, to maxSize: Int) -> Bytes? {
         guard let scan = try? PropertyScan(properties) else { return nil }
         var sizes = [Int](repeating: 0, count: ownHeaders.count)
         try? scan.forEachHeader(in: properties) { name, value in
-            let place = ownHeaders.firstIndex { name.elementsEqual($0.bytes) }
-            if let place { sizes[place] += 1 + name.count + value.byteCount }
+            let index = ownHeaders.firstIndex { name.elementsEqual($0.bytes) }
+            if let index { sizes[index] += 1 + name.count + value.byteCount }
         }
-        var excess = properties.count - room
+        var excess = properties.count - maxSize
         var dropped = 0
         while excess > 0 && dropped < sizes.count {
             excess -= sizes[dropped]
             dropped += 1
         }
         guard excess <= 0 else { return nil }
-        var writer = ByteWriter(capacity: room)
+        var writer = ByteWriter(capacity: maxSize)
         scan.write(properties, removingHeaders: ownHeaders.prefix(dropped), into: &writer)
         return writer.take()
     }
@@ -40,15 +40,16 @@ extension MessageView {
     /// Returns the properties for a consumer. Like RabbitMQ's quorum queues, it adds `x-acquired-count` after a requeue
     /// and `x-delivery-count` after a failed delivery. The counts are omitted if they do not fit.
     ///
-    /// - Returns: nil if the properties cannot be shortened to `room` bytes.
-    package func properties(_ history: MessageHistory, room: Int) -> Bytes? {
+    /// - Returns: nil if the properties cannot be shortened to `maxSize` bytes.
+    package func properties(_ history: MessageHistory, maxSize: Int) -> Bytes? {
         if history.acquiredCount > 0, let scan = try? PropertyScan(properties) {
             var headers: [(name: StaticString, value: Int64)] = [("x-acquired-count", Int64(history.acquiredCount))]
             if history.deliveryCount > 0 { headers.append(("x-delivery-count", Int64(history.deliveryCount))) }
             var writer = ByteWriter(capacity: properties.count + 64)
             scan.write(properties, settingHeaders: headers, into: &writer)
-            if writer.count <= room { return writer.take() }
+            if writer.count <= maxSize { return writer.take() }
         }
-        return properties.count <= room ? Bytes(copying: properties) : ContentRoom.shorten(properties, to: room)
+        return properties.count <= maxSize
+            ? Bytes(copying: properties) : PropertyTrimmer.shorten(properties, to: maxSize)
     }
 }

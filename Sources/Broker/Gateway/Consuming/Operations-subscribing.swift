@@ -16,7 +16,7 @@ extension Operations {
 
     /// Whether a node became unreachable so recently that queues still protect its consumers from takeover.
     private var isTakeoverPending: Bool {
-        broker.mail.silentSince.values.contains { broker.now - $0 < TakeoverRetry.limit }
+        broker.messaging.silentSince.values.contains { broker.now - $0 < TakeoverRetry.limit }
     }
 
     private func subscribe(

@@ -81,7 +81,7 @@ final class StreamFeed {
     func wake(after delay: Interval = .zero) {
         guard !isTurnPending, let subscription else { return }
         isTurnPending = true
-        subscription.channel.broker.node.schedule(after: delay) { [self] in takeTurn() }
+        subscription.channel.broker.node.schedule(after: delay) { [self] in runTurn() }
     }
 
     /// Continues after the client has read its backlog.
@@ -90,11 +90,11 @@ final class StreamFeed {
         wake()
     }
 
-    private func takeTurn() {
+    private func runTurn() {
         isTurnPending = false
         budget = StreamFeed.turnBudget
         while let subscription, subscription.state == .active, budget > 0 {
-            guard subscription.output.hasRoomForRecords() else {
+            guard subscription.output.canWriteRecords() else {
                 isTurnPending = true
                 return subscription.output.throttled.append(subscription)
             }
@@ -133,18 +133,20 @@ final class StreamFeed {
     // MARK: Collecting a run
 
     private func collect(atMost limit: Int, for subscription: Subscription) {
-        var hasRoom: Bool { lengths.count < limit && run.count < StreamFeed.runSize && budget > 0 && unreadable == nil }
-        while hasRoom, var current = nextChunk() {
+        var hasCapacity: Bool {
+            lengths.count < limit && run.count < StreamFeed.runSize && budget > 0 && unreadable == nil
+        }
+        while hasCapacity, var current = nextChunk() {
             let data = current.chunk.data
             data.withUnsafeBytes { bytes in
-                while hasRoom && !current.isAtEnd {
+                while hasCapacity && !current.isAtEnd {
                     budget -= StreamFeed.recordCost
                     switch current.next(in: bytes) {
                     case .record(let offset, let range) where offset >= cursor.position:
                         budget -= range.count
                         append(
                             UnsafeRawBufferPointer(rebasing: bytes[range]), current.chunk.format, offset: offset,
-                            room: subscription.channel.connection.propertiesRoom)
+                            maxSize: subscription.channel.connection.propertiesLimit)
                     case .record: break
                     case .skipped(let offsets): reportSkip(of: offsets, subscription)
                     }
@@ -172,8 +174,8 @@ final class StreamFeed {
 
     /// Adds a record to the run, unless the filter excludes it.
     ///
-    /// - Parameter room: the size of the largest properties that the client can receive.
-    private func append(_ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, room: Int) {
+    /// - Parameter maxSize: the size of the largest properties that the client can receive.
+    private func append(_ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, maxSize: Int) {
         let start = run.count
         if format == .amqp10 {
             guard isSelected(record) else { return }
@@ -189,7 +191,7 @@ final class StreamFeed {
             guard selection == nil else { return }
             MessageConversion.appendBareEnvelope(body: record, stream: name, offset: offset, to: &run)
         }
-        if run.count - start > room && !propertiesFit(room, ofEnvelopeAt: start) {
+        if run.count - start > maxSize && !propertiesFit(maxSize, ofEnvelopeAt: start) {
             wrap(record, format, offset: offset, replacingEnvelopeAt: start)
         }
         lengths.append(run.count - start)
@@ -209,10 +211,10 @@ final class StreamFeed {
         return converted.withUnsafeBytes(isSelected)
     }
 
-    private func propertiesFit(_ room: Int, ofEnvelopeAt start: Int) -> Bool {
+    private func propertiesFit(_ maxSize: Int, ofEnvelopeAt start: Int) -> Bool {
         run.withUnsafeBytes { bytes in
             let envelope = try? MessageView(UnsafeRawBufferPointer(rebasing: bytes[start...]))
-            return (envelope?.properties.count ?? 0) <= room
+            return (envelope?.properties.count ?? 0) <= maxSize
         }
     }
 

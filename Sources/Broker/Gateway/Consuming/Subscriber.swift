@@ -88,7 +88,7 @@ package struct DeliveryRun: ~Copyable {
     private let bodies: MessageBodies
     private let bytes: UnsafeRawBufferPointer
     private let firstNumber: UInt64
-    private let propertiesRoom: Int
+    private let propertiesLimit: Int
     private let count: Int
     private var index = 0
     private var offset = 0
@@ -108,7 +108,7 @@ package struct DeliveryRun: ~Copyable {
         self.bodies = bodies
         self.bytes = bytes
         isRedelivered = history.redelivered
-        propertiesRoom = subscription.channel.connection.propertiesRoom
+        propertiesLimit = subscription.channel.connection.propertiesLimit
         count = bodies.endIndex
     }
 
@@ -121,8 +121,8 @@ package struct DeliveryRun: ~Copyable {
         while let (number, stored) = nextAdmitted() {
             guard let envelope = stored.format == .amqp091 ? stored : convert(stored, number: number) else { continue }
             var properties = envelope.properties
-            if history.acquiredCount > 0 || properties.count > propertiesRoom {
-                guard let amended = envelope.properties(history, room: propertiesRoom) else {
+            if history.acquiredCount > 0 || properties.count > propertiesLimit {
+                guard let amended = envelope.properties(history, maxSize: propertiesLimit) else {
                     if stored.format != .amqp091 { subscription.withheld.remember(size: properties.count, of: stored) }
                     subscription.withhold(number, .tooLarge(properties.count))
                     continue
@@ -171,7 +171,7 @@ package struct DeliveryRun: ~Copyable {
     @inline(never)
     private mutating func convert(_ envelope: MessageView, number: UInt64) -> MessageView? {
         let known = subscription.withheld.knownSize(of: envelope)
-        if let size = known ?? MessageConversion.headerSize(of: envelope, exceeding: propertiesRoom) {
+        if let size = known ?? MessageConversion.headerSize(of: envelope, exceeding: propertiesLimit) {
             if known == nil { subscription.withheld.remember(size: size, of: envelope) }
             subscription.withhold(number, .tooLarge(size))
             return nil

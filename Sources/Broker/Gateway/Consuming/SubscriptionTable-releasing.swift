@@ -53,14 +53,14 @@ extension SubscriptionTable {
     /// - Parameter isOrderly: the client or an operator closed the channel. That is no failure in a queue whose owner
     ///   asked neither for a quorum queue nor for a delivery limit.
     func requeueAll(isOrderly: Bool) {
-        unacked.giveHeldBack()
+        unacked.restoreHeld()
         var handled: Set<UInt32> = []
         var forgiving: [String: Bool] = [:]
         func isForgiven(_ subscription: Subscription) -> Bool {
             guard isOrderly else { return false }
-            let isSo = forgiving[subscription.queue] ?? hasOnlyDefaultLimit(subscription.queueRecord)
-            forgiving[subscription.queue] = isSo
-            return isSo
+            let result = forgiving[subscription.queue] ?? hasOnlyDefaultLimit(subscription.queueRecord)
+            forgiving[subscription.queue] = result
+            return result
         }
         for case let subscription? in slots where subscription.state != .getting {
             subscription.credit?.end()

@@ -17,7 +17,7 @@ package final class SubscriptionTable {
 
     /// The channel owns the table, and everything that holds the table also holds the channel.
     unowned(unsafe) let channel: GatewayChannel
-    private let broker: BrokerLoop
+    private let broker: GatewayLoop
     var unacked = UnackedRing()
     var revoked = RevokedDeliveries()
     /// The subscriptions that are active or have unsettled deliveries, by slot.
@@ -133,7 +133,7 @@ package final class SubscriptionTable {
     }
 
     /// Tracks the message of a single get, and returns its delivery tag.
-    package func track(_ got: GotMessage, isAutoAck: Bool) -> UInt64 {
+    package func track(_ got: FetchedMessage, isAutoAck: Bool) -> UInt64 {
         let options = SubscriptionOptions(tag: "", acknowledgement: isAutoAck ? .automatic : .individual)
         let subscription = add(got.queue, options, ownTimeout: nil, state: .getting)
         subscription.session = got.session
@@ -272,7 +272,7 @@ package final class SubscriptionTable {
 
     /// Makes the deliveries that a rolled-back transaction had settled unsettled again.
     func restoreHeld() {
-        unacked.giveHeldBack()
+        unacked.restoreHeld()
         for subscription in slots { subscription?.settledThrough = 0 }
     }
 
@@ -359,7 +359,7 @@ package final class SubscriptionTable {
         var isActive = unacked.count > 0 || !cancellations.isEmpty
         for case let subscription? in slots {
             subscription.requeueWithheld(now: now)
-            subscription.pace.look(
+            subscription.pace.sample(
                 at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
                 held: subscription.outstanding)
             if subscription.credit?.tick(now: now) == true { isActive = true }
@@ -375,10 +375,10 @@ package final class SubscriptionTable {
     private func expireDeliveries() {
         guard unacked.count > 0, let least = slots.lazy.compactMap({ $0?.timeout }).min() else { return }
         var overdue: [AcknowledgedRun] = []
-        unacked.expire(now: broker.deliveryTime, least: UInt32(clamping: least / BrokerLoop.deliveryTimeUnit)) {
+        unacked.expire(now: broker.deliveryTime, least: UInt32(clamping: least / GatewayLoop.deliveryTimeUnit)) {
             [slots] slot, age in
             guard let timeout = slots[Int(slot)]?.timeout else { return false }
-            return UInt64(age) * BrokerLoop.deliveryTimeUnit >= timeout
+            return UInt64(age) * GatewayLoop.deliveryTimeUnit >= timeout
         } _: { slot, number in
             if let last = overdue.last, last.slot == slot, last.numbers.upperBound + 1 == number {
                 overdue[overdue.count - 1].numbers = last.numbers.lowerBound...number

@@ -9,18 +9,18 @@ package struct TagSet {
 
     package var isEmpty: Bool { ranges.isEmpty }
 
-    package func overlaps(_ tags: ClosedRange<UInt64>) -> Bool { !places(of: tags).isEmpty }
+    package func overlaps(_ tags: ClosedRange<UInt64>) -> Bool { !indices(of: tags).isEmpty }
 
     /// Returns the parts of `tags` that are in the set, in ascending order.
     package func intersection(_ tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] {
-        ranges[places(of: tags)].map { $0.clamped(to: tags) }
+        ranges[indices(of: tags)].map { $0.clamped(to: tags) }
     }
 
     /// Returns the parts of `tags` that are not in the set, in ascending order.
     package func gaps(in tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] { tags.subtracting(intersection(tags)) }
 
     package mutating func insert(_ tags: ClosedRange<UInt64>) {
-        let merged = places(of: max(tags.lowerBound, 1) - 1...min(tags.upperBound, .max - 1) + 1)
+        let merged = indices(of: max(tags.lowerBound, 1) - 1...min(tags.upperBound, .max - 1) + 1)
         guard !merged.isEmpty else { return ranges.insert(tags, at: merged.lowerBound) }
         let first = min(tags.lowerBound, ranges[merged.lowerBound].lowerBound)
         ranges[merged.lowerBound] = first...max(tags.upperBound, ranges[merged.upperBound - 1].upperBound)
@@ -30,7 +30,7 @@ package struct TagSet {
     mutating func removeFirstRanges(_ count: Int) { ranges.removeFirst(count) }
 
     /// Returns the positions of the ranges that overlap `tags`. If there are none, it is where `tags` belongs.
-    private func places(of tags: ClosedRange<UInt64>) -> Range<Int> {
+    private func indices(of tags: ClosedRange<UInt64>) -> Range<Int> {
         let first = ranges.partitioningIndex { $0.upperBound >= tags.lowerBound }
         return first..<ranges.partitioningIndex { $0.lowerBound > tags.upperBound }
     }

@@ -26,7 +26,7 @@ package struct UnackedRing: Sendable {
     package static let expired: UInt32 = (UInt32.max >> 1) - 1
 
     /// The ring is not compacted below this length.
-    private static let leastCompaction = 1_024
+    private static let minCompaction = 1_024
 
     /// The deliveries from the tag `base` on.
     private var items = Ring<Item>()
@@ -34,7 +34,7 @@ package struct UnackedRing: Sendable {
     /// Deliveries that were moved out of `items`, by ascending tag. All tags are below `base`.
     private var older = Ring<(tag: UInt64, item: Item)>()
     /// The length of `items` at which its gaps are counted next.
-    private var nextCompaction = UnackedRing.leastCompaction
+    private var nextCompaction = UnackedRing.minCompaction
     /// The tags that the open transaction has acknowledged.
     private(set) var heldTags: [UInt64] = []
     /// Every tag up to this one is taken, so that a multiple acknowledgement need not look at them again.
@@ -73,7 +73,7 @@ package struct UnackedRing: Sendable {
 
     /// Removes `tag`, or with `multiple` all tags up to it (every tag for 0). Emits the deliveries as runs of
     /// consecutive numbers of one source, oldest first.
-    /// - Parameter isHeld: whether `giveHeldBack` can restore the deliveries until `dropHeld` is called.
+    /// - Parameter isHeld: whether `restoreHeld` can restore the deliveries until `dropHeld` is called.
     /// - Returns: false, without removing anything, if the tag is not outstanding.
     package mutating func take(
         tag: UInt64, multiple: Bool, isHeld: Bool = false,
@@ -103,7 +103,7 @@ package struct UnackedRing: Sendable {
     package func hasOutstanding(in tags: ClosedRange<UInt64>) -> Bool {
         let end = min(tags.upperBound, next - 1) + 1
         guard tags.lowerBound < end else { return false }
-        return (olderPlace(of: tags.lowerBound)..<olderPlace(of: end)).contains { !older[$0].item.isTaken }
+        return (olderIndex(of: tags.lowerBound)..<olderIndex(of: end)).contains { !older[$0].item.isTaken }
             || (max(tags.lowerBound, base)..<max(end, base)).contains { !items[Int($0 - base)].isTaken }
     }
 
@@ -128,7 +128,7 @@ package struct UnackedRing: Sendable {
     }
 
     /// Makes everything that was taken with `isHeld` outstanding again.
-    package mutating func giveHeldBack() {
+    package mutating func restoreHeld() {
         for tag in heldTags {
             self[held: tag] &= ~UnackedRing.held
             if self[held: tag] != UnackedRing.expired { count += 1 }
@@ -140,7 +140,7 @@ package struct UnackedRing: Sendable {
     /// Permanently removes the deliveries that were taken with `isHeld`.
     package mutating func dropHeld() {
         for tag in heldTags { self[held: tag] = UnackedRing.gap }
-        heldTags.removeAll(keepingCapacity: heldTags.capacity <= UnackedRing.leastCompaction)
+        heldTags.removeAll(keepingCapacity: heldTags.capacity <= UnackedRing.minCompaction)
         dropGaps()
     }
 
@@ -152,16 +152,16 @@ package struct UnackedRing: Sendable {
         now: UInt32, least: UInt32, _ isOverdue: (_ source: UInt32, _ age: UInt32) -> Bool,
         _ emit: (_ source: UInt32, _ number: UInt64) -> Void
     ) {
-        for place in 0..<storedCount {
-            let index = place - older.count
-            let item = index < 0 ? older[place].item : items[index]
+        for position in 0..<storedCount {
+            let index = position - older.count
+            let item = index < 0 ? older[position].item : items[index]
             // Gaps have no time.
             if item.isTaken || item.source == UnackedRing.expired { continue }
             let age = now &- item.time
             guard age >= least else { return }
             guard isOverdue(item.source, age) else { continue }
             if index < 0 {
-                older[place].item.source = UnackedRing.expired
+                older[position].item.source = UnackedRing.expired
             } else {
                 items[index].source = UnackedRing.expired
             }
@@ -196,18 +196,18 @@ extension UnackedRing {
     @inline(__always)
     private func isOutstanding(_ tag: UInt64) -> Bool {
         if tag >= base { return tag < next && !items[Int(tag - base)].isTaken }
-        let place = olderPlace(of: tag)
-        return place < older.count && older[place].tag == tag && !older[place].item.isTaken
+        let index = olderIndex(of: tag)
+        return index < older.count && older[index].tag == tag && !older[index].item.isTaken
     }
 
     private func storedSource(of tag: UInt64) -> UInt32? {
         if tag >= base { return tag < next ? items[Int(tag - base)].source : nil }
-        let place = olderPlace(of: tag)
-        return place < older.count && older[place].tag == tag ? older[place].item.source : nil
+        let index = olderIndex(of: tag)
+        return index < older.count && older[index].tag == tag ? older[index].item.source : nil
     }
 
     /// The index of the first item in `older` whose tag is not below `tag`.
-    private func olderPlace(of tag: UInt64) -> Int {
+    private func olderIndex(of tag: UInt64) -> Int {
         var low = 0
         var high = older.count
         while low < high {
@@ -219,12 +219,12 @@ extension UnackedRing {
 
     /// The source field of a tag that is stored.
     private subscript(held tag: UInt64) -> UInt32 {
-        get { tag >= base ? items[Int(tag - base)].source : older[olderPlace(of: tag)].item.source }
+        get { tag >= base ? items[Int(tag - base)].source : older[olderIndex(of: tag)].item.source }
         set {
             guard tag < base else { return items[Int(tag - base)].source = newValue }
-            let place = olderPlace(of: tag)
-            precondition(older[place].tag == tag, "a held delivery is never dropped")
-            older[place].item.source = newValue
+            let index = olderIndex(of: tag)
+            precondition(older[index].tag == tag, "a held delivery is never dropped")
+            older[index].item.source = newValue
         }
     }
 
@@ -235,11 +235,11 @@ extension UnackedRing {
     ) {
         var run = OpenRun()
         if first < base && !older.isEmpty {
-            for place in olderPlace(of: first)..<olderPlace(of: end) where !older[place].item.isTaken {
-                let (tag, item) = older[place]
+            for index in olderIndex(of: first)..<olderIndex(of: end) where !older[index].item.isTaken {
+                let (tag, item) = older[index]
                 guard only == nil || item.source == only else { continue }
                 let source = noteTaken(item, tag: tag, isHeld)
-                older[place].item.source = source
+                older[index].item.source = source
                 run.add(item, emit)
             }
         }
@@ -278,7 +278,7 @@ extension UnackedRing {
         let gaps = (0..<items.count).count { items[$0].source == UnackedRing.gap }
         if 2 * gaps > items.count {
             var kept = Ring<(tag: UInt64, item: Item)>()
-            for place in 0..<older.count where older[place].item.source != UnackedRing.gap { kept.append(older[place]) }
+            for index in 0..<older.count where older[index].item.source != UnackedRing.gap { kept.append(older[index]) }
             for index in 0..<items.count where items[index].source != UnackedRing.gap {
                 kept.append((base + UInt64(index), items[index]))
             }
@@ -286,6 +286,6 @@ extension UnackedRing {
             base = next
             items.removeAll()
         }
-        nextCompaction = max(UnackedRing.leastCompaction, 2 * storedCount)
+        nextCompaction = max(UnackedRing.minCompaction, 2 * storedCount)
     }
 }

@@ -33,8 +33,8 @@ struct WithheldDeliveries {
 }
 
 extension Subscription {
-    func withhold(_ number: UInt64, _ obstacle: QueueSession.Obstacle) {
-        session?.tell(obstacle, in: queue)
+    func withhold(_ number: UInt64, _ obstacle: QueueSession.UndeliverableReason) {
+        session?.logUndeliverable(obstacle, in: queue)
         if withheld.isEmpty { withheld.due = channel.broker.now + withheld.delay }
         withheld.numbers.append(number)
         session?.setPrefetch(consumer, window) {}

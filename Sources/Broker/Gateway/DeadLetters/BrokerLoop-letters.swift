@@ -4,7 +4,7 @@ import QuorumQueue
 package import Topology
 
 // Delays the deletion of a queue briefly, so that its pending dead letters can be forwarded first.
-extension BrokerLoop {
+extension GatewayLoop {
     /// The longest time that a deletion waits for dead letters to be forwarded.
     package static let deadLetterTimeout = Interval.seconds(2)
     /// The timeout after a connection has closed. It is short because the client may redeclare its exclusive queues.
@@ -26,8 +26,8 @@ extension BrokerLoop {
     ) {
         // `ifEmpty` also covers dead letters. It waits briefly because recent deliveries may not be settled yet.
         let timeout: Interval =
-            if conditions.contains(.ifEmpty) { BrokerLoop.settlementTimeout } else {
-                mayHaveLetters(record) ? BrokerLoop.deadLetterTimeout : .zero
+            if conditions.contains(.ifEmpty) { GatewayLoop.settlementTimeout } else {
+                mayHaveLetters(record) ? GatewayLoop.deadLetterTimeout : .zero
             }
         seal(record, conditions, until: node.instant + timeout, while: isAwaited, answer)
     }
@@ -49,7 +49,7 @@ extension BrokerLoop {
                 case .inUse(ready: 0, let others, consumers: 0)? where waits && others > 0: break
                 default: return answer(outcome)
                 }
-                node.schedule(after: BrokerLoop.letterPause) { [self] in
+                node.schedule(after: GatewayLoop.letterPause) { [self] in
                     seal(record, conditions, until: end, while: isAwaited, answer)
                 }
             }

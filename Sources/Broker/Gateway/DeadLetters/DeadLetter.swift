@@ -13,7 +13,7 @@ struct DeadLetter {
     /// The properties including the death headers, for exchanges that route by headers.
     private(set) var properties: BasicProperties
     /// The headers that the broker sets.
-    private var story = FieldTable()
+    private var brokerHeaders = FieldTable()
     /// The routing keys that the message was published with, including those of its `CC` header.
     private let keys: [Bytes]
     /// The routing keys of the `BCC` header.
@@ -60,7 +60,7 @@ struct DeadLetter {
     func encodedProperties(from envelope: MessageView) -> Bytes {
         guard let scan = try? PropertyScan(envelope.properties) else { return properties.encoded() }
         var writer = ByteWriter()
-        scan.write(envelope.properties, settingHeaders: story, intoDeadLetter: &writer)
+        scan.write(envelope.properties, settingHeaders: brokerHeaders, intoDeadLetter: &writer)
         return writer.take()
     }
 
@@ -68,7 +68,7 @@ struct DeadLetter {
     func routingProperties(of envelope: MessageView) -> BasicProperties {
         guard envelope.format != .amqp091, var converted = envelope.routingProperties else { return properties }
         var headers = converted.headers ?? FieldTable()
-        for field in story.fields { headers[field.name] = field.value }
+        for field in brokerHeaders.fields { headers[field.name] = field.value }
         converted.headers = headers
         return converted
     }
@@ -76,7 +76,7 @@ struct DeadLetter {
     private mutating func set(_ header: String, _ value: FieldValue) {
         if properties.headers == nil { properties.headers = FieldTable() }
         properties.headers?[header] = value
-        story[header] = value
+        brokerHeaders[header] = value
     }
 
     /// Records this death in `x-death`, which has one entry with a count for each queue and reason, newest first.
@@ -112,7 +112,7 @@ struct DeadLetter {
     func routingKeys(override: Bytes?) -> [Bytes] { override.map { [$0] } ?? keys + hiddenKeys }
 
     /// The data that the target queue stores to reproduce `routingKeys` later; nil if the headers are sufficient.
-    func furtherKeys(override: Bytes?) -> FurtherKeys? {
+    func extraKeys(override: Bytes?) -> FurtherKeys? {
         let replaceCopies = isRerouted || override != nil && properties.headers?["CC"] != nil
         let hidden = override == nil ? hiddenKeys : []
         return replaceCopies || !hidden.isEmpty ? FurtherKeys(hidden: hidden, replaceCopies: replaceCopies) : nil

@@ -21,7 +21,7 @@ struct DeadLetterBacklog {
     var scan = BacklogScan()
 
     /// For diagnosis: the queue that last blocked a letter and has stored none since.
-    var lastObstacle: GroupID?
+    var lastBlockingQueue: GroupID?
     /// For diagnosis: a letter without a route.
     private(set) var unroutable: (number: UInt64, key: String)?
     /// The routing keys of the letters that had no route; nil if they are too many.
@@ -32,13 +32,13 @@ struct DeadLetterBacklog {
     var isEmpty: Bool { count == 0 }
 
     /// The queue for which the oldest letter waits.
-    var obstacle: GroupID? {
-        waiting.min { ($0.value.lowest, $0.key) < ($1.value.lowest, $1.key) }?.key ?? lastObstacle
+    var blockingQueue: GroupID? {
+        waiting.min { ($0.value.lowest, $0.key) < ($1.value.lowest, $1.key) }?.key ?? lastBlockingQueue
     }
 
     mutating func insert(_ number: UInt64, _ letter: UnsettledLetter) {
         scan.routedIn = min(scan.routedIn, letter.routedIn)
-        for taker in letter.takers { stored[taker, default: RangeSet()].insert(number) }
+        for queue in letter.storedIn { stored[queue, default: RangeSet()].insert(number) }
         guard !numbers.contains(number) else { return }
         numbers.insert(number)
         count += 1
@@ -55,13 +55,13 @@ struct DeadLetterBacklog {
         bodyBytes = max(0, bodyBytes - letter.bodyLength)
         largeSizes[number] = nil
         scan.pass(number)
-        for taker in letter.takers { stored.remove(number, at: taker) }
+        for queue in letter.storedIn { stored.remove(number, at: queue) }
     }
 
     mutating func wait(_ number: UInt64, for target: GroupID, _ letter: UnsettledLetter) {
         insert(number, letter)
         waiting[target, default: RangeSet()].insert(number)
-        lastObstacle = target
+        lastBlockingQueue = target
     }
 
     mutating func noteUnroutable(_ number: UInt64, keys: [Bytes]) {
@@ -81,7 +81,7 @@ struct DeadLetterBacklog {
     func targets(of number: UInt64) -> [GroupID] { numbers.contains(number) ? waiting.keys(with: number) : [] }
 
     /// The queues that have stored the letter, in no particular order.
-    func takers(of number: UInt64) -> [GroupID] { stored.keys(with: number) }
+    func storingQueues(of number: UInt64) -> [GroupID] { stored.keys(with: number) }
 
     /// Whether no earlier letter waits for the target, or may turn out to do so.
     func isNext(_ number: UInt64, for target: GroupID) -> Bool {

@@ -29,7 +29,7 @@ final class DeadLetterOutbox {
 
     private let group: GroupID
     private unowned let publisher: DeadLetterPublisher
-    private var broker: BrokerLoop { publisher.broker }
+    private var broker: GatewayLoop { publisher.broker }
 
     private var waiting = Ring<Item>()
     private var inFlight = Ring<Item>()
@@ -92,10 +92,10 @@ final class DeadLetterOutbox {
         let others = publisher.stalledBytes - stalledBytes
         guard others == 0 || others + size <= DeadLetterOutbox.stalledLimit else { return }
         stalledBytes = max(stalledBytes, size, 1)
-        for place in 0..<inFlight.count where inFlight[place].letter.unsettled != nil {
-            let letter = inFlight[place].letter
+        for index in 0..<inFlight.count where inFlight[index].letter.unsettled != nil {
+            let letter = inFlight[index].letter
             letter.source.block(letter.number)
-            letter.source.backlog.lastObstacle = group
+            letter.source.backlog.lastBlockingQueue = group
         }
     }
 
@@ -146,7 +146,7 @@ final class DeadLetterOutbox {
         } else if canEverFit(size) {
             refused(item.letter, size: size)
         } else {
-            publisher.notTaken(item.letter, by: group)
+            publisher.rejected(item.letter, by: group)
         }
         if inFlight.isEmpty {
             isHalted = false

@@ -19,14 +19,14 @@ final class DeadLetterPublisher {
     /// The bytes of letters from all queues at which every source that holds some is paused.
     private static let byteLimit = 32 << 20
     /// The minimum interval between log messages about cycles, and between those about unreadable letters.
-    private static let circleInterval = Interval.seconds(10)
+    private static let warningInterval = Interval.seconds(10)
     /// A queue that requests a consumer this long after its last delivery has dropped the existing one.
     private static let timeout = Interval.milliseconds(500)
 
     /// Stands for the topic bridge among a letter's queues.
     private static let bridge = GroupID.topology
 
-    unowned let broker: BrokerLoop
+    unowned let broker: GatewayLoop
     let targets = PublishTargets()
     let fetcher = BacklogFetcher()
     private var sources: [GroupID: DeadLetterSource] = [:]
@@ -45,10 +45,10 @@ final class DeadLetterPublisher {
     private var allowance = DeadLetterPublisher.routingTurn
     private var isRouting = false
     private var lastSweep = Instant.zero
-    private var nextCircle = Instant.zero
-    private var nextUnreadable = Instant.zero
+    private var nextCycleWarning = Instant.zero
+    private var nextUnreadableWarning = Instant.zero
 
-    init(_ broker: BrokerLoop) { self.broker = broker }
+    init(_ broker: GatewayLoop) { self.broker = broker }
 
     /// Starts consuming the dead letters of a queue.
     func serve(_ group: GroupID) {
@@ -60,13 +60,13 @@ final class DeadLetterPublisher {
         let handle = broker.handle(for: group)
         let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: broker.now) }
         let options = ConsumerOptions(
-            prefetch: DeadLetterSource.leastPrefetch, tag: "dead letters", takesDeadLetters: true)
+            prefetch: DeadLetterSource.minPrefetch, tag: "dead letters", takesDeadLetters: true)
         handle.client.attach(source.session, consumer: DeadLetterSource.consumer, options: options)
         sources[group] = source
     }
 
     /// Handles a delivery of dead letters from a queue.
-    func take(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory, of source: DeadLetterSource) {
+    func receive(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory, of source: DeadLetterSource) {
         guard isCurrent(source) else { return }
         source.lastUse = broker.now
         source.adaptPrefetch(to: bodies.map(\.count).max() ?? 0)
@@ -85,7 +85,7 @@ final class DeadLetterPublisher {
 
     /// Routes a source's queued letters, immediately or after the current `routingBreak`.
     func enlist(_ source: DeadLetterSource) {
-        guard !source.isListed, !source.unrouted.isEmpty || !source.sure.isEmpty else { return }
+        guard !source.isListed, !source.unrouted.isEmpty || !source.synced.isEmpty else { return }
         source.isListed = true
         busy.append(source)
         routeSome()
@@ -96,8 +96,8 @@ final class DeadLetterPublisher {
         isRouting = true
         var hasEndedFetch = false
         while allowance > 0, let source = busy.first {
-            let isSure = !source.sure.isEmpty
-            guard let number = isSure ? source.sure.popFirst() : source.unrouted.popFirst() else {
+            let isSynced = !source.synced.isEmpty
+            guard let number = isSynced ? source.synced.popFirst() : source.unrouted.popFirst() else {
                 source.isListed = false
                 source.reportBacklog()
                 busy.popFirst()
@@ -106,16 +106,16 @@ final class DeadLetterPublisher {
             allowance -= 1
             let letter = DeadLetterID(source: source, number: number)
             let wasFetching = source.fetch != nil
-            publish(letter, isSure: isSure)
+            publish(letter, isSynced: isSynced)
             answered(letter)
             if wasFetching && source.fetch == nil { hasEndedFetch = true }
         }
         isRouting = false
-        if allowance == 0 { takeBreak() }
+        if allowance == 0 { yieldTurn() }
         if hasEndedFetch { fetcher.run(for: self) }
     }
 
-    private func takeBreak() {
+    private func yieldTurn() {
         if let source = busy.popFirst() { busy.append(source) }
         broker.node.schedule(after: DeadLetterPublisher.routingBreak) { [weak self] in
             self?.allowance = DeadLetterPublisher.routingTurn
@@ -125,8 +125,8 @@ final class DeadLetterPublisher {
 
     /// Publishes a letter to the target queues that have not stored it yet.
     ///
-    /// - Parameter isSure: whether a metadata check has succeeded since the letter arrived.
-    private func publish(_ id: DeadLetterID, isSure: Bool) {
+    /// - Parameter isSynced: whether a metadata check has succeeded since the letter arrived.
+    private func publish(_ id: DeadLetterID, isSynced: Bool) {
         let source = id.source
         guard let known = id.unsettled, let reason = known.history.death else { return }
         // The local metadata may not contain the queue yet.
@@ -147,36 +147,38 @@ final class DeadLetterPublisher {
             let keys = letter.routingKeys(override: override)
             // Stored arguments may predate the length check, and a message cannot carry longer names.
             guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
-            let way = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
-            let isNowhere = known.takers.isEmpty && known.pending.isEmpty
+            let routing = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
+            let isUnsent = known.storedIn.isEmpty && known.pending.isEmpty
             let needsTarget = arguments["dead-letter-strategy"] == .string("at-least-once")
             let isFetched = source.backlog.numbers.contains(id.number)
             if isFetched && bridgedBytes >= DeadLetterPublisher.byteLimit
-                && way.queues.last == DeadLetterPublisher.bridge
+                && routing.queues.last == DeadLetterPublisher.bridge
             {
                 return noteUnknownRoute(id)
             }
-            if isNowhere {
-                guard isSure || way.hasKnownTarget && source.unsure.isEmpty else { return publishWhenSure(id) }
-                if way.queues.isEmpty && needsTarget {
+            if isUnsent {
+                guard isSynced || routing.hasKnownTarget && source.awaitingSync.isEmpty else {
+                    return publishAfterSync(id)
+                }
+                if routing.queues.isEmpty && needsTarget {
                     noteIncomplete(id)
                     source.backlog.noteUnroutable(id.number, keys: keys)
                     return
                 }
             }
-            let isFirstRoute = isNowhere && source.backlog.targets(of: id.number).isEmpty
+            let isFirstRoute = isUnsent && source.backlog.targets(of: id.number).isEmpty
             source.noteRouted(id.number, isIncomplete: false)
-            if way.circle != nil { source.letters[id.number]?.hasCircled = true }
-            if let circle = way.circle, isFirstRoute {
+            if routing.cycleQueue != nil { source.letters[id.number]?.hasCycle = true }
+            if let cycleQueue = routing.cycleQueue, isFirstRoute {
                 broker.statistics.deadLetters.circled += 1
-                tellCircle(from: letter.queue, to: circle, vhost: record.vhost)
+                logCycle(from: letter.queue, to: cycleQueue, vhost: record.vhost)
             }
             var head = EnvelopeHead()
             Bytes(exchange).withUnsafeBytes { exchange in
                 keys[0].withUnsafeBytes { key in
                     head.begin(
                         exchange: exchange, routingKey: key, deaths: isMarked ? letter.ownDeaths : 0,
-                        furtherKeys: hasFurtherKeys ? letter.furtherKeys(override: override) : nil,
+                        furtherKeys: hasFurtherKeys ? letter.extraKeys(override: override) : nil,
                         format: envelope.format)
                 }
             }
@@ -184,12 +186,12 @@ final class DeadLetterPublisher {
             let trace = envelope.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
             if let trace {
                 note(.deadLettered, of: trace, at: record)
-                if way.queues.isEmpty { note(.unrouted, of: trace, at: record) }
+                if routing.queues.isEmpty { note(.unrouted, of: trace, at: record) }
             }
             source.letters[id.number]?.routed = RoutedLetter(
                 head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
-                bodyLength: envelope.body.count, priority: letter.properties.priority, histories: way.histories)
-            for queue in way.queues where !known.takers.contains(queue) && !known.pending.contains(queue) {
+                bodyLength: envelope.body.count, priority: letter.properties.priority, histories: routing.histories)
+            for queue in routing.queues where !known.storedIn.contains(queue) && !known.pending.contains(queue) {
                 if queue == DeadLetterPublisher.bridge {
                     let message = head.message(body: envelope.body)
                     publishToBridge(id, message, in: record.vhost, isFetched: isFetched, keys: needsTarget ? keys : nil)
@@ -221,19 +223,19 @@ final class DeadLetterPublisher {
             source.bridgedBytes -= size
             bridgedBytes -= size
             switch outcome {
-            case .refused(.unavailable): if id.unsettled != nil { publishWhenSure(id) }
+            case .refused(.unavailable): if id.unsettled != nil { publishAfterSync(id) }
             // Repeating a letter that a full session has refused would repeat it for all other subscribers too.
             case .stored, .refused: return stored(id, by: DeadLetterPublisher.bridge)
             case .unroutable:
                 // The letter's target queues may have been deleted since it was routed.
-                guard let keys, let letter = id.unsettled, letter.takers.isEmpty, letter.pending.count == 1,
+                guard let keys, let letter = id.unsettled, letter.storedIn.isEmpty, letter.pending.count == 1,
                     !letter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
                 else { break }
                 if generation == broker.node.topology.generation {
                     source.letters[id.number]?.isIncomplete = true
                     source.backlog.noteUnroutable(id.number, keys: keys)
                 } else {
-                    publishWhenSure(id)
+                    publishAfterSync(id)
                 }
             }
             answered(id, by: DeadLetterPublisher.bridge)
@@ -265,29 +267,29 @@ final class DeadLetterPublisher {
     }
 
     /// Routes a letter again after a metadata check, because the local metadata may lack a route.
-    private func publishWhenSure(_ letter: DeadLetterID) {
+    private func publishAfterSync(_ letter: DeadLetterID) {
         let source = letter.source
         source.letters[letter.number]?.open += 1
-        source.unsure.append(letter.number)
-        if source.unsure.count == 1 { makeSure(of: source) }
+        source.awaitingSync.append(letter.number)
+        if source.awaitingSync.count == 1 { syncMetadata(of: source) }
     }
 
     /// Runs a metadata check for the letters waiting so far. Only one runs at a time, as answers can be reordered.
-    private func makeSure(of source: DeadLetterSource) {
-        let asked = source.unsure
+    private func syncMetadata(of source: DeadLetterSource) {
+        let asked = source.awaitingSync
         broker.confirmMetadata { [self] isKnown in
             guard isCurrent(source) else { return }
             for number in asked {
                 if isKnown {
-                    source.sure.append(number)
+                    source.synced.append(number)
                 } else {
                     let letter = DeadLetterID(source: source, number: number)
                     noteUnknownRoute(letter)
                     answered(letter)
                 }
             }
-            source.unsure.removeFirst(asked.count)
-            if !source.unsure.isEmpty { makeSure(of: source) }
+            source.awaitingSync.removeFirst(asked.count)
+            if !source.awaitingSync.isEmpty { syncMetadata(of: source) }
             enlist(source)
         }
     }
@@ -303,7 +305,7 @@ final class DeadLetterPublisher {
         for group in routing.queues {
             guard let name = broker.node.topology.queue(group: group)?.name else { continue }
             if letter.isCycling(to: name) {
-                route.circle = name
+                route.cycleQueue = name
             } else {
                 route.queues.append(group)
                 route.hasKnownTarget = true
@@ -317,16 +319,16 @@ final class DeadLetterPublisher {
     /// Leaves an unreadable letter in its queue, because a node with a newer release may be able to read it.
     private func keepUnreadable(_ letter: DeadLetterID, in queue: QueueRecord) {
         noteIncomplete(letter)
-        guard broker.now >= nextUnreadable else { return }
-        nextUnreadable = broker.now + DeadLetterPublisher.circleInterval
+        guard broker.now >= nextUnreadableWarning else { return }
+        nextUnreadableWarning = broker.now + DeadLetterPublisher.warningInterval
         broker.logger.error(
             "cannot read dead-lettered messages; they stay in their queue",
             metadata: ["queue": "\(queue.name)", "vhost": "\(queue.vhost)"])
     }
 
-    private func tellCircle(from queue: String, to target: String, vhost: String) {
-        guard broker.now >= nextCircle else { return }
-        nextCircle = broker.now + DeadLetterPublisher.circleInterval
+    private func logCycle(from queue: String, to target: String, vhost: String) {
+        guard broker.now >= nextCycleWarning else { return }
+        nextCycleWarning = broker.now + DeadLetterPublisher.warningInterval
         broker.logger.warning(
             "dropping messages in a dead-letter cycle that has no consumer",
             metadata: ["queue": "\(queue)", "back_to": "\(target)", "vhost": "\(vhost)"])
@@ -352,9 +354,9 @@ final class DeadLetterPublisher {
         guard !known.isIncomplete, source.backlog.targets(of: letter.number).isEmpty else {
             return source.block(letter.number)
         }
-        if !known.takers.isEmpty {
+        if !known.storedIn.isEmpty {
             broker.statistics.deadLetters.deadLettered += 1
-        } else if !known.hasCircled {
+        } else if !known.hasCycle {
             broker.statistics.deadLetters.unroutableDeadLetters += 1
         }
         known.routed?.storeInHistories(known.message, broker.notices)
@@ -366,8 +368,8 @@ final class DeadLetterPublisher {
     }
 
     func stored(_ letter: DeadLetterID, by queue: GroupID) {
-        letter.source.letters[letter.number]?.takers.append(queue)
-        if letter.source.backlog.lastObstacle == queue { letter.source.backlog.lastObstacle = nil }
+        letter.source.letters[letter.number]?.storedIn.append(queue)
+        if letter.source.backlog.lastBlockingQueue == queue { letter.source.backlog.lastBlockingQueue = nil }
         answered(letter, by: queue)
     }
 
@@ -381,9 +383,9 @@ final class DeadLetterPublisher {
     }
 
     /// A queue cannot take the letter unless the topology changes.
-    func notTaken(_ letter: DeadLetterID, by queue: GroupID) {
+    func rejected(_ letter: DeadLetterID, by queue: GroupID) {
         letter.source.letters[letter.number]?.isIncomplete = true
-        letter.source.backlog.lastObstacle = queue
+        letter.source.backlog.lastBlockingQueue = queue
         letter.source.backlog.hasOversizedLetter = true
         answered(letter, by: queue)
     }

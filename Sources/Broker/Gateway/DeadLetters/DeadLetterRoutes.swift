@@ -69,7 +69,7 @@ struct DeadLetterRoutes {
                     gains.append(.anyQueue)
                 }
             case .bindingDeleted(let binding) where basis.reaches(binding.source, in: binding.vhost):
-                if change.opensWay(in: topology) { gains.append(.anyQueue) } else { mayLoseRoute = true }
+                if change.mayAddRoute(in: topology) { gains.append(.anyQueue) } else { mayLoseRoute = true }
             case .exchangeCreated(let exchange), .exchangeDeleted(let exchange):
                 if basis.reaches(exchange.name, in: exchange.vhost) { mayChangeBasis = true }
             case .policySet(let policy), .policyCleared(let policy):

@@ -9,11 +9,11 @@ final class DeadLetterSource {
     /// The number of the consumer in its session.
     static let consumer: UInt32 = 1
     /// The minimum prefetch count. It also applies until the size of the letters is known.
-    static let leastPrefetch: UInt32 = 8
+    static let minPrefetch: UInt32 = 8
     /// The target size in bytes of one queue's letters in flight.
-    private static let bytesUnderWay = 16 << 20
+    private static let targetBytesInFlight = 16 << 20
     /// The bytes at which deliveries are paused. The leader may send as much again before it sees the pause.
-    private static let pauseBytes = bytesUnderWay / 2
+    private static let pauseBytes = targetBytesInFlight / 2
 
     let handle: QueueHandle
     let session: SessionID
@@ -26,15 +26,15 @@ final class DeadLetterSource {
     /// Letters that are to be routed, in order.
     var unrouted = Ring<UInt64>()
     /// Letters whose metadata check has succeeded. They are routed before `unrouted`.
-    var sure = Ring<UInt64>()
+    var synced = Ring<UInt64>()
     /// Whether the publisher has it among the sources with letters to route.
     var isListed = false
     /// Letters that wait for a metadata check, in order.
-    var unsure: [UInt64] = []
+    var awaitingSync: [UInt64] = []
     /// The delivery numbers of unsettled traced letters, by trace ID, so that a retry is not traced again.
     private var traces: [String: UInt64] = [:]
     var lastUse: Instant
-    private var prefetch = DeadLetterSource.leastPrefetch
+    private var prefetch = DeadLetterSource.minPrefetch
     /// The size in bytes of the largest letter so far.
     private var largest = 1
     private var isPaused = false
@@ -70,11 +70,11 @@ final class DeadLetterSource {
         unrouted.append(number)
     }
 
-    /// Adjusts the prefetch count to the number of letters of the largest size that fit into `bytesUnderWay`.
+    /// Adjusts the prefetch count to the number of letters of the largest size that fit into `targetBytesInFlight`.
     func adaptPrefetch(to size: Int) {
         largest = max(largest, size)
-        let fitting = UInt32(clamping: DeadLetterSource.bytesUnderWay / largest)
-        let wanted = min(max(fitting, DeadLetterSource.leastPrefetch), handle.broker.configuration.deadLetterWindow)
+        let fitting = UInt32(clamping: DeadLetterSource.targetBytesInFlight / largest)
+        let wanted = min(max(fitting, DeadLetterSource.minPrefetch), handle.broker.configuration.deadLetterWindow)
         guard wanted != prefetch else { return }
         prefetch = wanted
         _ = handle.client.setPrefetch(session, consumer: DeadLetterSource.consumer, wanted)
@@ -121,7 +121,7 @@ final class DeadLetterSource {
         reported = BlockedLetters()
         fetch = nil
         unrouted.removeAll()
-        sure.removeAll()
+        synced.removeAll()
     }
 
     // MARK: Blocked letters
@@ -145,7 +145,7 @@ final class DeadLetterSource {
         guard backlog.count + reported.count > 0, canReread else { return }
         let report = BlockedLetters(
             count: backlog.count, bytes: backlog.bodyBytes,
-            queue: backlog.obstacle.flatMap { handle.broker.node.topology.queue(group: $0)?.name },
+            queue: backlog.blockingQueue.flatMap { handle.broker.node.topology.queue(group: $0)?.name },
             routingKey: backlog.unroutable?.key)
         guard report != reported else { return }
         reported = report
@@ -170,13 +170,13 @@ final class DeadLetterSource {
         if absent.isEmpty { routeFetched() } else { handle.markDirty() }
     }
 
-    private func takeCopies(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory) {
+    private func receiveCopies(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory) {
         for (offset, body) in bodies.enumerated() {
             guard let number = fetch?.originals[first + UInt64(offset)] else { continue }
             var letter = UnsettledLetter(body, history)
             letter.open = 0
             letter.usesWindow = false
-            letter.takers = backlog.takers(of: number)
+            letter.storedIn = backlog.storingQueues(of: number)
             fetch?.copies[number] = letter
         }
     }
@@ -221,12 +221,12 @@ struct DeadLetterID {
     var unsettled: UnsettledLetter? { source.letters[number] }
 }
 
-extension DeadLetterSource: QueueUser {
+extension DeadLetterSource: QueueSessionDelegate {
     private var publisher: DeadLetterPublisher { handle.broker.deadLetters }
 
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
-        guard consumer != 0 else { return takeCopies(bodies, from: firstNumber, history) }
-        publisher.take(bodies, from: firstNumber, history, of: self)
+        guard consumer != 0 else { return receiveCopies(bodies, from: firstNumber, history) }
+        publisher.receive(bodies, from: firstNumber, history, of: self)
     }
 
     func applied(through: UInt64) {

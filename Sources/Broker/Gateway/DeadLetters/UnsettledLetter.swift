@@ -12,9 +12,9 @@ struct UnsettledLetter {
     /// The number of outstanding answers from target queues, plus one while the letter is being routed.
     var open = 1
     /// The target queues that have stored the letter.
-    var takers: [GroupID] = []
+    var storedIn: [GroupID] = []
     /// A queue was left out of its route because of a cycle.
-    var hasCircled = false
+    var hasCycle = false
     /// Queues that it is being sent to.
     var pending: [GroupID] = []
     /// It has no route, or one of its queues cannot take it unless the topology changes.
@@ -47,7 +47,7 @@ struct LetterRoute {
     var hasKnownTarget = false
     var histories: [GroupID] = []
     /// A queue that is left out, because the letter would return to it in an endless cycle.
-    var circle: String?
+    var cycleQueue: String?
 }
 
 /// A dead letter in the form in which it is published.

@@ -14,7 +14,7 @@ final class LeaseKeeper {
 
     private let shard: Shard
     private unowned let node: any BrokerNode
-    private let brokers: BrokerLoops
+    private let brokers: GatewayLoops
     private var lease: MetadataLease
     private var status = LeaseStatus(expiry: .zero, fencedThrough: .zero)
     private var hasWork = true
@@ -28,7 +28,7 @@ final class LeaseKeeper {
     private var lastTick: Instant
     private var timeWithoutMajority = Interval.zero
 
-    init(_ shard: Shard, node: any BrokerNode, brokers: BrokerLoops) {
+    init(_ shard: Shard, node: any BrokerNode, brokers: GatewayLoops) {
         self.shard = shard
         self.node = node
         self.brokers = brokers
@@ -38,8 +38,8 @@ final class LeaseKeeper {
         brokers.setLease(status)
     }
 
-    func take(_ news: GatewayEvent) {
-        switch news {
+    func handle(_ event: GatewayEvent) {
+        switch event {
         case .tick(let now):
             // Before the metadata is current, the node is still starting and has no clients.
             let isServing = !shard.isMetadataCurrent || reachesMajority && now < status.expiry
@@ -91,7 +91,7 @@ final class LeaseKeeper {
         )
         if hasDeletion { urgentUntil = now + MetadataLease.duration }
         hasDeletion = false
-        brokers.whenAllKnow { [weak self] in
+        brokers.whenAllApplied { [weak self] in
             self?.lease.appliedByAllLoops = index
             self?.hasWork = true
         }

@@ -39,7 +39,7 @@ package final class LoopLease {
         let answer: (Bool) -> Void
     }
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private(set) var status = LeaseStatus()
     private var hasHeldCommands = false
     /// The deletions that are not fenced yet.
@@ -48,7 +48,7 @@ package final class LoopLease {
     private var snapshotIndex: LogIndex
     private var declarations: [Declaration] = []
 
-    init(_ broker: BrokerLoop) {
+    init(_ broker: GatewayLoop) {
         self.broker = broker
         snapshotIndex = broker.node.topology.lastApplied
     }
@@ -88,7 +88,7 @@ package final class LoopLease {
         status = next
         if hasHeldCommands && next.expiry > previous.expiry {
             hasHeldCommands = false
-            broker.linkDrained()
+            broker.peerLinkDrained()
         }
         if next.fencedThrough != previous.fencedThrough {
             deletions = deletions.filter { $0.value > next.fencedThrough }
@@ -112,9 +112,9 @@ package final class LoopLease {
     }
 
     private func announceMinority() {
-        if broker.isHome && status.isInMinority {
+        if broker.isMainLoop && status.isInMinority {
             broker.logger.warning("clients cannot be served: \(GatewayConnection.minorityReason)")
-        } else if broker.isHome {
+        } else if broker.isMainLoop {
             broker.logger.notice("clients are served again: this node reaches a majority of the cluster")
         }
         for connection in broker.connections.values.sorted(by: { $0.id < $1.id }) { connection.announceMinority() }

@@ -1,4 +1,4 @@
-extension BrokerLoop {
+extension GatewayLoop {
     /// Stops taking new connections.
     package func stopListening() {
         for listener in listeners { listener.close() }

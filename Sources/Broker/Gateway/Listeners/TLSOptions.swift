@@ -25,7 +25,7 @@ package struct TLSOptions: Hashable, Sendable {
     /// Whether `versions.N` was set explicitly.
     package var hasVersions = false
     /// The values of `ciphers.N` exactly as configured.
-    package var hasCiphers: [String] = []
+    package var configuredCiphers: [String] = []
 
     /// Creates default options. A certificate and a key must be set before they can serve TLS.
     package init(section: String) { self.section = section }

@@ -11,7 +11,7 @@ package enum AccessDecision: Sendable {
 }
 
 /// What a login backend has answered for one login, and how long each answer may be used.
-package struct AccessAnswers {
+package struct AccessCache {
     /// How long an access stays allowed before the backend is asked again.
     private static let allowedLifetime = Interval.seconds(60)
     /// The same for an access that was denied or could not be decided.
@@ -27,9 +27,9 @@ package struct AccessAnswers {
     /// The limit on the total size in bytes of the names in `answers`.
     private static let sizeLimit = 2 << 20
 
-    private var answers: [AccessQuestion: (decision: AccessDecision, time: Instant)] = [:]
+    private var answers: [PermissionRequest: (decision: AccessDecision, time: Instant)] = [:]
     /// The questions in `answers`, oldest first.
-    private var order = Ring<AccessQuestion>()
+    private var order = Ring<PermissionRequest>()
     private var size = 0
     /// When to ask about expired answers again; nil unless the last attempt to renew one has failed.
     private var nextRenewal: Instant?
@@ -39,42 +39,42 @@ package struct AccessAnswers {
 
     /// - Parameter now: nil to use an answer of any age.
     /// - Returns: nil if the backend has to be asked.
-    package func decision(on question: AccessQuestion, now: Instant?) -> AccessDecision? {
-        guard let answer = answers[question] else { return nil }
+    package func decision(on request: PermissionRequest, now: Instant?) -> AccessDecision? {
+        guard let answer = answers[request] else { return nil }
         guard let now else { return answer.decision }
-        let lifetime = answer.decision == .allowed ? AccessAnswers.allowedLifetime : AccessAnswers.refusedLifetime
+        let lifetime = answer.decision == .allowed ? AccessCache.allowedLifetime : AccessCache.refusedLifetime
         if now < answer.time + lifetime { return answer.decision }
-        guard let nextRenewal, now < nextRenewal, isInGracePeriod(question, now: now) else { return nil }
+        guard let nextRenewal, now < nextRenewal, isInGracePeriod(request, now: now) else { return nil }
         return .allowed
     }
 
     /// Whether the access stays allowed if the backend fails now.
-    func isInGracePeriod(_ question: AccessQuestion, now: Instant) -> Bool {
-        answers[question].map { $0.decision == .allowed && now < $0.time + AccessAnswers.gracePeriod } ?? false
+    func isInGracePeriod(_ request: PermissionRequest, now: Instant) -> Bool {
+        answers[request].map { $0.decision == .allowed && now < $0.time + AccessCache.gracePeriod } ?? false
     }
 
     /// - Returns: when the accesses that this allows have to be checked again; nil if it allows none.
-    package mutating func record(_ decision: AccessDecision, on question: AccessQuestion, now: Instant) -> Instant? {
-        let isRenewal = isInGracePeriod(question, now: now)
+    package mutating func record(_ decision: AccessDecision, on request: PermissionRequest, now: Instant) -> Instant? {
+        let isRenewal = isInGracePeriod(request, now: now)
         guard decision == .unavailable else {
             if isRenewal { nextRenewal = nil }
-            store(decision, on: question, now: now)
-            return decision == .allowed ? now + AccessAnswers.allowedLifetime : nil
+            store(decision, on: request, now: now)
+            return decision == .allowed ? now + AccessCache.allowedLifetime : nil
         }
-        if isRenewal { lastFailedRenewal = now } else { store(decision, on: question, now: now) }
+        if isRenewal { lastFailedRenewal = now } else { store(decision, on: request, now: now) }
         // A failure on a new question alone prolongs nothing, because a client may be able to provoke one.
-        guard isRenewal || (nextRenewal != nil && now < lastFailedRenewal + AccessAnswers.delayLimit) else {
+        guard isRenewal || (nextRenewal != nil && now < lastFailedRenewal + AccessCache.delayLimit) else {
             return nil
         }
-        nextRenewal = now + AccessAnswers.renewalDelay
+        nextRenewal = now + AccessCache.renewalDelay
         return nextRenewal
     }
 
-    private mutating func store(_ decision: AccessDecision, on question: AccessQuestion, now: Instant) {
-        guard answers.updateValue((decision, now), forKey: question) == nil else { return }
-        order.append(question)
-        size += question.size
-        while order.count > AccessAnswers.countLimit || size > AccessAnswers.sizeLimit, let oldest = order.popFirst() {
+    private mutating func store(_ decision: AccessDecision, on request: PermissionRequest, now: Instant) {
+        guard answers.updateValue((decision, now), forKey: request) == nil else { return }
+        order.append(request)
+        size += request.size
+        while order.count > AccessCache.countLimit || size > AccessCache.sizeLimit, let oldest = order.popFirst() {
             answers[oldest] = nil
             size -= oldest.size
         }

@@ -2,7 +2,7 @@ import Primitives
 package import Topology
 
 /// A permission check, in the form in which it is sent to an external backend.
-package enum AccessQuestion: Hashable, Sendable, CustomStringConvertible {
+package enum PermissionRequest: Hashable, Sendable, CustomStringConvertible {
     package enum ResourceKind: String, Sendable {
         case queue, exchange
     }
@@ -33,7 +33,7 @@ package enum AccessQuestion: Hashable, Sendable, CustomStringConvertible {
     package var size: Int { parts.reduce(0) { $0 + $1.utf8.count } }
 
     /// Names are compared by their bytes. `String` would take differently composed names for the same.
-    package static func == (a: AccessQuestion, b: AccessQuestion) -> Bool {
+    package static func == (a: PermissionRequest, b: PermissionRequest) -> Bool {
         a.parts.count == b.parts.count && zip(a.parts, b.parts).allSatisfy { $0.hasSameBytes(as: $1) }
     }
 
@@ -55,13 +55,13 @@ package protocol AccessPolicy: Sendable {
     /// Decides without waiting. It may be called on any thread.
     ///
     /// - Returns: nil if the backend has to be asked.
-    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool?
+    func decision(on request: PermissionRequest, for client: LoginClient) -> Bool?
 
     /// Asks the backend, within a time limit. The failure `unavailable` is temporary; others deny the access.
     ///
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
     func ask(
-        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     )
 }
@@ -69,9 +69,9 @@ package protocol AccessPolicy: Sendable {
 extension AccessPolicy {
     /// For a policy that always decides without waiting.
     package func ask(
-        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
-        answer(.success(decision(on: question, for: client) ?? false))
+        answer(.success(decision(on: request, for: client) ?? false))
     }
 }

@@ -52,7 +52,7 @@ package struct LoginThrottle: Sendable {
             let doubled = Interval(nanoseconds: LoginThrottle.shortestPause.nanoseconds << min(excess - 1, 10))
             guesser.pausedUntil = now + min(doubled, LoginThrottle.longestPause)
         }
-        if guessers[key] == nil && guessers.count >= LoginThrottle.limit { makeRoom() }
+        if guessers[key] == nil && guessers.count >= LoginThrottle.limit { evictEntries() }
         guessers[key] = guesser
     }
 
@@ -61,7 +61,7 @@ package struct LoginThrottle: Sendable {
         guessers[LoginThrottle.key(user, host)] = nil
     }
 
-    private mutating func makeRoom() {
+    private mutating func evictEntries() {
         let median = guessers.values.map(\.last).sorted()[guessers.count / 2]
         guessers = guessers.filter { $0.value.last > median }
     }

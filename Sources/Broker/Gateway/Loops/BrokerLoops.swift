@@ -6,17 +6,17 @@ import Replication
 
 /// Distributes a node's events to the gateways of all its event loops. The main loop's gateway receives each event
 /// immediately. The others receive them at the end of the tick, in the same order.
-package final class BrokerLoops {
+package final class GatewayLoops {
     /// The gateway of the main loop. That loop also hosts replicas.
-    package let main: BrokerLoop
+    package let main: GatewayLoop
     private let mainLoop: any LoopExecutor
     /// The links to the other loops. Loop N is at index N - 1.
-    let links: [LoopLink]
+    let channels: [LoopChannel]
     package let connectionCount = ConnectionCount()
     /// The alarm reason that was last sent to the other loops.
-    private var toldAlarm: String?
-    /// The number of `LoopNews.topology` events that were sent to the other loops.
-    private var toldSteps: UInt64 = 0
+    private var sentAlarm: String?
+    /// The number of `LoopEvent.topology` events that were sent to the other loops.
+    private var sentSteps: UInt64 = 0
     /// Callbacks that wait until all loops have applied `after` topology events.
     private var answers = Ring<(after: UInt64, answer: () -> Void)>()
     /// Whether the other loops send before the main loop. It alternates so that neither monopolizes the peer links.
@@ -35,89 +35,89 @@ package final class BrokerLoops {
         logger: Logger, seed: UInt64, now: Instant
     ) {
         mainLoop = main
-        self.main = BrokerLoop(
+        self.main = GatewayLoop(
             node: node, configuration: configuration, logger: logger,
             connectionCount: connectionCount, seed: seed, now: now)
-        links = others.enumerated().map { [connectionCount] index, other in
-            LoopLink(
-                node: node, shard: UInt16(index + 1), configuration: configuration, connectionCount: connectionCount,
+        channels = others.enumerated().map { [connectionCount] index, other in
+            LoopChannel(
+                node: node, loop: UInt16(index + 1), configuration: configuration, connectionCount: connectionCount,
                 executor: other, mainLoop: main, logger: logger, now: now)
         }
     }
 
     /// One accessor for the gateway of each event loop, the main loop first. Each must be called on its own loop, and
     /// returns nil only while that loop is being initialized.
-    package var accessors: [@Sendable () -> BrokerLoop?] {
+    package var accessors: [@Sendable () -> GatewayLoop?] {
         let confined = LoopConfined(main, to: mainLoop)
-        let first: @Sendable () -> BrokerLoop? = { confined.value }
-        return [first] + links.map(\.accessor)
+        let first: @Sendable () -> GatewayLoop? = { confined.value }
+        return [first] + channels.map(\.accessor)
     }
 
-    private func tell(_ news: LoopNews) {
-        for link in links { link.tell(news) }
+    private func broadcast(_ event: LoopEvent) {
+        for channel in channels { channel.post(event) }
     }
 
-    private func link(to shard: UInt16) -> LoopLink? {
-        shard > 0 && Int(shard) <= links.count ? links[Int(shard) - 1] : nil
+    private func channel(to loop: UInt16) -> LoopChannel? {
+        loop > 0 && Int(loop) <= channels.count ? channels[Int(loop) - 1] : nil
     }
 
     // MARK: Ticks
 
     /// Runs the callbacks that are due, and sends the gateways' buffered output.
     package func flush() {
-        while let first = answers.first, haveAllFollowed(first.after) {
+        while let first = answers.first, haveAllApplied(first.after) {
             answers.popFirst()
             first.answer()
         }
-        if areOthersFirst { for link in links { link.forward() } }
+        if areOthersFirst { for channel in channels { channel.forward() } }
         main.flush()
-        if !areOthersFirst { for link in links { link.forward() } }
+        if !areOthersFirst { for channel in channels { channel.forward() } }
     }
 
     /// Ends the tick by sending its events to the other loops.
     package func flushed() {
-        guard !links.isEmpty else { return }
+        guard !channels.isEmpty else { return }
         areOthersFirst.toggle()
-        if main.alarms.reason != toldAlarm {
-            toldAlarm = main.alarms.reason
-            tell(.alarm(main.alarms.reason))
+        if main.alarms.reason != sentAlarm {
+            sentAlarm = main.alarms.reason
+            broadcast(.alarm(main.alarms.reason))
         }
-        for link in links { link.flush() }
+        for channel in channels { channel.flush() }
     }
 
     // MARK: Node events
 
     /// Dispatches an event to the loops that it concerns.
-    package func take(_ news: GatewayEvent) {
-        switch news {
+    package func receive(_ event: GatewayEvent) {
+        switch event {
         case .leaderMessage(_, _, _, let loop?):
-            if loop == 0 { main.take(news) } else { link(to: loop)?.tell(.node(news)) }
+            if loop == 0 { main.receive(event) } else { channel(to: loop)?.post(.node(event)) }
         case .gatewayMessage(_, _, let loop):
             // A reply address can name a loop that this node had before a restart. The main loop answers for it that
             // there is no such channel.
-            if let link = link(to: loop) { link.tell(.node(news)) } else { main.take(news) }
+            if let channel = channel(to: loop) { channel.post(.node(event)) } else { main.receive(event) }
         case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .peerLinkReset:
-            main.take(news)
-            tell(.node(news))
-            followSuspects(news)
+            main.receive(event)
+            broadcast(.node(event))
+            followSuspects(event)
         case .topologyStepped(let steps):
-            guard !links.isEmpty else { return }
-            toldSteps += 1
-            tell(.topology(steps, members: main.node.members))
+            guard !channels.isEmpty else { return }
+            sentSteps += 1
+            broadcast(.topology(steps, members: main.node.members))
         // Only the main loop needs these. The others have their own topology copies and flow control windows.
         case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataSyncRequest, .deadLettersWait,
             .peerLinkDrained,
             .logSpaceChanged:
-            main.take(news)
+            main.receive(event)
         }
     }
 
-    private func followSuspects(_ news: GatewayEvent) {
-        switch news {
+    private func followSuspects(_ event: GatewayEvent) {
+        switch event {
         case .nodeDown(let node): if !suspects.contains(node) { suspects.append(node) }
         case .nodeUp(let node): suspects.removeAll { $0 == node }
         case .tick where !suspects.isEmpty:
-            for node in suspects where main.node.hasEnded(node) { tell(.nodeEnded(node)) }
+            for node in suspects where main.node.hasEnded(node) { broadcast(.nodeEnded(node)) }
             suspects.removeAll(where: main.node.hasEnded)
         default: break
         }
@@ -125,19 +125,19 @@ package final class BrokerLoops {
 
     /// Tells all loops the state of the node's lease.
     package func setLease(_ status: LeaseStatus) {
-        tell(.lease(status))
+        broadcast(.lease(status))
         main.lease.update(status)
     }
 
     /// Calls `answer` once every loop has applied the topology that the main loop has now. A client that is told of a
     /// change may rely on it at once through another connection, on any loop.
-    package func whenAllKnow(_ answer: @escaping () -> Void) {
+    package func whenAllApplied(_ answer: @escaping () -> Void) {
         // An answer waits only if a loop has yet to report, because that report is what causes the next flush.
-        if answers.isEmpty && haveAllFollowed(toldSteps) { answer() } else { answers.append((toldSteps, answer)) }
+        if answers.isEmpty && haveAllApplied(sentSteps) { answer() } else { answers.append((sentSteps, answer)) }
     }
 
-    private func haveAllFollowed(_ steps: UInt64) -> Bool { links.allSatisfy { $0.followed >= steps } }
+    private func haveAllApplied(_ steps: UInt64) -> Bool { channels.allSatisfy { $0.appliedSteps >= steps } }
 
     /// Stops the exchange of requests and events with the other loops.
-    package func stop() { for link in links { link.stop() } }
+    package func stop() { for channel in channels { channel.stop() } }
 }

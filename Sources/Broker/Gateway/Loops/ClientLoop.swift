@@ -20,7 +20,7 @@ final class ClientLoop {
     private(set) var topology: Topology
     private(set) var members: [NodeID]
     /// Nil only during initialization.
-    private(set) var broker: BrokerLoop?
+    private(set) var broker: GatewayLoop?
     private let executor: any LoopExecutor
     private let main: LoopConfined<([LoopRequest]) -> Void>
 
@@ -31,12 +31,12 @@ final class ClientLoop {
     private var isStopped = false
     private var lastProposal: UInt64 = 0
     private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
-    private var lastQuestion: UInt64 = 0
+    private var lastCheckID: UInt64 = 0
     /// The completions of pending metadata checks, by request number.
-    private var uncertain: [UInt64: (Bool) -> Void] = [:]
+    private var pendingChecks: [UInt64: (Bool) -> Void] = [:]
     private var nodesUp: Set<NodeID> = []
     private var endedNodes: Set<NodeID> = []
-    private var linkAges: [NodeID: LinkAge] = [:]
+    private var peerLinkEpochs: [NodeID: PeerLinkEpoch] = [:]
     /// The bytes for each destination node that the main loop has not yet reported as sent or dropped.
     private var waiting: [NodeID: Int] = [:]
 
@@ -55,8 +55,8 @@ final class ClientLoop {
         members = topology.nodes.map(\.id)
         self.executor = executor
         self.main = main
-        broker = BrokerLoop(
-            node: self, configuration: configuration, logger: logger, shard: gateway.loop,
+        broker = GatewayLoop(
+            node: self, configuration: configuration, logger: logger, loop: gateway.loop,
             connectionCount: connectionCount, seed: executor.newSeed(), now: now)
     }
 
@@ -70,7 +70,7 @@ final class ClientLoop {
         let batch = requests
         requests = []
         if isStopped { return }
-        main.execute { take in take(batch) }
+        main.execute { receive in receive(batch) }
     }
 
     private func ask(_ request: LoopRequest) {
@@ -80,55 +80,55 @@ final class ClientLoop {
 
     // MARK: Node events
 
-    func take(_ news: [LoopNews]) {
+    func receive(_ events: [LoopEvent]) {
         // Send the resulting requests right after this batch, unless a flush is already scheduled.
         let isFlushDue = isFlushScheduled
         isFlushScheduled = true
-        for one in news { take(one) }
+        for event in events { receive(event) }
         if !isFlushDue { flush() }
     }
 
     /// Stops sending requests to the main loop, because the node is shutting down.
     func stop() { isStopped = true }
 
-    private func take(_ news: LoopNews) {
+    private func receive(_ event: LoopEvent) {
         guard let broker else { return }
-        switch news {
-        case .node(let news):
-            noteLinks(news)
-            broker.take(news)
+        switch event {
+        case .node(let event):
+            trackPeerLinks(event)
+            broker.receive(event)
         case .topology(let steps, let members):
             self.members = members
             for step in steps { follow(step, broker) }
-            ask(.followed)
+            ask(.topologyApplied)
         case .proposed(let proposal, let result): completions.removeValue(forKey: proposal)?(result)
-        case .metadataConfirmed(let question, let isCurrent): uncertain.removeValue(forKey: question)?(isCurrent)
+        case .metadataConfirmed(let checkID, let isCurrent): pendingChecks.removeValue(forKey: checkID)?(isCurrent)
         case .taken(let bytes, let node):
             let before = waiting[node, default: 0]
             waiting[node] = before - bytes
-            if before >= ClientLoop.window { broker.take(.peerLinkDrained(node)) }
+            if before >= ClientLoop.window { broker.receive(.peerLinkDrained(node)) }
         case .alarm(let reason): broker.setAlarm(reason)
         case .lease(let status): broker.lease.update(status)
         case .nodeEnded(let node): endedNodes.insert(node)
         }
     }
 
-    private func noteLinks(_ news: GatewayEvent) {
-        switch news {
+    private func trackPeerLinks(_ event: GatewayEvent) {
+        switch event {
         case .nodeUp(let node):
             nodesUp.insert(node)
             endedNodes.remove(node)
         case .nodeDown(let node):
             nodesUp.remove(node)
-            linkAges[node, default: 0] += 1
-        case .peerLinkReset(let node): linkAges[node, default: 0] += 1
+            peerLinkEpochs[node, default: 0] += 1
+        case .peerLinkReset(let node): peerLinkEpochs[node, default: 0] += 1
         default: break
         }
     }
 
-    private func follow(_ step: TopologyStep, _ broker: BrokerLoop) {
+    private func follow(_ step: TopologyStep, _ broker: GatewayLoop) {
         switch step {
-        case .entry(let entry): broker.take(.topologyApplied(topology.apply(entry)))
+        case .entry(let entry): broker.receive(.topologyApplied(topology.apply(entry)))
         case .replaced(let newer):
             let changes = topology.changes(to: newer)
             topology = newer
@@ -149,18 +149,18 @@ extension ClientLoop: BrokerNode {
 
     func expediteElection(of group: GroupID) { ask(.expediteElection(group)) }
 
-    func commandRoom(to node: NodeID) -> Int? {
-        let room = ClientLoop.window - waiting[node, default: 0]
-        return room > 0 ? room : nil
+    func commandBudget(to node: NodeID) -> Int? {
+        let budget = ClientLoop.window - waiting[node, default: 0]
+        return budget > 0 ? budget : nil
     }
 
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
         send(.client(message, group: group), to: node)
     }
 
-    private func send(_ parcel: LoopParcel, to node: NodeID) {
-        waiting[node, default: 0] += parcel.byteCount
-        ask(.send(parcel, to: node, linkAges[node, default: 0]))
+    private func send(_ outbound: OutboundMessage, to node: NodeID) {
+        waiting[node, default: 0] += outbound.byteCount
+        ask(.send(outbound, to: node, peerLinkEpochs[node, default: 0]))
     }
 
     func propose(
@@ -172,13 +172,13 @@ extension ClientLoop: BrokerNode {
     }
 
     func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
-        lastQuestion += 1
-        uncertain[lastQuestion] = completion
-        ask(.confirmMetadata(lastQuestion))
+        lastCheckID += 1
+        pendingChecks[lastCheckID] = completion
+        ask(.confirmMetadata(lastCheckID))
     }
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        send(.gateway(payload, shard: gateway.loop), to: gateway.node)
+        send(.gateway(payload, loop: gateway.loop), to: gateway.node)
     }
 
     func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {

@@ -6,7 +6,7 @@ import Replication
 import Topology
 
 /// An event from the main loop to a client loop. Events arrive in the order in which the node saw them.
-enum LoopNews: Sendable {
+enum LoopEvent: Sendable {
     case node(GatewayEvent)
     case topology([TopologyStep], members: [NodeID])
     /// The result of a client loop's proposal. It follows the topology event that contains the change.
@@ -25,10 +25,10 @@ enum LoopNews: Sendable {
 
 /// A request from a client loop to the node's main loop.
 enum LoopRequest: Sendable {
-    case send(LoopParcel, to: NodeID, LinkAge)
+    case send(OutboundMessage, to: NodeID, PeerLinkEpoch)
     case propose(UInt64, TopologyCommand)
-    /// Acknowledges that one `LoopNews.topology` was applied.
-    case followed
+    /// Acknowledges that one `LoopEvent.topology` was applied.
+    case topologyApplied
     /// Requests a check that the topology has every change that any node has acknowledged. Carries a request number.
     case confirmMetadata(UInt64)
     /// The answer is a `leaderChanged`.
@@ -38,14 +38,14 @@ enum LoopRequest: Sendable {
 
 /// The epoch of a peer link: the number of times that it was lost. A client loop tags each message with the epoch that
 /// it knows, and the main loop drops messages from an earlier epoch.
-typealias LinkAge = UInt32
+typealias PeerLinkEpoch = UInt32
 
 /// A message from a client loop to this node or another one.
-enum LoopParcel: Sendable {
+enum OutboundMessage: Sendable {
     /// For the leader of a queue.
     case client(ClientMessage, group: GroupID)
     /// For the broker of the node's event loop with this number.
-    case gateway(Bytes, shard: UInt16)
+    case gateway(Bytes, loop: UInt16)
 
     /// Bytes of commands and bodies.
     var byteCount: Int {

@@ -15,12 +15,12 @@ package struct MetadataWork {
 }
 
 // Applies the effects of metadata changes to the clients.
-extension BrokerLoop {
+extension GatewayLoop {
     /// Handles changes that were applied to the local copy of the topology.
     package func topologyChanged(_ changes: [TopologyChange]) {
         topologyGeneration += 1
         metadataWork.filters.topologyChanged(changes)
-        certainty.note(changes, in: node.topology)
+        freshness.note(changes, in: node.topology)
         deadLetters.topologyChanged(changes)
         lease.topologyChanged(changes)
         for change in changes {
@@ -35,8 +35,8 @@ extension BrokerLoop {
             case .replaced: endForbiddenConsumers { _ in true }
             case .queueCreated(let record) where record.isMQTTStore, .queueDeleted(let record) where record.isMQTTStore:
                 break
-            case .queueCreated(let record) where isFirstHome(of: record): statistics.churn.queuesCreated += 1
-            case .queueDeleted(let record) where isFirstHome(of: record): statistics.churn.queuesDeleted += 1
+            case .queueCreated(let record) where isPreferredGateway(of: record): statistics.churn.queuesCreated += 1
+            case .queueDeleted(let record) where isPreferredGateway(of: record): statistics.churn.queuesDeleted += 1
             default: break
             }
         }

@@ -2,19 +2,19 @@ import Topology
 
 /// The logical arrival time of a request: the number of metadata checks that had started by then.
 package struct MetadataAge {
-    fileprivate let asked: UInt64
+    fileprivate let startedChecks: UInt64
 }
 
 /// Tracks the freshness of the local metadata. A successful metadata check proves that the local copy is current for
 /// every request that arrived before the check started.
-struct MetadataCertainty {
+struct MetadataFreshness {
     /// The number of metadata checks that have started.
-    fileprivate var asked: UInt64 = 0
+    fileprivate var startedChecks: UInt64 = 0
     private var confirmed: UInt64 = 0
     /// The route generation. It increases whenever a change may have created a new route.
-    private(set) var openedWays: UInt64 = 0
+    private(set) var routeGeneration: UInt64 = 0
     /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
-    var takesAnyBytes = false
+    var allowsNonUTF8 = false
 
     mutating func note(_ changes: [TopologyChange], in topology: Topology) {
         var checked: Binding?
@@ -28,35 +28,35 @@ struct MetadataCertainty {
                 }
                 checked = binding
             }
-            if change.opensWay(in: topology) { return openedWays += 1 }
+            if change.mayAddRoute(in: topology) { return routeGeneration += 1 }
         }
     }
 
     /// Whether a metadata check that started after `age` has succeeded.
-    func covers(_ age: MetadataAge) -> Bool { confirmed > age.asked }
+    func covers(_ age: MetadataAge) -> Bool { confirmed > age.startedChecks }
 
     /// Returns the number of a new metadata check.
-    fileprivate mutating func ask() -> UInt64 {
-        asked += 1
-        return asked
+    fileprivate mutating func beginCheck() -> UInt64 {
+        startedChecks += 1
+        return startedChecks
     }
 
-    fileprivate mutating func confirm(_ question: UInt64) { confirmed = max(confirmed, question) }
+    fileprivate mutating func confirm(_ checkID: UInt64) { confirmed = max(confirmed, checkID) }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// The age of a request that arrives now. An adapter records it if it defers the request.
-    package var metadataAge: MetadataAge { MetadataAge(asked: certainty.asked) }
+    package var metadataAge: MetadataAge { MetadataAge(startedChecks: freshness.startedChecks) }
 
     /// Whether this loop's metadata is known to be as new as a request.
-    package func isMetadataCurrent(for age: MetadataAge) -> Bool { certainty.covers(age) }
+    package func isMetadataCurrent(for age: MetadataAge) -> Bool { freshness.covers(age) }
 
     /// Runs a metadata check. Calls `answer` with true once the local topology has every change that any node
     /// acknowledged before this call, or with false if that cannot be confirmed in time.
     package func confirmMetadata(_ answer: @escaping (Bool) -> Void) {
-        let question = certainty.ask()
+        let checkID = freshness.beginCheck()
         node.confirmMetadata { [self] isCurrent in
-            if isCurrent { certainty.confirm(question) }
+            if isCurrent { freshness.confirm(checkID) }
             answer(isCurrent)
         }
     }
@@ -64,10 +64,10 @@ extension BrokerLoop {
 
 extension TopologyChange {
     /// Whether a message may reach a queue that it did not reach before.
-    func opensWay(in topology: Topology) -> Bool {
+    func mayAddRoute(in topology: Topology) -> Bool {
         switch self {
         case .queueCreated, .bindingCreated, .exchangeCreated, .policySet, .policyCleared, .replaced: true
-        case .bindingDeleted(let binding): topology.turnsElsewhere(without: binding)
+        case .bindingDeleted(let binding): topology.mayReroute(without: binding)
         default: false
         }
     }
@@ -75,7 +75,7 @@ extension TopologyChange {
 
 extension Topology {
     /// Whether the exchange may now route the messages of a deleted binding to another queue.
-    fileprivate func turnsElsewhere(without binding: Binding) -> Bool {
+    fileprivate func mayReroute(without binding: Binding) -> Bool {
         guard let exchange = exchange(binding.source, vhost: binding.vhost) else { return false }
         switch exchange.routingType {
         case .consistentHash, .modulusHash, .random, .localRandom: return true

@@ -8,23 +8,23 @@ package final class MetadataRequests {
     private let shard: Shard
     private unowned let node: any BrokerNode
     /// Calls its argument when all event loops have what the shard has applied.
-    private let whenAllKnow: (@escaping () -> Void) -> Void
+    private let whenAllApplied: (@escaping () -> Void) -> Void
     /// The completions of pending proposals, by request counter.
     private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
     /// The completions of pending metadata queries to the shard, by query number.
-    private var questions: [UInt64: (Bool) -> Void] = [:]
+    private var queries: [UInt64: (Bool) -> Void] = [:]
     /// The callers that share the metadata check that starts at the end of this tick.
-    private var uncertain: [(Bool) -> Void] = []
+    private var pendingChecks: [(Bool) -> Void] = []
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<BrokerBug>()
 
     /// - Parameter node: must outlive this.
     package init(
-        _ shard: Shard, node: any BrokerNode, whenAllKnow: @escaping (@escaping () -> Void) -> Void
+        _ shard: Shard, node: any BrokerNode, whenAllApplied: @escaping (@escaping () -> Void) -> Void
     ) {
         self.shard = shard
         self.node = node
-        self.whenAllKnow = whenAllKnow
+        self.whenAllApplied = whenAllApplied
     }
 
     /// See ``BrokerNode/propose(_:completion:)``.
@@ -37,38 +37,38 @@ package final class MetadataRequests {
 
     /// See ``BrokerNode/confirmMetadata(_:)``.
     package func confirm(_ completion: @escaping (Bool) -> Void) {
-        uncertain.append(completion)
+        pendingChecks.append(completion)
         node.setNeedsFlush()
     }
 
     /// Starts one metadata check for all waiting callers. Call it after the gateways have flushed.
     package func flush() {
-        guard !uncertain.isEmpty else { return }
-        let waiting = uncertain
-        uncertain = []
-        questions[shard.metadataQueries.confirmMetadata(now: node.instant)] = { [whenAllKnow] isCurrent in
-            whenAllKnow { for completion in waiting { completion(isCurrent) } }
+        guard !pendingChecks.isEmpty else { return }
+        let waiting = pendingChecks
+        pendingChecks = []
+        queries[shard.metadataQueries.confirmMetadata(now: node.instant)] = { [whenAllApplied] isCurrent in
+            whenAllApplied { for completion in waiting { completion(isCurrent) } }
         }
     }
 
     /// Handles a node event. Call it after the gateways have handled that event.
-    package func take(_ news: GatewayEvent) {
-        switch news {
+    package func handle(_ event: GatewayEvent) {
+        switch event {
         case .topologyApplied(let applied): answer(applied)
         case .topologyExpired(let counter): completions.removeValue(forKey: counter)?(.failure(.unavailable))
-        case .metadataAnswer(let question, let isSo): questions.removeValue(forKey: question)?(isSo)
-        case .metadataSyncRequest(let inquiry): answer(inquiry)
+        case .metadataAnswer(let checkID, let isConfirmed): queries.removeValue(forKey: checkID)?(isConfirmed)
+        case .metadataSyncRequest(let request): answer(request)
         default: break
         }
     }
 
     /// Tells another node that this one has applied a change, once that is true of all event loops.
-    private func answer(_ inquiry: MetadataSyncRequest) {
+    private func answer(_ request: MetadataSyncRequest) {
         let report = { [shard, unowned node] in
-            shard.metadataQueries.answer(inquiry)
+            shard.metadataQueries.answer(request)
             node.setNeedsFlush()
         }
-        if planted(.reportsForMainLoop) { report() } else { whenAllKnow(report) }
+        if planted(.reportsForMainLoop) { report() } else { whenAllApplied(report) }
     }
 
     private func answer(_ applied: [TopologyApplied]) {
@@ -80,8 +80,8 @@ package final class MetadataRequests {
         guard !answers.isEmpty else { return }
         if planted(.answersAlone) { return answers.forEach { $0() } }
         // Wait for the followers to apply the change, because the client may use another node next.
-        questions[shard.metadataQueries.awaitFollowers(now: node.instant)] = { [whenAllKnow] _ in
-            whenAllKnow { for answer in answers { answer() } }
+        queries[shard.metadataQueries.awaitFollowers(now: node.instant)] = { [whenAllApplied] _ in
+            whenAllApplied { for answer in answers { answer() } }
         }
         node.setNeedsFlush()
     }

@@ -66,11 +66,11 @@ package final class NodeAnnouncer {
     private func declareEventExchange() {
         let vhost = defaults.vhost
         guard !isDeclaringEvents, node.topology.virtualHost(vhost) != nil,
-            node.topology.exchange(BrokerLoop.eventExchange, vhost: vhost) == nil
+            node.topology.exchange(GatewayLoop.eventExchange, vhost: vhost) == nil
         else { return }
         isDeclaringEvents = true
         let exchange = ExchangeRecord(
-            vhost: vhost, name: BrokerLoop.eventExchange, type: .topic, durable: true, isInternal: true)
+            vhost: vhost, name: GatewayLoop.eventExchange, type: .topic, durable: true, isInternal: true)
         node.propose(.declareExchange(exchange)) { [self] _ in isDeclaringEvents = false }
     }
 }

@@ -7,7 +7,7 @@ package import Topology
 ///
 /// It is confined to the main event loop. ``WiredNode`` has the calls in the other direction.
 package final class NodeWiring {
-    package let brokers: BrokerLoops
+    package let brokers: GatewayLoops
     package let announcer: NodeAnnouncer
     package let requests: MetadataRequests
     private let leases: LeaseKeeper
@@ -17,25 +17,25 @@ package final class NodeWiring {
     ///   - node: must outlive the wiring.
     ///   - record: how this node is listed in the metadata.
     ///   - defaults: the first virtual host and user of a new cluster.
-    package init(_ node: any WiredNode, brokers: BrokerLoops, record: NodeRecord, defaults: TopologyBootstrap) {
+    package init(_ node: any WiredNode, brokers: GatewayLoops, record: NodeRecord, defaults: TopologyBootstrap) {
         self.brokers = brokers
         shard = node.shard
         announcer = NodeAnnouncer(node, record: record, defaults: defaults)
-        requests = MetadataRequests(shard, node: node) { brokers.whenAllKnow($0) }
+        requests = MetadataRequests(shard, node: node) { brokers.whenAllApplied($0) }
         leases = LeaseKeeper(shard, node: node, brokers: brokers)
     }
 
-    package func take(_ news: GatewayEvent) {
-        switch news {
+    package func handle(_ event: GatewayEvent) {
+        switch event {
         case .tick: announcer.announce(metadataLeader: shard.topologyLeader)
         case .leaderChanged(.topology, _, _): return announcer.announce(metadataLeader: shard.topologyLeader)
         case .gatewayMessage(let payload, let sender, _) where LeaseMessage.isOne(payload):
             return leases.receive(payload, from: sender)
         default: break
         }
-        brokers.take(news)
-        requests.take(news)
-        leases.take(news)
+        brokers.receive(event)
+        requests.handle(event)
+        leases.handle(event)
     }
 
     /// Sends the gateways' buffered output. It is called before each flush of the shard.
@@ -44,7 +44,7 @@ package final class NodeWiring {
         requests.flush()
     }
 
-    /// Ends the tick, after all of the shard's output has been passed to `take`.
+    /// Ends the tick, after all of the shard's output has been passed to `handle`.
     package func flushed() {
         leases.flushed()
         brokers.flushed()

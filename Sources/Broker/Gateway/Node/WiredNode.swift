@@ -23,7 +23,7 @@ extension WiredNode {
     package var topology: Topology { shard.topology }
 
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
-    package func commandRoom(to node: NodeID) -> Int? { shard.commandBudget(to: node) }
+    package func commandBudget(to node: NodeID) -> Int? { shard.commandBudget(to: node) }
     package func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
     package func hasEnded(_ node: NodeID) -> Bool { shard.hasEnded(node) }
     package func isLinked(_ node: NodeID) -> Bool { shard.isLinked(node) }
@@ -45,7 +45,7 @@ extension WiredNode {
 
     package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         if gateway.node == nodeID {
-            wiring.brokers.take(.gatewayMessage(payload, from: nodeID, loop: gateway.loop))
+            wiring.brokers.receive(.gatewayMessage(payload, from: nodeID, loop: gateway.loop))
         } else {
             shard.sendToGateway(of: gateway.node, loop: gateway.loop, payload)
         }

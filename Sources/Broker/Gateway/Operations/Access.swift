@@ -3,14 +3,14 @@ package import Topology
 
 /// What a principal can find and do in a virtual host. This is the only place that checks permissions for resources.
 package struct Access {
-    let broker: BrokerLoop
+    let broker: GatewayLoop
     package let vhost: String
     /// The connection whose exclusive queues are accessible; nil for a request without a connection.
     let connection: GatewayConnection?
     private let requester: Principal?
 
     /// For a request without a connection.
-    package init(_ broker: BrokerLoop, _ principal: Principal, vhost: String) {
+    package init(_ broker: GatewayLoop, _ principal: Principal, vhost: String) {
         (self.broker, self.vhost, connection, requester) = (broker, vhost, nil, principal)
     }
 
@@ -59,7 +59,8 @@ package struct Access {
         decision(kind, .exchange, name) == .allowed
     }
 
-    func decision(_ kind: PermissionKind, _ resource: AccessQuestion.ResourceKind, _ name: String) -> AccessDecision {
+    func decision(_ kind: PermissionKind, _ resource: PermissionRequest.ResourceKind, _ name: String) -> AccessDecision
+    {
         let principal = principal
         guard let authorization = principal.authorization else {
             return AccessDecision(isAllowed: principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false)
@@ -69,7 +70,8 @@ package struct Access {
     }
 
     /// Chooses the permission to check where any of several is enough. Returns nil if all are denied.
-    func best(of kinds: [PermissionKind], _ resource: AccessQuestion.ResourceKind, _ name: String) -> PermissionKind? {
+    func best(of kinds: [PermissionKind], _ resource: PermissionRequest.ResourceKind, _ name: String) -> PermissionKind?
+    {
         kinds.first { decision($0, resource, name) == .allowed }
             ?? kinds.first { decision($0, resource, name) == .unavailable }
     }
@@ -101,7 +103,7 @@ package struct Access {
 
     /// Checks that the user has any permission for a resource, as RabbitMQ does before it says whether that exists.
     func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
-        let kind: AccessQuestion.ResourceKind = if case .exchange = resource { .exchange } else { .queue }
+        let kind: PermissionRequest.ResourceKind = if case .exchange = resource { .exchange } else { .queue }
         let permission = best(of: PermissionKind.allCases, kind, name) ?? .configure
         try require(decision(permission, kind, name), permission, resource)
     }
@@ -124,15 +126,15 @@ package struct Access {
 
     /// Checks a topic permission by the exchange's name, whether or not there is such a topic exchange.
     func check(_ kind: PermissionKind, topic key: String, of exchange: String) throws(Refusal) {
-        let question = AccessQuestion.topic(vhost: vhost, exchange: exchange, key: key, kind)
+        let request = PermissionRequest.topic(vhost: vhost, exchange: exchange, key: key, kind)
         let decision: AccessDecision
         if let authorization = principal.authorization {
-            decision = authorization.decision(on: question, now: broker.now)
+            decision = authorization.decision(on: request, now: broker.now)
         } else {
             guard let rule = principal.topicPermissions(exchange: exchange, in: vhost, topology) else { return }
             decision = AccessDecision(isAllowed: (connection?.clientID?.permissions(rule) ?? rule).allows(kind, key))
         }
-        guard decision == .allowed else { throw refusal(decision, of: question.description) }
+        guard decision == .allowed else { throw refusal(decision, of: request.description) }
     }
 
     /// Checks an MQTT subscription as RabbitMQ does, where the client binds a queue of its own and consumes from it.
@@ -161,7 +163,7 @@ package struct Access {
     package func awaitDecisions(_ retry: @escaping () -> Void) -> Bool {
         guard let authorization = principal.authorization else { return false }
         let deadline = broker.now + Access.outageTimeout
-        let mayWait = { connection?.isOpen == true && connection?.isOperators == false && broker.now < deadline }
+        let mayWait = { connection?.isOpen == true && connection?.isOperatorRequest == false && broker.now < deadline }
         return authorization.askUndecided(for: user, on: broker, retryingWhile: mayWait, retry)
     }
 

@@ -5,35 +5,35 @@ import Primitives
 import Topology
 
 // Replays the messages of a recent-history exchange to a newly bound destination.
-extension BrokerLoop {
+extension GatewayLoop {
     /// The most messages of a history that one replay holds in memory.
-    private static let historyPortion = 20
+    private static let historyBatchSize = 20
 
     /// Publishes an exchange's history to a queue or another exchange. Calls `done` even if the history is unavailable.
-    func tellHistory(
-        of exchange: ExchangeRecord, to destination: BindingDestination, told: Int = 0, _ done: @escaping () -> Void
+    func replayHistory(
+        of exchange: ExchangeRecord, to destination: BindingDestination, replayed: Int = 0, _ done: @escaping () -> Void
     ) {
         guard let name = exchange.historyQueue, let queue = node.topology.queue(name, vhost: exchange.vhost) else {
             return done()
         }
-        look(at: queue, skipping: told, count: BrokerLoop.historyPortion) { [self] seen in
+        peek(at: queue, skipping: replayed, count: GatewayLoop.historyBatchSize) { [self] seen in
             guard let seen, !seen.isEmpty else { return done() }
             var shares: [GroupID: [RestoredMessage]] = [:]
             for message in seen.map(\.message) {
                 guard let copy = try? RestoredMessage(message, due: .zero, now: node.wallTime, id: nil) else {
                     continue
                 }
-                for group in ways(of: message, to: destination, vhost: exchange.vhost) {
+                for group in targetQueues(of: message, to: destination, vhost: exchange.vhost) {
                     shares[group, default: []].append(copy)
                 }
             }
-            let told = told + seen.count
-            let isLast = seen.count < BrokerLoop.historyPortion || told >= exchange.historyLength ?? 0
+            let replayed = replayed + seen.count
+            let isLast = seen.count < GatewayLoop.historyBatchSize || replayed >= exchange.historyLength ?? 0
             var open = 1
             func answered() {
                 open -= 1
                 guard open == 0 else { return }
-                if isLast { done() } else { tellHistory(of: exchange, to: destination, told: told, done) }
+                if isLast { done() } else { replayHistory(of: exchange, to: destination, replayed: replayed, done) }
             }
             for (group, messages) in shares.sorted(by: { $0.key < $1.key }) {
                 open += 1
@@ -44,7 +44,7 @@ extension BrokerLoop {
     }
 
     /// The queues that a stored message reaches through a binding's destination.
-    private func ways(of message: Bytes, to destination: BindingDestination, vhost: String) -> [GroupID] {
+    private func targetQueues(of message: Bytes, to destination: BindingDestination, vhost: String) -> [GroupID] {
         let topology = node.topology
         switch destination {
         case .queue(let name):

@@ -110,7 +110,7 @@ extension Operations {
                 arguments.arguments = TopologyArguments(request.arguments)
                 make(request, arguments, answer)
             // A new queue is empty, so answer before it has a leader. Later operations wait for the election.
-            case .success(.queue(let record, created: true)): tell(record, .empty, isNew: true, answer)
+            case .success(.queue(let record, created: true)): reply(record, .empty, isNew: true, answer)
             case .success(.queue(let record, created: false)):
                 describe(record, answer) { make(request, arguments, answer) }
             case .success(let outcome): answer(.failure(Refusal(outcome) ?? .unavailable("unexpected outcome")))
@@ -158,7 +158,7 @@ extension Operations {
             switch counted {
             case .queueGone: ifGone()
             case .timeout: describeSilent(record, answer, ifGone: ifGone)
-            case .counts(let counts): tell(record, counts, isNew: false, answer)
+            case .counts(let counts): reply(record, counts, isNew: false, answer)
             }
         }
     }
@@ -173,11 +173,11 @@ extension Operations {
             guard isKnown, let queue = topology.queue(group: record.group),
                 channel == nil || topology.effectiveArguments(of: queue)["expires"] == nil
             else { return describe(record, answer, ifGone: ifGone) }
-            tell(record, .empty, isNew: false, answer)
+            reply(record, .empty, isNew: false, answer)
         }
     }
 
-    private func tell(
+    private func reply(
         _ record: QueueRecord, _ counts: QueueCounts, isNew: Bool, _ answer: @escaping Answer<DeclaredQueue>
     ) {
         broker.lease.whenFenced(record) { isFenced in

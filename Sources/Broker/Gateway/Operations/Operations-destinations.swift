@@ -39,10 +39,11 @@ extension Operations {
     }
 
     /// Shows ready messages of a queue without taking them, if the user may read it.
-    package func browse(_ name: String, skipping skipped: Int, count: Int, _ answer: @escaping Answer<[SeenMessage]>) {
+    package func browse(_ name: String, skipping skipped: Int, count: Int, _ answer: @escaping Answer<[PeekedMessage]>)
+    {
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             try Operations.checkNotStream(record, for: "browsing")
-            broker.look(at: record, skipping: skipped, count: count) { seen in
+            broker.peek(at: record, skipping: skipped, count: count) { seen in
                 guard isAwaited() else { return }
                 if let seen { answer(.success(seen)) } else { ifGone() }
             }

@@ -4,7 +4,7 @@ package import QuorumQueue
 package import Topology
 
 /// A message that a get has taken from its queue and that is not settled yet.
-package struct GotMessage {
+package struct FetchedMessage {
     package let queue: QueueRecord
     let session: QueueSession
     /// The delivery number for consumer 0, which represents the session's gets.
@@ -41,11 +41,11 @@ package struct TakenMessage: Sendable {
 // Getting single messages, which requires a channel.
 extension Operations {
     /// The maximum number of messages that a get skips because the client cannot receive them.
-    private static let passLimit = 100
+    private static let skipLimit = 100
 
     /// Takes the next message of a queue; nil if there is none. The adapter must pass it to
     /// ``SubscriptionTable/track(_:isAutoAck:)``.
-    package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<GotMessage?>) {
+    package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<FetchedMessage?>) {
         guard !access.plain(queue: name).hasPrefix(ReplyAddress.queue) else {
             let queue = TopologyResource.queue(name, vhost: vhost)
             return answer(.failure(.unsupported("basic.get not supported by volatile \(queue)")))
@@ -53,7 +53,8 @@ extension Operations {
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             try Operations.checkNotStream(record, for: "basic.get")
             guard let channel else { throw .invalid("getting messages requires a channel") }
-            guard channel.connection.isOperators || record.declaredType != .quorum || !broker.isOrdered(record) else {
+            guard channel.connection.isOperatorRequest || record.declaredType != .quorum || !broker.isOrdered(record)
+            else {
                 throw .locked(
                     "cannot obtain access to locked \(TopologyResource.queue(record.name, vhost: vhost)). basic.get "
                         + "operations are not supported by quorum queues with single active consumer")
@@ -79,9 +80,9 @@ extension Operations {
 
     private func get(
         _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, passed: [UInt64],
-        _ answer: @escaping Answer<GotMessage?>, ifGone: @escaping () -> Void
+        _ answer: @escaping Answer<FetchedMessage?>, ifGone: @escaping () -> Void
     ) {
-        func end(_ got: GotMessage?, passed: [UInt64]) {
+        func end(_ got: FetchedMessage?, passed: [UInt64]) {
             for number in passed { session.requeue(0, number...number, .unused) }
             answer(.success(got))
         }
@@ -99,11 +100,11 @@ extension Operations {
                 let message = converted ?? stored
                 guard let properties = readable(message, history, from: record, session) else {
                     let passed = passed + [number]
-                    guard passed.count < Operations.passLimit else { return end(nil, passed: passed) }
+                    guard passed.count < Operations.skipLimit else { return end(nil, passed: passed) }
                     return get(record, session, autoAck: autoAck, passed: passed, answer, ifGone: ifGone)
                 }
                 session.channel.earlierTraffic[record].countGet(autoAck: autoAck, redelivered: history.redelivered)
-                let got = GotMessage(
+                let got = FetchedMessage(
                     queue: record, session: session, number: number, redelivered: history.redelivered,
                     remaining: remaining, properties: properties, message: message,
                     original: converted == nil ? nil : stored)
@@ -120,11 +121,11 @@ extension Operations {
             do throws(UnreadableMessage) {
                 let envelope = try MessageView(buffer)
                 let shown = queue.hasClassicRules ? history.uncounted : history
-                let properties = envelope.properties(shown, room: session.channel.connection.propertiesRoom)
-                if properties == nil { session.tell(.tooLarge(envelope.properties.count), in: queue.name) }
+                let properties = envelope.properties(shown, maxSize: session.channel.connection.propertiesLimit)
+                if properties == nil { session.logUndeliverable(.tooLarge(envelope.properties.count), in: queue.name) }
                 return properties
             } catch {
-                session.tell(.unreadable(error), in: queue.name)
+                session.logUndeliverable(.unreadable(error), in: queue.name)
                 return nil
             }
         }

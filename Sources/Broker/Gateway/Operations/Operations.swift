@@ -33,14 +33,14 @@ package struct Operations {
         isAwaited = { access.broker.node.instant < deadline }
     }
 
-    var broker: BrokerLoop { access.broker }
+    var broker: GatewayLoop { access.broker }
     var topology: Topology { access.topology }
     var vhost: String { access.vhost }
 
     // MARK: Stale metadata
 
     /// Whether the local metadata replica may be older than the request.
-    var mayBeBehind: Bool { !broker.certainty.covers(age) }
+    var mayBeBehind: Bool { !broker.freshness.covers(age) }
 
     /// Throws if the metadata may be stale, so that `attempt` retries the step after a metadata check.
     func checkCurrent() throws(Refusal) {
@@ -60,13 +60,13 @@ package struct Operations {
             switch error {
             // A queue that appears exclusive to another connection may already have been deleted.
             case .notFound where mayBeBehind, .locked where mayBeBehind, .noMetadata where mayBeBehind:
-                whenSure(answer) { attempt(answer, step) }
+                afterMetadataSync(answer) { attempt(answer, step) }
             default: answer(.failure(error))
             }
         }
     }
 
-    private func whenSure<Value>(_ answer: @escaping Answer<Value>, _ action: @escaping () -> Void) {
+    private func afterMetadataSync<Value>(_ answer: @escaping Answer<Value>, _ action: @escaping () -> Void) {
         broker.confirmMetadata { isCurrent in
             guard isAwaited() else { return }
             if isCurrent { action() } else { answer(.failure(.noMetadata)) }
@@ -84,11 +84,11 @@ package struct Operations {
     ) {
         attempt(answer) { () throws(Refusal) in
             let record = try access.queue(named: access.plain(queue: name), kind)
-            let isSure = !mayBeBehind
+            let isSynced = !mayBeBehind
             try use(record) {
                 guard isAwaited() else { return }
-                guard !isSure else { return answer(.failure(.missing(.queue(record.name, vhost: vhost)))) }
-                whenSure(answer) { withQueue(name, kind, answer, use) }
+                guard !isSynced else { return answer(.failure(.missing(.queue(record.name, vhost: vhost)))) }
+                afterMetadataSync(answer) { withQueue(name, kind, answer, use) }
             }
         }
     }

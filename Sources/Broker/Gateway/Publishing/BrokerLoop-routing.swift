@@ -22,7 +22,7 @@ package struct Routing {
     var reachesBridge: Bool { bridgeSubscribers != .absent }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Resolves an exchange and routes a message through it, by this loop's replica of the metadata.
     ///
     /// - Parameters:

@@ -33,7 +33,7 @@ extension Publisher {
         // Counted per connection, because a client may open a channel per message. A stream client has only one.
         if handle.isOverfull && channel.streams == nil {
             connection.heldInput.overdraft += size + 256
-            let allowance = connection.limitsPublishersByCredit ? LargeBodies.least : 0
+            let allowance = connection.limitsPublishersByCredit ? LargeBodies.minSize : 0
             if connection.heldInput.overdraft > allowance { handle.hold(connection) }
         }
         if congestion.queues.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil {

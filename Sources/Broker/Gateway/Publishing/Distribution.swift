@@ -60,7 +60,8 @@ extension Publisher {
     func fanOut(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let size = head.count + body.count
         let (bytes, work) = (size * targets.count, TurnBudget.copy(of: size) * targets.count)
-        guard work <= TurnBudget.limit, bytes < LargeBodies.least || broker.largeBodies.hasRoom(forCopies: bytes) else {
+        guard work <= TurnBudget.limit, bytes < LargeBodies.minSize || broker.largeBodies.hasCapacity(forCopies: bytes)
+        else {
             precondition(held.messages.isEmpty && pace.distribution == nil, "one message at a time")
             _ = held.append(publish, head, body, to: targets)
             pace.distribution = Distribution(held)
@@ -68,7 +69,7 @@ extension Publisher {
         }
         broker.flushing.turn.charge(work)
         // `QueueSession.publish` accounts for large bodies immediately.
-        if body.count < LargeBodies.least { broker.largeBodies.unflushed += bytes }
+        if body.count < LargeBodies.minSize { broker.largeBodies.unflushed += bytes }
         store(targets, body)
     }
 
@@ -80,7 +81,7 @@ extension Publisher {
                 if distribution.isComplete {
                     pace.distribution = nil
                     releaseHeld()
-                    giveRoomBack()
+                    releaseMemory()
                 } else if broker.flushing.turn.isSpent || !mayContinue() {
                     return
                 } else if distribution.numbered < distribution.messages.count {
@@ -106,7 +107,7 @@ extension Publisher {
         precondition(tag == 0 || tag == distribution.firstTag + UInt64(distribution.numbered))
         distribution.numbered += 1
         message.body.withUnsafeBytes { body in
-            if message.targetCount == 0 { giveUp(body) }
+            if message.targetCount == 0 { returnOrDrop(body) }
             if let requester = message.requester { reply(body, to: requester, tag: tag) }
             if message.reachesBridge { publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
         }

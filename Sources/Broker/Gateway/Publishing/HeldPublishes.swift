@@ -33,7 +33,7 @@ struct HeldPublishes {
     private(set) var messages: [Message] = []
     /// In the order in which their queues were first named.
     private(set) var shares: [Share] = []
-    private var places: [ObjectIdentifier: Int] = [:]
+    private var shareIndices: [ObjectIdentifier: Int] = [:]
     /// The bytes of all heads and bodies.
     private(set) var byteCount = 0
     /// The bytes that are counted in `ClientMemory`.
@@ -52,11 +52,11 @@ struct HeldPublishes {
             case .requester(let address): requester = address
             case .bridge: reachesBridge = true
             case .queue(let session):
-                let place = place(of: session)
-                if let last = shares[place].runs.last, last.upperBound == position {
-                    shares[place].runs[shares[place].runs.count - 1] = last.lowerBound..<position + 1
+                let index = shareIndex(of: session)
+                if let last = shares[index].runs.last, last.upperBound == position {
+                    shares[index].runs[shares[index].runs.count - 1] = last.lowerBound..<position + 1
                 } else {
-                    shares[place].runs.append(position..<position + 1)
+                    shares[index].runs.append(position..<position + 1)
                     newRuns += 1
                 }
             }
@@ -74,13 +74,13 @@ struct HeldPublishes {
     mutating func admitAll() { for position in messages.indices { messages[position].state.options.admit() } }
 
     mutating func addSettlement(at session: QueueSession) {
-        let place = place(of: session)
-        shares[place].settlements += 1
+        let index = shareIndex(of: session)
+        shares[index].settlements += 1
     }
 
-    private mutating func place(of session: QueueSession) -> Int {
-        if let known = places[ObjectIdentifier(session)] { return known }
-        places[ObjectIdentifier(session)] = shares.count
+    private mutating func shareIndex(of session: QueueSession) -> Int {
+        if let known = shareIndices[ObjectIdentifier(session)] { return known }
+        shareIndices[ObjectIdentifier(session)] = shares.count
         shares.append(Share(session: session))
         return shares.count - 1
     }

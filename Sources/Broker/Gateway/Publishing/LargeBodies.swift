@@ -7,7 +7,7 @@ import Primitives
 /// always fits while at most half of the limit is in use, and every wait has a timeout.
 struct LargeBodies {
     /// Bodies of at least this size need a reservation. Smaller ones are bounded by the connections' read limits.
-    static let least = 256 << 10
+    static let minSize = 256 << 10
     /// The longest time that a body waits for a reservation.
     static let timeout = Interval.seconds(30)
     /// The divisor that derives `limit` from the node's memory limit, and the bounds of the result.
@@ -41,9 +41,9 @@ struct LargeBodies {
     var isFull: Bool { unanswered &+ unflushed > limit }
 
     /// Whether `bytes` more bytes of commands fit within the limit.
-    func hasRoom(forCopies bytes: Int) -> Bool { unanswered + unflushed + bytes <= limit }
+    func hasCapacity(forCopies bytes: Int) -> Bool { unanswered + unflushed + bytes <= limit }
 
-    private func hasRoom(for size: Int) -> Bool {
+    private func hasCapacity(for size: Int) -> Bool {
         let used = receiving + unanswered
         return used <= limit / 2 || used + size <= limit
     }
@@ -52,7 +52,7 @@ struct LargeBodies {
     ///
     /// - Parameter isForced: whether to reserve them in any case.
     mutating func admit(_ size: Int, for publisher: Publisher, isForced: Bool, now: Instant) -> Bool {
-        guard isForced || isFavoured(publisher) || (waiters.isEmpty && hasRoom(for: size)) else {
+        guard isForced || isFavoured(publisher) || (waiters.isEmpty && hasCapacity(for: size)) else {
             waiters.append((publisher, now))
             return false
         }
@@ -71,12 +71,12 @@ struct LargeBodies {
     /// Reserves memory for the next waiting publisher and returns it, if its request fits or may exceed the limit.
     mutating func nextAdmitted(now: Instant) -> Publisher? {
         while let first = waiters.first {
-            let size = first.publisher.room.wanted
+            let size = first.publisher.reservation.wanted
             if size > 0 && now - first.since > LargeBodies.timeout {
-                first.publisher.room.isOverdue = true
-            } else if size > 0 && !hasRoom(for: size) {
+                first.publisher.reservation.isOverdue = true
+            } else if size > 0 && !hasCapacity(for: size) {
                 // A favoured publisher waits only if unanswered commands exceeded the limit when it asked.
-                guard !isFull, receiving > 0, favoured?.room.wanted != 0 else { return nil }
+                guard !isFull, receiving > 0, favoured?.reservation.wanted != 0 else { return nil }
                 favoured = first.publisher
             }
             waiters.popFirst()
@@ -89,8 +89,8 @@ struct LargeBodies {
 }
 
 /// The memory for the large body that a channel is receiving, in bytes.
-struct BodyRoom {
-    fileprivate(set) var taken = 0
+struct BodyReservation {
+    fileprivate(set) var reserved = 0
     /// The connection is not read until this much more is reserved.
     fileprivate var wanted = 0
     /// The wait timed out, so further reservations for this body are granted immediately.
@@ -102,19 +102,19 @@ extension Publisher {
     ///
     /// - Parameter size: the most that the body can have.
     package func reserve(received: Int, of size: Int) {
-        guard received >= room.taken else { return }
-        takeRoom(min(size, 2 * received))
+        guard received >= reservation.reserved else { return }
+        reserveMemory(min(size, 2 * received))
     }
 
     /// Raises the reservation to `size` bytes.
-    func takeRoom(_ size: Int) {
+    func reserveMemory(_ size: Int) {
         // During an alarm not even the rest of the message is read.
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
-        guard room.wanted == 0, size > room.taken else { return }
-        room.wanted = size - room.taken
+        guard reservation.wanted == 0, size > reservation.reserved else { return }
+        reservation.wanted = size - reservation.reserved
         // Waiting would stop reading the connection, so another channel's reserved body could not complete.
-        let isForced = room.isOverdue || connection.reservedRoom > room.taken
-        guard broker.largeBodies.admit(room.wanted, for: self, isForced: isForced, now: broker.now) else {
+        let isForced = reservation.isOverdue || connection.reservedBytes > reservation.reserved
+        guard broker.largeBodies.admit(reservation.wanted, for: self, isForced: isForced, now: broker.now) else {
             connection.holdReading()
             return broker.askForFlush()
         }
@@ -122,23 +122,23 @@ extension Publisher {
     }
 
     fileprivate func noteReserved() {
-        connection.reservedRoom += room.wanted
-        (room.taken, room.wanted) = (room.taken + room.wanted, 0)
+        connection.reservedBytes += reservation.wanted
+        (reservation.reserved, reservation.wanted) = (reservation.reserved + reservation.wanted, 0)
     }
 
     /// Releases the reservation when the body is complete or abandoned.
-    func giveRoomBack() {
-        let old = room
-        guard old.taken + old.wanted > 0 else { return }
-        room = BodyRoom()
+    func releaseMemory() {
+        let old = reservation
+        guard old.reserved + old.wanted > 0 else { return }
+        reservation = BodyReservation()
         if old.wanted > 0 { connection.releaseReading() }
-        connection.reservedRoom -= old.taken
-        broker.largeBodies.release(old.taken, of: self)
+        connection.reservedBytes -= old.reserved
+        broker.largeBodies.release(old.reserved, of: self)
         broker.admitBodies()
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Resumes reading large bodies while memory is available.
     @inline(__always)
     func admitBodies() {

@@ -1,9 +1,9 @@
 /// Bounds the memory of a connection's incomplete messages, for a protocol that does not announce their sizes and may
 /// interleave their frames.
 package struct PartialMessages {
-    /// The connection may hold this many messages of the largest size, or `leastLimit` bytes.
+    /// The connection may hold this many messages of the largest size, or `minLimit` bytes.
     private static let limitInMessages = 2
-    private static let leastLimit = 32 << 20
+    private static let minLimit = 32 << 20
 
     private var bytes = 0
 
@@ -15,19 +15,19 @@ package struct PartialMessages {
     /// - Throws: if the incomplete messages would exceed the limit. The part is then not counted.
     package mutating func add(_ count: Int, on channel: GatewayChannel) throws(Refusal) {
         let (publisher, largest) = (channel.publisher, channel.broker.configuration.maxMessageSize)
-        let limit = max(PartialMessages.leastLimit, PartialMessages.limitInMessages * largest)
+        let limit = max(PartialMessages.minLimit, PartialMessages.limitInMessages * largest)
         guard bytes + count <= limit else {
             throw .notAllowed("the incomplete messages of this connection exceed \(limit) bytes")
         }
         bytes += count
-        guard bytes >= LargeBodies.least else { return }
-        let elsewhere = channel.connection.reservedRoom - publisher.room.taken
+        guard bytes >= LargeBodies.minSize else { return }
+        let elsewhere = channel.connection.reservedBytes - publisher.reservation.reserved
         if bytes > elsewhere { publisher.reserve(received: bytes - elsewhere, of: limit) }
     }
 
     /// A message is complete, or has been abandoned.
     package mutating func remove(_ size: Int, on channel: GatewayChannel) {
         bytes -= size
-        channel.publisher.giveRoomBack()
+        channel.publisher.releaseMemory()
     }
 }

@@ -15,8 +15,8 @@ package final class PooledPublisher {
         fileprivate let exchange: String
         fileprivate let key: Bytes
         fileprivate let generation: UInt64
-        /// `MetadataCertainty.openedWays` when the route was found.
-        fileprivate let ways: UInt64
+        /// `MetadataFreshness.routeGeneration` when the route was found.
+        fileprivate let routeGeneration: UInt64
         fileprivate var queues: [GroupID] = []
         fileprivate var histories: [GroupID] = []
         /// The exchange's index in `ExchangeTallies`; nil if the exchange does not exist.
@@ -28,11 +28,11 @@ package final class PooledPublisher {
         package var queueCount: Int { queues.count }
     }
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private let targets = PublishTargets()
     private var head = EnvelopeHead()
 
-    package init(_ broker: BrokerLoop) { self.broker = broker }
+    package init(_ broker: GatewayLoop) { self.broker = broker }
 
     /// Whether another message with the same key may use a route.
     package func isCurrent(_ route: Route) -> Bool {
@@ -50,7 +50,7 @@ package final class PooledPublisher {
     ) throws(Refusal) -> Route {
         var route = Route(
             vhost: vhost, exchange: exchange, key: key, generation: broker.topologyGeneration,
-            ways: broker.certainty.openedWays)
+            routeGeneration: broker.freshness.routeGeneration)
         let routing: Routing
         do throws(Refusal) {
             routing = try key.withUnsafeBytes { key throws(Refusal) in
@@ -64,7 +64,7 @@ package final class PooledPublisher {
         }
         if key.count <= 255 { (route.queues, route.histories) = (routing.queues, routing.histories) }
         (route.isCacheable, route.work) = (routing.isCacheable, routing.work)
-        route.tally = broker.statistics.exchanges.place(
+        route.tally = broker.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: broker.node.topology,
             generation: route.generation)
         return route
@@ -135,13 +135,13 @@ package final class PooledPublisher {
             for group in route.histories { broker.notices.store(head, body, in: group) }
             for group in route.queues {
                 let target = targets.target(group, broker)
-                let finish = { [self, ways = route.ways, resend] (result: PublishOutcome) in
+                let finish = { [self, routeGeneration = route.routeGeneration, resend] (result: PublishOutcome) in
                     // Waiting for the answers of the other queues would let later wills overtake this one.
                     if let resend, target.hasExpired { return resend(group) }
                     guard result == .refused(.queueDeleted) else { return answer(result) }
                     // The node-local queue of a departed subscriber does not count as a target.
                     guard !target.isTransient else { return answer(.unroutable) }
-                    answerForDeletedQueue(routedAt: ways, answer)
+                    answerForDeletedQueue(routedAt: routeGeneration, answer)
                 }
                 if !target.publish(head, body, options, finish) { finish(.refused(.queueDeleted)) }
             }
@@ -150,9 +150,9 @@ package final class PooledPublisher {
     }
 
     /// Refuses a message if another queue may have taken the deleted one's place, as `Publisher.lost` does.
-    private func answerForDeletedQueue(routedAt ways: UInt64, _ answer: @escaping (PublishOutcome) -> Void) {
+    private func answerForDeletedQueue(routedAt generation: UInt64, _ answer: @escaping (PublishOutcome) -> Void) {
         broker.confirmMetadata { [broker] isCurrent in
-            answer(isCurrent && ways == broker.certainty.openedWays ? .unroutable : .refused(.queueDeleted))
+            answer(isCurrent && generation == broker.freshness.routeGeneration ? .unroutable : .refused(.queueDeleted))
         }
     }
 

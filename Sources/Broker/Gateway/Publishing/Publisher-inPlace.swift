@@ -39,7 +39,7 @@ extension Publisher {
         try describe(try PropertyScan(checking: properties), properties, bodySize: body.count)
         guard try finish(body, age: age) else {
             let copy = Bytes(copying: body)
-            return { [self] done in finishWhenSure(copy, done) }
+            return { [self] done in finishAfterMetadataSync(copy, done) }
         }
         return mustWait ? { [self] done in whenReady { done(nil) } } : nil
     }
@@ -48,9 +48,9 @@ extension Publisher {
     /// protocol can receive them.
     func checkSize(ofProperties size: Int) throws(Refusal) {
         // A content header also holds the class, the weight and the body's size.
-        let room = Int(broker.configuration.frameMax) - 12
-        guard size <= room else {
-            throw .invalid("message properties of \(size) bytes exceed what frame_max allows (\(room))")
+        let maxSize = Int(broker.configuration.frameMax) - 12
+        guard size <= maxSize else {
+            throw .invalid("message properties of \(size) bytes exceed what frame_max allows (\(maxSize))")
         }
     }
 }

@@ -26,7 +26,7 @@ extension Publisher {
     /// Whether the adapter has to call `whenReady` before the channel's next frame.
     @inline(__always)
     package var mustWait: Bool {
-        pace.distribution != nil || pace.overdraft >= LargeBodies.least || broker.flushing.turn.isSpent
+        pace.distribution != nil || pace.overdraft >= LargeBodies.minSize || broker.flushing.turn.isSpent
     }
 
     /// Whether a call of `whenReady` or `whenResumed` has not been answered yet.
@@ -67,7 +67,7 @@ extension Publisher {
     func mayContinue() -> Bool {
         // A commit may have to write returned messages to the client.
         if pace.distribution != nil && connection.output.isBehindOnReplies { return false }
-        guard pace.overdraft >= LargeBodies.least else { return true }
+        guard pace.overdraft >= LargeBodies.minSize else { return true }
         if broker.largeBodies.isFull {
             while let last = pace.overdrawn.last, !last.handle.client.hasUnansweredPublishes(last.id) {
                 pace.overdrawn.removeLast()
@@ -96,7 +96,7 @@ extension Publisher {
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// The time before paused publishers are resumed, in which the loop polls its sockets.
     private static let turnPause = Interval.microseconds(200)
 
@@ -116,7 +116,7 @@ extension BrokerLoop {
         flushing.isResumptionScheduled = true
         // The pause begins after the rest of this flush, which may take longer than the pause itself.
         node.schedule(after: .zero) { [self] in
-            node.schedule(after: BrokerLoop.turnPause) { [self] in resumePublishers() }
+            node.schedule(after: GatewayLoop.turnPause) { [self] in resumePublishers() }
         }
     }
 

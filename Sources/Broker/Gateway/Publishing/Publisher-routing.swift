@@ -59,7 +59,7 @@ extension Publisher {
         if routing.exchangeName.isEmpty, let requester = requester() { targets.append(requester) }
         if routing.reachesBridge && isRouted { targets.append(.bridge) }
         let generation = broker.topologyGeneration
-        publish.tally = broker.statistics.exchanges.place(
+        publish.tally = broker.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
         if routing.isCacheable {
             routes.insert(Route(address: address, targets: targets, tally: publish.tally), generation: generation)

@@ -7,8 +7,8 @@ import Topology
 // only after a metadata check.
 extension Publisher {
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
-    func mustConfirmNowhere(_ age: MetadataAge?) -> Bool {
-        (mode != .unconfirmed || publish.mandatory) && !broker.certainty.covers(age ?? broker.metadataAge)
+    func mustVerifyUnroutable(_ age: MetadataAge?) -> Bool {
+        (mode != .unconfirmed || publish.mandatory) && !broker.freshness.covers(age ?? broker.metadataAge)
             && !broker.planted(.trustsOwnMetadata)
     }
 
@@ -16,17 +16,21 @@ extension Publisher {
     ///
     /// - Parameter done: called when the message is sent or refused, unless the channel has ended. The next message
     ///   must not begin before that.
-    package func finishWhenSure(_ body: Bytes, _ done: @escaping (Refusal?) -> Void) {
-        finishWhenSure(body, rounds: Access.roundLimit, done)
+    package func finishAfterMetadataSync(_ body: Bytes, _ done: @escaping (Refusal?) -> Void) {
+        finishAfterMetadataSync(body, rounds: Access.roundLimit, done)
     }
 
-    private func finishWhenSure(_ body: Bytes, rounds: Int, _ done: @escaping (Refusal?) -> Void) {
+    private func finishAfterMetadataSync(_ body: Bytes, rounds: Int, _ done: @escaping (Refusal?) -> Void) {
         guard rounds > 0 else { return done(.forbidden("the message needs too many decisions of the login backend")) }
         let retry = { [self, channel] in
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
                 let isRouted = try body.withUnsafeBytes { bytes throws(Refusal) in try route(bytes, age: nil) }
-                if isRouted { whenDistributed { done(nil) } } else { finishWhenSure(body, rounds: rounds - 1, done) }
+                if isRouted {
+                    whenDistributed { done(nil) }
+                } else {
+                    finishAfterMetadataSync(body, rounds: rounds - 1, done)
+                }
             } catch {
                 done(error)
             }
@@ -37,7 +41,7 @@ extension Publisher {
             do throws(Refusal) {
                 try body.withUnsafeBytes { bytes throws(Refusal) in
                     guard isCurrent else { return try self.refuse(bytes) }
-                    try self.take(try self.resolve(bytes, isLast: true), bytes)
+                    try self.dispatch(try self.resolve(bytes, isLast: true), bytes)
                 }
             } catch {
                 if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
@@ -73,9 +77,11 @@ extension Publisher {
         guard !publishes.isEmpty else { return }
         broker.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
-            let isNowhere = isCurrent && routing == RoutingMark(ways: broker.certainty.openedWays, isMandatory: false)
+            let isUnroutable =
+                isCurrent
+                && routing == RoutingMark(routeGeneration: broker.freshness.routeGeneration, isMandatory: false)
             for tags in publishes {
-                if isNowhere { confirm(tags, isStored: false) } else { refuse(tags, .queueDeleted) }
+                if isUnroutable { confirm(tags, isStored: false) } else { refuse(tags, .queueDeleted) }
             }
         }
     }
@@ -83,7 +89,7 @@ extension Publisher {
 
 /// Routing state that decides how unconfirmed publishes are answered if their queue is deleted.
 struct RoutingMark: Hashable {
-    /// `MetadataCertainty.openedWays` when they were routed.
-    var ways: UInt64
+    /// `MetadataFreshness.routeGeneration` when they were routed.
+    var routeGeneration: UInt64
     var isMandatory: Bool
 }

@@ -14,8 +14,8 @@ struct PublishState {
     var hasHeaders = false
     /// The name of the message's trace; nil if it is not traced.
     var trace: String?
-    /// `MetadataCertainty.openedWays` when it was routed.
-    var ways: UInt64 = 0
+    /// `MetadataFreshness.routeGeneration` when it was routed.
+    var routeGeneration: UInt64 = 0
     /// The exchange's index in `ExchangeTallies`, set by routing.
     var tally = 0
 }
@@ -38,7 +38,7 @@ package final class Publisher {
     /// The channel owns the publisher, so deferred callbacks must capture both.
     unowned let channel: GatewayChannel
     let connection: GatewayConnection
-    let broker: BrokerLoop
+    let broker: GatewayLoop
     package var mode = Mode.unconfirmed
     /// Whether a message is refused if an exclusive or auto-delete target queue is deleted before it has confirmed it.
     /// A protocol in which a refusal closes the connection turns this off, or every subscriber that leaves a topic
@@ -50,7 +50,7 @@ package final class Publisher {
     /// The exchange and the routing key that a link's next message is stored with.
     var linkOrigin: (exchange: Bytes, key: Bytes)?
     var head = EnvelopeHead()
-    var room = BodyRoom()
+    var reservation = BodyReservation()
     var routes = RouteCache()
     var ledger = ConfirmLedger()
     var held = HeldPublishes()
@@ -73,7 +73,7 @@ package final class Publisher {
         head = EnvelopeHead()
         releaseHeld()
         endPacing()
-        giveRoomBack()
+        releaseMemory()
         endCongestion()
         routes.removeAll()
     }
@@ -105,9 +105,9 @@ package final class Publisher {
                 try describe(try PropertyScan(checking: raw), raw, bodySize: body.count)
             }
             let isRouted = try body.withUnsafeBytes { bytes throws(Refusal) in try finish(bytes, age: nil) }
-            if isRouted { whenDistributed { done(nil) } } else { finishWhenSure(body, done) }
+            if isRouted { whenDistributed { done(nil) } } else { finishAfterMetadataSync(body, done) }
         } catch {
-            giveRoomBack()
+            releaseMemory()
             done(error)
         }
     }
@@ -155,7 +155,7 @@ package final class Publisher {
         } else {
             try finishMarkedHead(scan, properties)
         }
-        if bodySize >= LargeBodies.least { takeRoom(hasBody ? bodySize : LargeBodies.least) }
+        if bodySize >= LargeBodies.minSize { reserveMemory(hasBody ? bodySize : LargeBodies.minSize) }
     }
 
     /// Finishes the envelope head with the headers that the broker sets or rewrites.
@@ -203,7 +203,7 @@ package final class Publisher {
     ///
     /// - Parameter age: when the message arrived; nil for now.
     /// - Returns: false if routing has to wait for current metadata or for the user's login backend. The adapter then
-    ///   calls `finishWhenSure`.
+    ///   calls `finishAfterMetadataSync`.
     package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         publishedCount &+= 1
         return try route(body, age: age)
@@ -213,7 +213,7 @@ package final class Publisher {
     func route(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
         // A body that is being distributed keeps its memory reservation until the last queue has it.
-        defer { if publish.bodySize >= LargeBodies.least && pace.distribution == nil { giveRoomBack() } }
+        defer { if publish.bodySize >= LargeBodies.minSize && pace.distribution == nil { releaseMemory() } }
         let generation = broker.topologyGeneration
         let known = head.withAddress { routes.find($0, generation: generation) }
         let targets: [RouteTarget]
@@ -222,22 +222,22 @@ package final class Publisher {
             publish.tally = routes[known].tally
         } else {
             do throws(Refusal) {
-                targets = try resolve(body, isLast: !mustConfirmNowhere(age))
+                targets = try resolve(body, isLast: !mustVerifyUnroutable(age))
             } catch {
                 if case .forbidden = error, channel.access.isUndecided { return false }
-                guard case .notFound = error, !broker.certainty.covers(age ?? broker.metadataAge) else { throw error }
+                guard case .notFound = error, !broker.freshness.covers(age ?? broker.metadataAge) else { throw error }
                 return false
             }
         }
-        if targets.isEmpty && mustConfirmNowhere(age) { return false }
-        try take(targets, body)
+        if targets.isEmpty && mustVerifyUnroutable(age) { return false }
+        try dispatch(targets, body)
         return true
     }
 
     /// Routing is final: stores the message in its targets, or holds it for later.
     @inline(__always)
-    func take(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
-        publish.ways = broker.certainty.openedWays
+    func dispatch(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
+        publish.routeGeneration = broker.freshness.routeGeneration
         broker.statistics.exchanges.count(copies: targets.count, at: publish.tally)
         if targets.isEmpty { countUnroutable() }
         if publish.options.isLinked { restoreOrigin() }
@@ -254,7 +254,7 @@ package final class Publisher {
     @inline(__always)
     func store(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let tag = nextTag(targets: targets.count)
-        if targets.isEmpty { giveUp(body) }
+        if targets.isEmpty { returnOrDrop(body) }
         for index in targets.indices {
             switch targets[index] {
             case .queue(let session):
@@ -276,7 +276,7 @@ package final class Publisher {
     }
 
     /// Returns or drops the present message, which has no target.
-    func giveUp(_ body: UnsafeRawBufferPointer) {
+    func returnOrDrop(_ body: UnsafeRawBufferPointer) {
         if publish.mandatory {
             channel.earlierTraffic.returned &+= 1
             channel.adapter?.returned(head, body)
@@ -289,8 +289,8 @@ package final class Publisher {
     func reply(_ body: UnsafeRawBufferPointer, to address: ReplyAddress, tag: UInt64) {
         defer { if tag != 0 { confirm(tag...tag) } }
         broker.deliverReply(head.message(body: body), to: address)
-        guard address.gateway != broker.gateway, broker.node.commandRoom(to: address.node) == nil else { return }
-        connection.waitForLink()
+        guard address.gateway != broker.gateway, broker.node.commandBudget(to: address.node) == nil else { return }
+        connection.waitForPeerLink()
     }
 
     // MARK: Confirms

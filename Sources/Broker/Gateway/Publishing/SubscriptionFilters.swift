@@ -57,7 +57,7 @@ final class SubscriptionFilters {
 
     /// Whether any of the queues, which are in ascending order, has a filter.
     @inline(__always)
-    func concerns(_ queues: [GroupID], _ broker: BrokerLoop) -> Bool {
+    func concerns(_ queues: [GroupID], _ broker: GatewayLoop) -> Bool {
         if let newest = queues.last, newest.rawValue > knownThrough {
             for queue in broker.node.topology.groups { add(queue) }
         }

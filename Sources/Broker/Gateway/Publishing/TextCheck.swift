@@ -30,12 +30,12 @@ enum TextCheck {
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Whether the cluster still has to refuse bytes that are not text.
-    @inline(__always) var needsTextCheck: Bool { !certainty.takesAnyBytes && !mayTakeAnyBytes }
+    @inline(__always) var needsTextCheck: Bool { !freshness.allowsNonUTF8 && !mayAllowNonUTF8 }
 
-    private var mayTakeAnyBytes: Bool {
-        certainty.takesAnyBytes = node.topology.isEnabled(.queueTypes)
-        return certainty.takesAnyBytes
+    private var mayAllowNonUTF8: Bool {
+        freshness.allowsNonUTF8 = node.topology.isEnabled(.queueTypes)
+        return freshness.allowsNonUTF8
     }
 }

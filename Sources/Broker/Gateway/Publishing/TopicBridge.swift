@@ -17,9 +17,9 @@ package enum BridgeSubscribers {
 /// Each event loop has one bridge. The gateway asks it about every message that is routed through
 /// `MQTTOptions.exchange`, but only in virtual hosts in which it is active.
 package protocol TopicBridge: AnyObject, SendableMetatype {
-    init(_ broker: BrokerLoop)
+    init(_ broker: GatewayLoop)
 
-    /// Whether a virtual host may have subscribers. The bridge calls `BrokerLoop.invalidateRoutes` when that begins.
+    /// Whether a virtual host may have subscribers. The bridge calls `GatewayLoop.invalidateRoutes` when that begins.
     func isActive(in vhost: String) -> Bool
     func subscribers(for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String)
         -> BridgeSubscribers
@@ -33,7 +33,7 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
     )
 
     /// Handles ticks, leader and peer link changes, and the payloads that `GatewayPayload` addresses to the bridge.
-    func take(_ news: GatewayEvent)
+    func handle(_ event: GatewayEvent)
     func topologyChanged(_ changes: [TopologyChange])
     /// Called at the end of each tick, after the connections have been flushed.
     func flush()
@@ -41,7 +41,7 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
     var clientTotals: ClientTotals { get }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     func publishToBridge(
         _ envelope: Bytes, in vhost: String, from connection: GatewayConnection?, done: ((PublishOutcome) -> Void)?
     ) {

@@ -3,7 +3,7 @@ import QueueClient
 import Replication
 package import Topology
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Returns a queue's handle for requests made outside a client's channel; nil if the queue was deleted.
     func existing(_ group: GroupID) -> QueueHandle? {
         node.topology.queue(group: group).map { _ in handle(for: group) }
@@ -29,8 +29,8 @@ extension BrokerLoop {
     }
 
     /// True on one event loop in the cluster: the main loop of the queue's preferred leader or owner.
-    func isFirstHome(of queue: QueueRecord) -> Bool {
-        guard isHome else { return false }
+    func isPreferredGateway(of queue: QueueRecord) -> Bool {
+        guard isMainLoop else { return false }
         switch queue.placement {
         case .quorum(_, let leader): return leader == node.nodeID
         case .transient(let owner, _, _): return owner == node.nodeID
@@ -40,7 +40,7 @@ extension BrokerLoop {
     /// Deletes a closed connection's exclusive queues. `completion` runs when they are deleted or a retry is queued.
     func connectionGone(_ owner: ConnectionOwner, completion: @escaping () -> Void) {
         let queues = node.topology.exclusiveQueues(of: owner)
-        afterDeadLetters(queues, within: BrokerLoop.shortDeadLetterTimeout) { [self] in
+        afterDeadLetters(queues, within: GatewayLoop.shortDeadLetterTimeout) { [self] in
             deleteInBatches(queues[...]) { [self] in cleanUp(.connectionClosed(owner), completion: completion) }
         }
     }
@@ -51,15 +51,15 @@ extension BrokerLoop {
     /// Deletes queues one batch after another, until at most one batch is left or a deletion fails. The caller's
     /// `connectionClosed` command removes the rest.
     private func deleteInBatches(_ queues: ArraySlice<QueueRecord>, then completion: @escaping () -> Void) {
-        guard queues.count > BrokerLoop.deletionBatch else { return completion() }
-        var (unanswered, hasFailed) = (BrokerLoop.deletionBatch, false)
-        for queue in queues.prefix(BrokerLoop.deletionBatch) {
+        guard queues.count > GatewayLoop.deletionBatch else { return completion() }
+        var (unanswered, hasFailed) = (GatewayLoop.deletionBatch, false)
+        for queue in queues.prefix(GatewayLoop.deletionBatch) {
             node.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id)) { [self] result in
                 precondition(unanswered > 0, "a proposal is answered once")
                 unanswered -= 1
                 if case .failure = result { hasFailed = true }
                 guard unanswered == 0 else { return }
-                deleteInBatches(hasFailed ? [] : queues.dropFirst(BrokerLoop.deletionBatch), then: completion)
+                deleteInBatches(hasFailed ? [] : queues.dropFirst(GatewayLoop.deletionBatch), then: completion)
             }
         }
     }

@@ -13,7 +13,7 @@ final class PublishTargets {
     var isEmpty: Bool { targets.isEmpty }
 
     /// The target for a queue, opened when it is first needed.
-    func target(_ group: GroupID, _ broker: BrokerLoop) -> PublishTarget {
+    func target(_ group: GroupID, _ broker: GatewayLoop) -> PublishTarget {
         if let known = targets[group] { return known }
         let handle = broker.handle(for: group)
         let target = handle.open { PublishTarget(handle, $0, among: self) }
@@ -32,7 +32,7 @@ final class PublishTargets {
 }
 
 /// The broker's own session at a queue that it publishes to.
-final class PublishTarget: QueueUser {
+final class PublishTarget: QueueSessionDelegate {
     fileprivate struct Publish {
         var sequence: UInt64
         var isRefused = false

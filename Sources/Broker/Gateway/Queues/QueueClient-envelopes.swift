@@ -14,10 +14,10 @@ extension QueueClient {
         var options = options
         options.headLength = UInt32(clamping: head.count)
         return head.withUnsafeBytes { head in
-            publish(session, options, length: head.count + body.count) { room in
-                room.copyMemory(from: head)
+            publish(session, options, length: head.count + body.count) { buffer in
+                buffer.copyMemory(from: head)
                 guard body.count > 0 else { return }
-                UnsafeMutableRawBufferPointer(rebasing: room[head.count...]).copyMemory(from: body)
+                UnsafeMutableRawBufferPointer(rebasing: buffer[head.count...]).copyMemory(from: body)
             }
         }
     }

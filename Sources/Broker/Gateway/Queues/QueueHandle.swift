@@ -9,10 +9,10 @@ final class QueueHandle {
     private static let stallTime = Interval.milliseconds(200)
 
     let group: GroupID
-    let broker: BrokerLoop
+    let broker: GatewayLoop
     var client: QueueClient
     /// Session delegates by session number, excluding sessions that are closing.
-    private var users: [UInt64: any QueueUser] = [:]
+    private var delegates: [UInt64: any QueueSessionDelegate] = [:]
     /// Listed in `Flushing.dirtyQueues`.
     var isDirty = false
     /// Listed in `Flushing.heldUp`.
@@ -22,9 +22,9 @@ final class QueueHandle {
     /// Whether the deferred commands are due to be sent.
     var isDeferralOver = false
     /// This queue's contribution to `LargeBodies.unanswered`.
-    private var noted = 0
+    private var countedBytes = 0
     /// Traced messages to announce to the leader, in order.
-    var followed: [FollowedMessage] = []
+    var pendingTraces: [PendingTrace] = []
     /// Publishers that wait for the queue to catch up; see `Congestion`.
     var waiters: [Publisher] = []
     /// Connections that are not read until the queue catches up, even if their channels close.
@@ -55,7 +55,7 @@ final class QueueHandle {
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
-    init(group: GroupID, broker: BrokerLoop, generation: UInt32) {
+    init(group: GroupID, broker: GatewayLoop, generation: UInt32) {
         self.group = group
         self.broker = broker
         let record = broker.node.topology.queue(group: group)
@@ -69,26 +69,26 @@ final class QueueHandle {
     // MARK: Sessions
 
     /// Opens a session for the delegate that `make` returns.
-    func open<User: QueueUser>(_ make: (SessionID) -> User) -> User {
+    func open<User: QueueSessionDelegate>(_ make: (SessionID) -> User) -> User {
         let session = client.openSession(number: broker.nextNumber())
         // The leader's metadata may lack the stream's record, in which case it would treat the stream as a queue.
         if let initialOffset { client.perform(session, .create(initialOffset: initialOffset)) }
         let user = make(session)
-        users[session.number] = user
+        delegates[session.number] = user
         markDirty()
         return user
     }
 
     /// Closes a session after its pending commands. Its delegate receives no further events.
     func close(_ session: SessionID) {
-        guard users.removeValue(forKey: session.number) != nil else { return }
+        guard delegates.removeValue(forKey: session.number) != nil else { return }
         client.closeSession(session)
         markDirty()
     }
 
     /// As `close`, for a client that has gone: see `QueueClient.leaveSession`.
     func leave(_ session: SessionID) {
-        guard users.removeValue(forKey: session.number) != nil else { return }
+        guard delegates.removeValue(forKey: session.number) != nil else { return }
         client.leaveSession(session)
         markDirty()
     }
@@ -102,9 +102,9 @@ final class QueueHandle {
     /// Brings the broker's sum of unanswered bytes up to date.
     func noteUnanswered() {
         let bytes = client.unansweredBytes
-        guard bytes != noted else { return }
-        broker.largeBodies.unanswered += bytes - noted
-        noted = bytes
+        guard bytes != countedBytes else { return }
+        broker.largeBodies.unanswered += bytes - countedBytes
+        countedBytes = bytes
     }
 
     func forgetWaiter(_ publisher: Publisher) {
@@ -133,15 +133,15 @@ final class QueueHandle {
     }
 
     /// Unblocks publishers if the queue has caught up or is gone. Call it when commands may have been answered.
-    func relieve() {
+    func unblockPublishers() {
         guard !waiters.isEmpty || !heldConnections.isEmpty, client.canUnblock || client.isGone else { return }
         while let connection = heldConnections.popLast() {
             connection.heldInput.overdraft = 0
             connection.releaseReading()
         }
-        let relieved = waiters
+        let unblocked = waiters
         (waiters, congestedSince, isStalled) = ([], nil, false)
-        for publisher in relieved { publisher.unblock(from: self) }
+        for publisher in unblocked { publisher.unblock(from: self) }
     }
 
     // MARK: Withdrawing commands
@@ -191,15 +191,15 @@ final class QueueHandle {
 
     func handle(_ event: QueueClientEvent) {
         switch event {
-        case .applied(let id, let through): users[id.number]?.applied(through: through)
-        case .outcome(let id, let sequence, let outcome): users[id.number]?.outcome(outcome, of: sequence)
+        case .applied(let id, let through): delegates[id.number]?.applied(through: through)
+        case .outcome(let id, let sequence, let outcome): delegates[id.number]?.outcome(outcome, of: sequence)
         case .delivered(let id, let consumer, let firstNumber, let history, let bodies):
-            users[id.number]?.delivered(consumer: consumer, firstNumber: firstNumber, history, bodies)
-        case .positions(let id, let consumer, let offset): users[id.number]?.locate(consumer, offset: offset)
+            delegates[id.number]?.delivered(consumer: consumer, firstNumber: firstNumber, history, bodies)
+        case .positions(let id, let consumer, let offset): delegates[id.number]?.locate(consumer, offset: offset)
         case .creditStatus(let id, let consumer, let through, let isActive):
-            users[id.number]?.creditStatus(of: consumer, skippedThrough: through, isActive: isActive)
-        case .sessionLost(let id, let loss): users.removeValue(forKey: id.number)?.ended(.lost(loss))
-        case .consumerGone(let id, let consumer): users[id.number]?.consumerGone(consumer)
+            delegates[id.number]?.creditStatus(of: consumer, skippedThrough: through, isActive: isActive)
+        case .sessionLost(let id, let loss): delegates.removeValue(forKey: id.number)?.ended(.lost(loss))
+        case .consumerGone(let id, let consumer): delegates[id.number]?.consumerGone(consumer)
         case .status(let request, let ready, let unacknowledged, let consumers):
             countRequests.removeValue(forKey: request)?.answer(
                 .counts(QueueCounts(ready: ready, unacknowledged: unacknowledged, consumers: consumers)))
@@ -208,8 +208,8 @@ final class QueueHandle {
     }
 
     private func gone() {
-        let ended = users.sorted { $0.key < $1.key }
-        users.removeAll()
+        let ended = delegates.sorted { $0.key < $1.key }
+        delegates.removeAll()
         for (_, user) in ended { user.ended(.queueGone) }
         let asked = countRequests.sorted { $0.key < $1.key }
         countRequests.removeAll()

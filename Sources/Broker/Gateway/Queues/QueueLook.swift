@@ -4,7 +4,7 @@ package import QuorumQueue
 package import Topology
 
 /// A message that was peeked at and remains in its queue.
-package struct SeenMessage: Sendable {
+package struct PeekedMessage: Sendable {
     /// The stored envelope, which `MessageView` parses.
     package let message: Bytes
     package let history: MessageHistory
@@ -13,21 +13,21 @@ package struct SeenMessage: Sendable {
 }
 
 /// A session that collects the messages of one peek request.
-private final class QueueLook: QueueUser {
+private final class PeekSession: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID
     private let range: (skipped: Int, count: Int)
     /// The sequence number of the peek command; 0 if the queue is gone.
     private let sequence: UInt64
-    private var messages: [SeenMessage] = []
+    private var messages: [PeekedMessage] = []
     /// The number of messages to expect and the number after them; nil until the queue reports both.
     private var expected: (count: UInt64, remaining: UInt64)?
     /// Gets nil when the queue is gone.
-    private let answer: ([SeenMessage]?) -> Void
+    private let answer: ([PeekedMessage]?) -> Void
 
     private init(
         _ handle: QueueHandle, _ session: SessionID, _ range: (skipped: Int, count: Int),
-        _ answer: @escaping ([SeenMessage]?) -> Void
+        _ answer: @escaping ([PeekedMessage]?) -> Void
     ) {
         self.handle = handle
         self.session = session
@@ -38,11 +38,11 @@ private final class QueueLook: QueueUser {
     }
 
     static func run(
-        at handle: QueueHandle, _ range: (skipped: Int, count: Int), _ answer: @escaping ([SeenMessage]?) -> Void
+        at handle: QueueHandle, _ range: (skipped: Int, count: Int), _ answer: @escaping ([PeekedMessage]?) -> Void
     ) {
-        let look = handle.open { QueueLook(handle, $0, range, answer) }
-        guard look.sequence == 0 else { return }
-        handle.close(look.session)
+        let peek = handle.open { PeekSession(handle, $0, range, answer) }
+        guard peek.sequence == 0 else { return }
+        handle.close(peek.session)
         answer(nil)
     }
 
@@ -50,7 +50,7 @@ private final class QueueLook: QueueUser {
     func applied(through: UInt64) {
         guard through >= sequence else { return }
         handle.close(session)
-        QueueLook.run(at: handle, range, answer)
+        PeekSession.run(at: handle, range, answer)
     }
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
@@ -63,7 +63,7 @@ private final class QueueLook: QueueUser {
         guard let expected else { return }
         for body in bodies {
             let behind = expected.count - min(expected.count, UInt64(messages.count) + 1)
-            messages.append(SeenMessage(message: body, history: history, remaining: expected.remaining + behind))
+            messages.append(PeekedMessage(message: body, history: history, remaining: expected.remaining + behind))
         }
         finishIfComplete()
     }
@@ -77,14 +77,14 @@ private final class QueueLook: QueueUser {
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Peeks at up to `count` ready messages after the first `skipped`, in delivery order, without removing them. The
     /// answer is nil if the queue is gone.
-    package func look(
-        at record: QueueRecord, skipping skipped: Int, count: Int, _ answer: @escaping ([SeenMessage]?) -> Void
+    package func peek(
+        at record: QueueRecord, skipping skipped: Int, count: Int, _ answer: @escaping ([PeekedMessage]?) -> Void
     ) {
         guard let handle = existing(record.group) else { return answer(nil) }
-        QueueLook.run(at: handle, (skipped, count), answer)
+        PeekSession.run(at: handle, (skipped, count), answer)
     }
 
     /// Whether the queue has a single active consumer, so that no other client may take its messages.

@@ -18,7 +18,7 @@ protocol QueueConsumer: AnyObject {
 }
 
 /// One channel's session with one queue.
-final class QueueSession: QueueUser {
+final class QueueSession: QueueSessionDelegate {
     /// The result of a sequenced command other than a publish.
     enum Result {
         case done
@@ -86,7 +86,8 @@ final class QueueSession: QueueUser {
         let sequence = handle.client.publish(id, publisher.publish.options, publisher.head, body)
         handle.markDirty()
         if tag != 0 {
-            let mark = RoutingMark(ways: publisher.publish.ways, isMandatory: publisher.publish.mandatory)
+            let mark = RoutingMark(
+                routeGeneration: publisher.publish.routeGeneration, isMandatory: publisher.publish.mandatory)
             if sequence != 0 {
                 publishes.append(sequence: sequence, tag: tag)
                 if marks.last?.mark != mark { marks.append((sequence, mark)) }
@@ -94,7 +95,7 @@ final class QueueSession: QueueUser {
                 publisher.lost([tag...tag], mark)
             }
         }
-        if body.count >= LargeBodies.least { handle.noteUnanswered() }
+        if body.count >= LargeBodies.minSize { handle.noteUnanswered() }
         if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
 
@@ -359,8 +360,8 @@ final class QueueSession: QueueUser {
     // MARK: Messages that the client cannot read
 
     /// Why a client cannot read a message.
-    enum Obstacle {
-        /// The size of its properties in bytes, which exceeds `GatewayConnection.propertiesRoom`.
+    enum UndeliverableReason {
+        /// The size of its properties in bytes, which exceeds `GatewayConnection.propertiesLimit`.
         case tooLarge(Int)
         /// Its size in bytes, which exceeds the consumer's limit.
         case exceedsSizeLimit(Int)
@@ -369,7 +370,7 @@ final class QueueSession: QueueUser {
     }
 
     /// Logs that a message stays in its queue, at most once a minute.
-    func tell(_ obstacle: Obstacle, in queue: String) {
+    func logUndeliverable(_ obstacle: UndeliverableReason, in queue: String) {
         let (broker, connection) = (channel.broker, channel.connection)
         guard broker.now >= silentUntil else { return }
         silentUntil = broker.now + .seconds(60)

@@ -4,7 +4,7 @@ import QuorumQueue
 
 /// The delegate of a queue session, such as a client's channel, the dead-letter publisher or a one-shot command.
 /// Applied commands and deliveries are reported in ranges.
-protocol QueueUser: AnyObject {
+protocol QueueSessionDelegate: AnyObject {
     /// All commands up to this sequence number are durable on a majority. Their outcomes were reported earlier.
     func applied(through: UInt64)
     /// Reports a command's result, if it is more than plain success.
@@ -20,7 +20,7 @@ protocol QueueUser: AnyObject {
     func ended(_ end: SessionEnd)
 }
 
-extension QueueUser {
+extension QueueSessionDelegate {
     func applied(through: UInt64) {}
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {}
     func locate(_ consumer: UInt32, offset: UInt64) {}
@@ -35,7 +35,7 @@ enum SessionEnd {
 }
 
 /// Runs one command in its own session, for a caller without a channel.
-final class OneShotCommand: QueueUser {
+final class OneShotCommand: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID
     private let answer: (Outcome?) -> Void

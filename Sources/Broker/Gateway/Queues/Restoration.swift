@@ -110,7 +110,7 @@ package enum RestorationOutcome: Hashable, Sendable {
 }
 
 /// A session that publishes messages from a backup to a queue.
-private final class Restoration: QueueUser {
+private final class Restoration: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID
     /// The sequence number of the last publish.
@@ -143,7 +143,7 @@ private final class Restoration: QueueUser {
     func ended(_ end: SessionEnd) { answer(.unknown) }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Appends messages from a backup to a queue.
     package func restore(
         _ messages: [RestoredMessage], into group: GroupID, _ answer: @escaping (RestorationOutcome) -> Void

@@ -23,7 +23,7 @@ struct Alarms {
 
 /// Memory and disk alarms. As in RabbitMQ, an alarm on any node blocks the publishers on all nodes, because their
 /// messages may be stored on that node.
-extension BrokerLoop {
+extension GatewayLoop {
     /// The interval at which a report is repeated, because one may be lost when a peer link fails.
     private static let reportInterval = Interval.seconds(1)
 
@@ -32,8 +32,8 @@ extension BrokerLoop {
         let changed = alarms.monitor.observe(reading)
         clientMemory.isShort = alarms.monitor.state.alarms.contains(.memory)
         note(changed)
-        guard !changed.isEmpty || now - alarms.lastReport >= BrokerLoop.reportInterval else { return }
-        tellResources()
+        guard !changed.isEmpty || now - alarms.lastReport >= GatewayLoop.reportInterval else { return }
+        broadcastResources()
     }
 
     /// Updates the disk alarm as soon as the node log runs out of space or recovers, without waiting for a measurement.
@@ -41,7 +41,7 @@ extension BrokerLoop {
         let changed = alarms.monitor.observe(logSpace: space)
         guard !changed.isEmpty else { return }
         note(changed)
-        tellResources()
+        broadcastResources()
     }
 
     /// Logs and announces the alarms of this node that were raised or cleared.
@@ -58,7 +58,7 @@ extension BrokerLoop {
         }
     }
 
-    private func tellResources() {
+    private func broadcastResources() {
         alarms.lastReport = now
         for other in node.topology.nodes.map(\.id).sorted() where other != node.nodeID { reportResources(to: other) }
         applyAlarms()
@@ -80,7 +80,7 @@ extension BrokerLoop {
     }
 
     /// Handles a peer's resource report.
-    func take(_ resources: NodeResources, of sender: NodeID) {
+    func receive(_ resources: NodeResources, of sender: NodeID) {
         let known = alarms.peerResources.updateValue(resources, forKey: sender)
         // The peer has just become reachable, and may not have this node's report yet.
         if known == nil { reportResources(to: sender) }
@@ -93,7 +93,7 @@ extension BrokerLoop {
 
     /// Discards the usage and the alarms of an unreachable node.
     func forgetResources(of lost: NodeID) {
-        if isHome { usage.learn(nil, of: lost) }
+        if isMainLoop { usage.learn(nil, of: lost) }
         guard let known = alarms.peerResources.removeValue(forKey: lost), !known.alarms.isEmpty else { return }
         logger.warning("cleared the resource alarms of an unreachable node", metadata: ["node": "\(lost)"])
         applyAlarms()
@@ -137,9 +137,9 @@ extension BrokerLoop {
     /// transaction first. Nothing is aborted if the transactions hold less than that.
     func relieveMemoryAlarm() {
         guard clientMemory.isShort else { return alarms.nextRelief = nil }
-        guard let due = alarms.nextRelief else { return alarms.nextRelief = now + BrokerLoop.reliefDelay }
+        guard let due = alarms.nextRelief else { return alarms.nextRelief = now + GatewayLoop.reliefDelay }
         guard now >= due else { return }
-        alarms.nextRelief = now + BrokerLoop.reliefInterval
+        alarms.nextRelief = now + GatewayLoop.reliefInterval
         func size(_ channel: GatewayChannel) -> Int {
             channel.publisher.held.countedBytes + channel.namedTransactions.countedBytes
         }

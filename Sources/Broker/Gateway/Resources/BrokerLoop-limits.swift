@@ -7,13 +7,13 @@ struct UsageReport {
     fileprivate var limited: [Usage] = []
     fileprivate var generation: UInt64?
     /// The last report sent to the other nodes, and its time.
-    fileprivate var told: [Usage: Int] = [:]
-    fileprivate var toldAt = Instant.zero
+    fileprivate var reported: [Usage: Int] = [:]
+    fileprivate var reportedAt = Instant.zero
 }
 
 /// Limits of users and virtual hosts. Each node adds its peers' reported usage to its own. Clients that connect to
 /// different nodes within a tenth of a second can therefore exceed a limit by their number.
-extension BrokerLoop {
+extension GatewayLoop {
     /// Counts a new connection.
     ///
     /// - Throws: if its user or virtual host has reached the connection limit.
@@ -49,19 +49,20 @@ extension BrokerLoop {
     }
 
     /// Reports this node's usage of all limited resources to its peers, after a change and once a second.
-    func tellUsage() {
+    func reportUsage() {
         let topology = node.topology
-        if topology.accessGeneration != mail.usageReport.generation {
-            mail.usageReport.generation = topology.accessGeneration
-            mail.usageReport.limited = topology.limitedOwners.flatMap { owner in
+        if topology.accessGeneration != messaging.usageReport.generation {
+            messaging.usageReport.generation = topology.accessGeneration
+            messaging.usageReport.limited = topology.limitedOwners.flatMap { owner in
                 owner.limits.filter { $0 != .queues }.map { Usage($0, of: owner) }
             }
         }
-        guard !mail.usageReport.limited.isEmpty || !mail.usageReport.told.isEmpty else { return }
-        let current = usage.own(mail.usageReport.limited)
-        guard current != mail.usageReport.told || now - mail.usageReport.toldAt >= Interval.seconds(1) else { return }
-        mail.usageReport.told = current
-        mail.usageReport.toldAt = now
+        guard !messaging.usageReport.limited.isEmpty || !messaging.usageReport.reported.isEmpty else { return }
+        let current = usage.own(messaging.usageReport.limited)
+        guard current != messaging.usageReport.reported || now - messaging.usageReport.reportedAt >= Interval.seconds(1)
+        else { return }
+        messaging.usageReport.reported = current
+        messaging.usageReport.reportedAt = now
         for other in topology.nodes.map(\.id).sorted() where other != node.nodeID {
             post(.usage(current), to: GatewayID(node: other, loop: 0))
         }

@@ -14,13 +14,13 @@ package final class Authorization: Hashable, Sendable {
     /// The shortest time between two log lines about failures for one login.
     private static let warningInterval = Interval.seconds(60)
     /// The maximum number of backend queries in one batch, and the maximum total size of their names in bytes.
-    private static let questionLimit = (count: 1_024, bytes: 512 << 10)
+    private static let requestLimit = (count: 1_024, bytes: 512 << 10)
 
-    private typealias Decisions = [(question: AccessQuestion, decision: AccessDecision)]
+    private typealias Decisions = [(request: PermissionRequest, decision: AccessDecision)]
 
     private struct State {
-        var answers = AccessAnswers()
-        var undecided: Set<AccessQuestion> = []
+        var answers = AccessCache()
+        var undecided: Set<PermissionRequest> = []
         var undecidedSize = 0
         var lastFailure: LoginRefusal?
         var hasBeenUnavailable = false
@@ -41,23 +41,23 @@ package final class Authorization: Hashable, Sendable {
     package func hash(into hasher: inout Hasher) { hasher.combine(ObjectIdentifier(self)) }
 
     /// - Parameter now: nil to use an answer of any age.
-    package func allows(_ question: AccessQuestion, now: Instant?) -> Bool {
-        decision(on: question, now: now) == .allowed
+    package func allows(_ request: PermissionRequest, now: Instant?) -> Bool {
+        decision(on: request, now: now) == .allowed
     }
 
-    func decision(on question: AccessQuestion, now: Instant?) -> AccessDecision {
-        if let isAllowed = policy.decision(on: question, for: client) { return AccessDecision(isAllowed: isAllowed) }
+    func decision(on request: PermissionRequest, now: Instant?) -> AccessDecision {
+        if let isAllowed = policy.decision(on: request, for: client) { return AccessDecision(isAllowed: isAllowed) }
         return state.withLock { state in
-            if let known = state.answers.decision(on: question, now: now) { return known }
-            let limit = Authorization.questionLimit
-            let hasRoom = state.undecided.count < limit.count && state.undecidedSize < limit.bytes
-            if hasRoom && state.undecided.insert(question).inserted { state.undecidedSize += question.size }
+            if let known = state.answers.decision(on: request, now: now) { return known }
+            let limit = Authorization.requestLimit
+            let hasCapacity = state.undecided.count < limit.count && state.undecidedSize < limit.bytes
+            if hasCapacity && state.undecided.insert(request).inserted { state.undecidedSize += request.size }
             return .denied
         }
     }
 
     /// Whether the policy denies the access without asking its backend.
-    func revokes(_ question: AccessQuestion) -> Bool { policy.decision(on: question, for: client) == false }
+    func revokes(_ request: PermissionRequest) -> Bool { policy.decision(on: request, for: client) == false }
 
     /// Why the backend last failed to answer a question, if it has.
     package var lastFailure: LoginRefusal? { state.withLock { $0.lastFailure } }
@@ -74,27 +74,27 @@ package final class Authorization: Hashable, Sendable {
     ///   - done: called on the broker's event loop when all are decided, but never within this call.
     /// - Returns: false, without calling `done`, if there are none.
     func askUndecided(
-        for user: String, on broker: BrokerLoop, retryingWhile mayWait: @escaping () -> Bool,
+        for user: String, on broker: GatewayLoop, retryingWhile mayWait: @escaping () -> Bool,
         _ done: @escaping () -> Void
     ) -> Bool {
-        let questions = state.withLock { state in
+        let requests = state.withLock { state in
             defer { state.undecided = [] }
             state.undecidedSize = 0
             return Array(state.undecided)
         }
-        guard !questions.isEmpty else { return false }
-        decide(questions, for: user, on: broker, retryingWhile: mayWait, done)
+        guard !requests.isEmpty else { return false }
+        decide(requests, for: user, on: broker, retryingWhile: mayWait, done)
         return true
     }
 
     private func decide(
-        _ questions: [AccessQuestion], for user: String, on broker: BrokerLoop,
+        _ requests: [PermissionRequest], for user: String, on broker: GatewayLoop,
         retryingWhile mayWait: @escaping () -> Bool, _ done: @escaping () -> Void
     ) {
-        ask(questions, for: user, on: broker) { [self] decisions in
+        ask(requests, for: user, on: broker) { [self] decisions in
             let now = broker.now
-            let isIncomplete = decisions.contains { question, decision in
-                decision == .unavailable && !state.withLock { $0.answers.isInGracePeriod(question, now: now) }
+            let isIncomplete = decisions.contains { request, decision in
+                decision == .unavailable && !state.withLock { $0.answers.isInGracePeriod(request, now: now) }
             }
             guard isIncomplete && mayWait() else {
                 record(decisions, on: broker)
@@ -102,7 +102,7 @@ package final class Authorization: Hashable, Sendable {
             }
             record(decisions.filter { $0.decision != .unavailable }, on: broker)
             // Denied queries are repeated too, because the denials would expire during the wait.
-            let remaining = decisions.filter { $0.decision != .allowed }.map(\.question)
+            let remaining = decisions.filter { $0.decision != .allowed }.map(\.request)
             broker.node.schedule(after: Authorization.retryDelay) { [self] in
                 decide(remaining, for: user, on: broker, retryingWhile: mayWait, done)
             }
@@ -110,23 +110,25 @@ package final class Authorization: Hashable, Sendable {
     }
 
     private func ask(
-        _ questions: [AccessQuestion], for user: String, on broker: BrokerLoop, _ done: @escaping (Decisions) -> Void
+        _ requests: [PermissionRequest], for user: String, on broker: GatewayLoop, _ done: @escaping (Decisions) -> Void
     ) {
         var decisions = Decisions()
-        for question in questions {
-            policy.ask(question, for: client, on: broker) { [self] result in
+        for request in requests {
+            policy.ask(request, for: client, on: broker) { [self] result in
                 switch result {
-                case .success(let isAllowed): decisions.append((question, AccessDecision(isAllowed: isAllowed)))
+                case .success(let isAllowed): decisions.append((request, AccessDecision(isAllowed: isAllowed)))
                 case .failure(let failure):
-                    decisions.append((question, failure.isUnavailable ? .unavailable : .denied))
-                    report(failure, of: question, for: user, on: broker)
+                    decisions.append((request, failure.isUnavailable ? .unavailable : .denied))
+                    report(failure, of: request, for: user, on: broker)
                 }
-                if decisions.count == questions.count { broker.node.schedule(after: .zero) { done(decisions) } }
+                if decisions.count == requests.count { broker.node.schedule(after: .zero) { done(decisions) } }
             }
         }
     }
 
-    private func report(_ failure: LoginRefusal, of question: AccessQuestion, for user: String, on broker: BrokerLoop) {
+    private func report(
+        _ failure: LoginRefusal, of request: PermissionRequest, for user: String, on broker: GatewayLoop
+    ) {
         let now = broker.now
         let isLogged = state.withLock { state in
             state.lastFailure = failure
@@ -138,15 +140,15 @@ package final class Authorization: Hashable, Sendable {
         }
         guard isLogged else { return }
         let outcome = failure.isUnavailable ? "cannot be checked, because the login backend failed" : "is denied"
-        broker.logger.warning("\(question) \(outcome): \(failure)", metadata: ["user": "\(user)"])
+        broker.logger.warning("\(request) \(outcome): \(failure)", metadata: ["user": "\(user)"])
     }
 
-    private func record(_ decisions: Decisions, on broker: BrokerLoop) {
+    private func record(_ decisions: Decisions, on broker: GatewayLoop) {
         let now = broker.now
         // Failures come last, so that a success among them does not end the use of expired answers.
         let failures = decisions.filter { $0.decision == .unavailable }
-        for (question, decision) in decisions.filter({ $0.decision != .unavailable }) + failures {
-            let expiry = state.withLock { $0.answers.record(decision, on: question, now: now) }
+        for (request, decision) in decisions.filter({ $0.decision != .unavailable }) + failures {
+            let expiry = state.withLock { $0.answers.record(decision, on: request, now: now) }
             if let expiry { broker.refreshRoutes(at: expiry) }
         }
     }

@@ -2,7 +2,7 @@ import Primitives
 import Synchronization
 import Topology
 
-extension BrokerLoop {
+extension GatewayLoop {
     package typealias LoginAnswer = (Result<Principal, LoginRefusal>) -> Void
     /// Receives the result of each backend that was asked.
     package typealias LoginObserver = (_ backend: String, Result<Principal, LoginRefusal>) -> Void
@@ -50,11 +50,11 @@ extension BrokerLoop {
 private struct BackendChain {
     let backends: [any Authenticator]
     let request: LoginRequest
-    let broker: BrokerLoop
-    let observer: BrokerLoop.LoginObserver?
+    let broker: GatewayLoop
+    let observer: GatewayLoop.LoginObserver?
 
     /// - Parameter earlier: the refusals of the backends that were asked already.
-    func ask(after earlier: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping BrokerLoop.LoginAnswer) {
+    func ask(after earlier: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping GatewayLoop.LoginAnswer) {
         guard let backend = backends.dropFirst(earlier.count).first else { return answer(.failure(.byAll(earlier))) }
         backend.authenticate(request, on: broker) { result in
             observer?(backend.name, result)

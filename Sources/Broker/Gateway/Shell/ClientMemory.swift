@@ -11,7 +11,7 @@ final class ClientMemory: Sendable {
     var transactionBytes: Int { transactions.load(ordering: .relaxed) }
 
     /// The bytes of returns and other answers that clients have not read.
-    var answerBytes: Int { answers.load(ordering: .relaxed) }
+    var replyBytes: Int { answers.load(ordering: .relaxed) }
 
     /// The bytes that are charged to the `ClientBudget` of any event loop.
     var heldBytes: Int { held.load(ordering: .relaxed) }
@@ -29,7 +29,7 @@ final class ClientMemory: Sendable {
 
     func addHeldBytes(_ change: Int) { held.add(change, ordering: .relaxed) }
 
-    func addAnswerBytes(_ change: Int) {
+    func addReplyBytes(_ change: Int) {
         let total = answers.add(change, ordering: .relaxed).newValue
         precondition(total >= 0)
     }

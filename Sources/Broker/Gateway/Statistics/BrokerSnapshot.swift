@@ -131,7 +131,7 @@ package struct ClientTotals: Sendable {
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     package var clientsByProtocol: ByProtocol<ClientTotals> {
         var totals = ByProtocol(repeating: ClientTotals())
         if let bridge { totals[.mqtt] = bridge.clientTotals }

@@ -33,7 +33,7 @@ package struct TrafficSample: Sendable {
     package var at = Instant.zero
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     private static let sampleInterval = Interval.seconds(5)
 
     /// The messages between clients and this loop since it started.
@@ -60,7 +60,7 @@ extension BrokerLoop {
     package func takeExchangeTallies() -> [ExchangeTally] { statistics.exchanges.take() }
 
     func takeSample() {
-        guard now - statistics.samples.newer.at >= BrokerLoop.sampleInterval else { return }
+        guard now - statistics.samples.newer.at >= GatewayLoop.sampleInterval else { return }
         statistics.samples = (statistics.samples.newer, sample)
     }
 

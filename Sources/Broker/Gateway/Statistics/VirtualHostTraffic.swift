@@ -16,7 +16,7 @@ package struct VirtualHostTraffic: Hashable, Sendable {
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// The traffic of this loop's present and former clients, by the bytes of their virtual host's name.
     package var trafficByVirtualHost: [Bytes: VirtualHostTraffic] {
         var hosts = statistics.endedByVirtualHost

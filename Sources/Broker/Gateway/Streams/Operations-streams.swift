@@ -213,7 +213,7 @@ extension Operations {
 }
 
 /// One command to a stream, in a session of its own.
-private final class OneShotStreamCommand: QueueUser {
+private final class OneShotStreamCommand: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID
     private var sequence: UInt64 = 0

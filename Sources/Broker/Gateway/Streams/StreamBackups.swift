@@ -26,9 +26,9 @@ package struct StreamBackups {
     /// started may lack records only because it has not yet applied the trim that removed them.
     private static let lossDelay = Interval.seconds(3)
 
-    private let broker: BrokerLoop
+    private let broker: GatewayLoop
 
-    package init(_ broker: BrokerLoop) { self.broker = broker }
+    package init(_ broker: GatewayLoop) { self.broker = broker }
 
     private var hasCopies: Bool { broker.node.topology.isEnabled(.streamCopies) }
 
@@ -167,7 +167,7 @@ package struct StreamBackups {
 }
 
 /// Writes one part of a backup to a stream, in a dedicated session.
-private final class StreamRestoration: QueueUser {
+private final class StreamRestoration: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID
     private var lastSequence: UInt64 = 0

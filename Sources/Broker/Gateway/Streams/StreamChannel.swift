@@ -163,7 +163,7 @@ package final class StreamChannel {
     /// Pauses reading while the event loop has too many unconfirmed bytes and this connection contributes to them.
     func checkMemory() {
         let isOverdrawn =
-            channel.broker.largeBodies.isFull && writers.values.reduce(0) { $0 + $1.activeBytes } >= LargeBodies.least
+            channel.broker.largeBodies.isFull && writers.values.reduce(0) { $0 + $1.activeBytes } >= LargeBodies.minSize
         guard isOverdrawn != holdsReading else { return }
         holdsReading = isOverdrawn
         if isOverdrawn { channel.connection.holdReading() } else { channel.connection.releaseReading() }
@@ -264,7 +264,7 @@ package final class StreamChannel {
         let output: ConnectionOutput = channel.connection.output
         let start = output.position
         defer { if output.position > start { output.noteRecords(from: start) } }
-        while !ready.isEmpty && output.hasRoomOrWaits() {
+        while !ready.isEmpty && output.hasCapacityOrWaits() {
             guard budget > 0 else { return channel.connection.markDirty() }
             guard let subscription = ready.popFirst() else { return }
             if subscription.deliverNext(budget: &budget) { ready.append(subscription) }
@@ -354,7 +354,7 @@ package final class StreamChannel {
     var unconfirmed: Int { publishers.values.reduce(0) { $0 + $1.unconfirmed } }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// The stream protocol publishers of the matching connections.
     package func streamPublisherSnapshots(_ filter: ClientFilter = ClientFilter()) -> [StreamPublisherSnapshot] {
         channelsInOrder(filter).flatMap { channel in

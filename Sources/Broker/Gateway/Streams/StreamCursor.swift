@@ -85,7 +85,7 @@ package final class StreamCursor {
         position = max(position, offset)
         guard let (run, index) = current, position >= run.chunks[index].endOffset else { return }
         guard index + 1 == run.chunks.count else { return current = (run, index + 1) }
-        current = following.take().map(place)
+        current = following.take().map(locate)
         (readSize, readsAhead) = (min(2 * readSize, StreamCursor.readSizes.upperBound), true)
         readers.release(run, of: stream, by: self)
     }
@@ -104,7 +104,7 @@ package final class StreamCursor {
         if let run = readers.fetch(offset, of: stream, size: readSize, for: self) { receive(run) }
     }
 
-    private func place(in run: ChunkRun) -> (run: ChunkRun, index: Int) {
+    private func locate(in run: ChunkRun) -> (run: ChunkRun, index: Int) {
         (run, run.chunks.partitioningIndex { $0.endOffset > position })
     }
 
@@ -119,7 +119,7 @@ package final class StreamCursor {
 
     func receive(_ run: ChunkRun) {
         (awaited, run.readers[id]) = (nil, self)
-        if current == nil { current = place(in: run) } else { following = run }
+        if current == nil { current = locate(in: run) } else { following = run }
     }
 
     /// Forgets a run that has been evicted. It is read again when the owner asks for its chunks.

@@ -10,12 +10,12 @@ final class StreamOutages {
     /// How long a client's request or publish may be unanswered before its stream is probed.
     static let suspicionTime = Interval.milliseconds(500)
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private unowned let requests: StreamRequests
     /// When each unanswered probe was sent.
     private var probes: [GroupID: Instant] = [:]
 
-    init(_ broker: BrokerLoop, _ requests: StreamRequests) { (self.broker, self.requests) = (broker, requests) }
+    init(_ broker: GatewayLoop, _ requests: StreamRequests) { (self.broker, self.requests) = (broker, requests) }
 
     /// Sends a liveness probe to a stream's leader. A leader that is merely busy still answers.
     func probe(_ group: GroupID) {
@@ -35,7 +35,8 @@ final class StreamOutages {
         let node = broker.node
         guard let members = node.topology.queue(group: stream.group)?.members else { return false }
         let absent = members.count { member in
-            !node.isUp(member) && broker.mail.silentSince[member].map { broker.now - $0 >= Self.threshold } ?? false
+            !node.isUp(member)
+                && broker.messaging.silentSince[member].map { broker.now - $0 >= Self.threshold } ?? false
         }
         guard absent > 0, 2 * absent >= members.count else { return false }
         probe(stream.group)

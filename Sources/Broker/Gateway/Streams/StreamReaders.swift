@@ -56,7 +56,7 @@ final class StreamReaders {
         }
     }
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private unowned let requests: StreamRequests
     private let budget: Int
     private var cache = ChunkCache()
@@ -68,7 +68,7 @@ final class StreamReaders {
     private var failed: [Read] = []
     private var nextStatus = Instant.zero
 
-    init(_ broker: BrokerLoop, _ requests: StreamRequests) {
+    init(_ broker: GatewayLoop, _ requests: StreamRequests) {
         (self.broker, self.requests) = (broker, requests)
         budget = broker.configuration.resourceLimits.streamReaders / max(1, broker.configuration.eventLoops)
     }

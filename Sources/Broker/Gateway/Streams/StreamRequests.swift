@@ -22,7 +22,7 @@ final class StreamRequests {
 
     private struct Pending {
         let group: GroupID
-        var question: StreamReplicaRequest
+        var query: StreamReplicaRequest
         let deadline: Instant
         let onPause: (() -> Void)?
         let answer: Answer
@@ -35,14 +35,14 @@ final class StreamRequests {
         var backoff = StreamRequests.backoff.first
     }
 
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private var pending: [UInt64: Pending] = [:]
     /// No request is due before this.
     private var nextDue = Instant.distantFuture
     private(set) lazy var readers = StreamReaders(broker, self)
     private(set) lazy var outages = StreamOutages(broker, self)
 
-    init(_ broker: BrokerLoop) { self.broker = broker }
+    init(_ broker: GatewayLoop) { self.broker = broker }
 
     // MARK: Asking
 
@@ -57,13 +57,13 @@ final class StreamRequests {
         _ request: StreamRequest, of group: GroupID, timeout: Interval? = nil,
         onMissing: ((NodeID, _ until: UInt64) -> Void)? = nil, onPause: (() -> Void)? = nil, _ answer: @escaping Answer
     ) -> UInt64 {
-        let question = StreamReplicaRequest(
+        let query = StreamReplicaRequest(
             request, from: broker.gateway, broker.node.incarnation, serial: broker.nextNumber())
-        pending[question.id] = Pending(
-            group: group, question: question, deadline: timeout.map { broker.now + $0 } ?? .distantFuture,
+        pending[query.id] = Pending(
+            group: group, query: query, deadline: timeout.map { broker.now + $0 } ?? .distantFuture,
             onPause: onPause, answer: answer, onMissing: onMissing)
-        send(question.id)
-        return question.id
+        send(query.id)
+        return query.id
     }
 
     func cancel(_ id: UInt64) { pending[id] = nil }
@@ -81,13 +81,13 @@ final class StreamRequests {
             [hint, members.contains(here) ? here : nil].compactMap { $0 } + members[start...] + members[..<start]
         request.node = candidates.first { node.isUp($0) && !request.tried.contains($0) }
         if let target = request.node {
-            let pollTime = request.question.request.needsLeader ? .zero : StreamRequest.pollTime
+            let pollTime = request.query.request.needsLeader ? .zero : StreamRequest.pollTime
             let timeout = request.onPause == nil ? StreamRequests.answerTimeout + pollTime : StreamRequests.readTimeout
             request.tried.append(target)
             request.repeatAt = broker.now + timeout
             nextDue = min(nextDue, request.repeatAt, request.deadline)
             pending[id] = request
-            return node.send(.stream(request.question), group: request.group, to: target)
+            return node.send(.stream(request.query), group: request.group, to: target)
         }
         let delay = request.backoff
         (request.tried, request.repeatAt) = ([], .distantFuture)
@@ -113,22 +113,22 @@ final class StreamRequests {
         guard let request = pending[answer.id] else { return }
         switch answer.reply {
         case .unavailable(let leader):
-            if request.node == node { send(answer.id, hint: request.question.request.needsLeader ? leader : nil) }
+            if request.node == node { send(answer.id, hint: request.query.request.needsLeader ? leader : nil) }
         case .missing(let end):
             request.onMissing?(node, end)
             if request.node == node { send(answer.id) }
         case .chunks(let chunks, let status) where request.onMissing == nil && chunks.contains { $0.format == .gap }:
             let rest = chunks.filter { $0.format != .gap }
-            guard rest.isEmpty, case .read(_, let limit) = request.question.request, let end = chunks.last?.endOffset
+            guard rest.isEmpty, case .read(_, let limit) = request.query.request, let end = chunks.last?.endOffset
             else { return finish(answer.id, .success(.chunks(rest, status))) }
-            pending[answer.id]?.question.request = .read(from: end, byteLimit: limit)
+            pending[answer.id]?.query.request = .read(from: end, byteLimit: limit)
             pending[answer.id]?.tried = []
             send(answer.id, hint: node)
         default: finish(answer.id, .success(answer.reply))
         }
     }
 
-    func linkReset(_ node: NodeID) {
+    func peerLinkReset(_ node: NodeID) {
         for id in pending.filter({ $0.value.node == node }).keys.sorted() { send(id) }
     }
 

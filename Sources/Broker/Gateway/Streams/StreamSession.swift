@@ -7,7 +7,7 @@ package import Topology
 /// One channel's commands to one stream. They take effect once and in order, across failovers.
 ///
 /// While the stream is too far behind, the channel's connection is not read.
-package final class StreamSession: QueueUser {
+package final class StreamSession: QueueSessionDelegate {
     package enum End: Sendable {
         case streamDeleted
         /// The stream's leader lost contact with this node for too long, or has too many sessions. The session's

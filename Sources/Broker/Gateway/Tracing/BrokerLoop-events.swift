@@ -6,7 +6,7 @@ import Topology
 /// Publishes cluster events to `amq.rabbitmq.event` in the format of RabbitMQ's event exchange plugin: the routing key
 /// names the event, the headers hold the details, and the body is empty. The metadata leader publishes metadata changes
 /// (`MetadataEvent`). Other events are published by the node where they occur.
-extension BrokerLoop {
+extension GatewayLoop {
     static let eventExchange = "amq.rabbitmq.event"
 
     /// This node's name in the cluster metadata.
@@ -14,9 +14,9 @@ extension BrokerLoop {
 
     /// Publishes an event with the current time as its timestamp.
     func announce(_ event: String, _ details: () -> FieldTable) {
-        guard notices.haveNewsAudience else { return }
+        guard notices.hasEventSubscribers else { return }
         let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-        notices.publish(to: BrokerLoop.eventExchange, in: configuration.eventVirtualHost, key: event, nothing) {
+        notices.publish(to: GatewayLoop.eventExchange, in: configuration.eventVirtualHost, key: event, nothing) {
             let time = node.wallTime.milliseconds
             var headers = details()
             headers["timestamp_in_ms"] = .int64(Int64(clamping: time))
@@ -31,7 +31,7 @@ extension BrokerLoop {
 
     /// Publishes the events for metadata changes, if this is the main event loop of the metadata leader.
     func announce(_ changes: [TopologyChange]) {
-        guard isHome, notices.haveNewsAudience, node.leader(of: .topology).node == node.nodeID else { return }
+        guard isMainLoop, notices.hasEventSubscribers, node.leader(of: .topology).node == node.nodeID else { return }
         for event in changes.flatMap({ MetadataEvent.events(of: $0) }) {
             announce(event.name) { event.headers }
         }

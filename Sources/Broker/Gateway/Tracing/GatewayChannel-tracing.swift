@@ -37,7 +37,7 @@ struct TracedMessages {
 
     /// Discards the pending settlements when the transaction is rolled back.
     mutating func forgetSettlements() {
-        for place in deliveries.indices { deliveries[place].settlement = nil }
+        for index in deliveries.indices { deliveries[index].settlement = nil }
     }
 }
 
@@ -103,8 +103,8 @@ extension GatewayChannel {
             case .requeue, .postpone, .nack: .returned
             case .discard: .rejected
             }
-        for (place, delivery) in traced.deliveries.enumerated() where isSettled(delivery.tag) {
-            traced.deliveries[place].settlement = delivery.settlement ?? step
+        for (index, delivery) in traced.deliveries.enumerated() where isSettled(delivery.tag) {
+            traced.deliveries[index].settlement = delivery.settlement ?? step
         }
         if publisher.mode != .transactional { noteSettlements() }
     }

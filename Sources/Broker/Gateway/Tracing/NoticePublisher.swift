@@ -7,20 +7,20 @@ import Topology
 /// Publishes the broker's own messages: trace copies, the copies that recent-history exchanges keep, and cluster
 /// events. These messages are not confirmed, and are dropped when a target queue is too far behind.
 final class NoticePublisher {
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     private let targets = PublishTargets()
-    /// The cached value of `haveNewsAudience`, and the topology generation for which it is valid.
+    /// The cached value of `hasEventSubscribers`, and the topology generation for which it is valid.
     private var audience: (generation: UInt64, isThere: Bool) = (0, false)
 
-    init(_ broker: BrokerLoop) { self.broker = broker }
+    init(_ broker: GatewayLoop) { self.broker = broker }
 
     /// Whether the event exchange may route events to any destination.
-    var haveNewsAudience: Bool {
+    var hasEventSubscribers: Bool {
         if audience.generation != broker.topologyGeneration {
             audience = (
                 broker.topologyGeneration,
                 broker.node.topology.hasRoutes(
-                    exchange: BrokerLoop.eventExchange, vhost: broker.configuration.eventVirtualHost)
+                    exchange: GatewayLoop.eventExchange, vhost: broker.configuration.eventVirtualHost)
             )
         }
         return audience.isThere

@@ -4,7 +4,7 @@ import QuorumQueue
 import Topology
 
 /// A traced message that its queue has not answered yet.
-struct FollowedMessage {
+struct PendingTrace {
     let trace: String
     /// The number of the batch that contains the message.
     let batch: UInt64
@@ -17,19 +17,19 @@ extension QueueHandle {
     /// Marks the most recently published message as traced.
     func follow(_ trace: String) {
         guard !client.isGone, broker.node.topology.isEnabled(.messageTracing) else { return }
-        followed.append(FollowedMessage(trace: trace, batch: client.openBatch))
+        pendingTraces.append(PendingTrace(trace: trace, batch: client.openBatch))
         // Send the batch without waiting for more messages, so that the notification directly follows this one.
         isDeferralOver = true
     }
 
     /// Notifies the leader of traced messages that have been sent, and again when they are resent in a new epoch.
-    func tellTraces() {
-        followed.removeAll { client.isAnswered(batch: $0.batch) }
+    func reportTraces() {
+        pendingTraces.removeAll { client.isAnswered(batch: $0.batch) }
         guard let leader = client.leader else { return }
-        for place in followed.indices
-        where followed[place].epoch != client.epoch && client.isSent(batch: followed[place].batch) {
-            broker.post(.trace(followed[place].trace, in: group), to: GatewayID(node: leader, loop: 0))
-            followed[place].epoch = client.epoch
+        for index in pendingTraces.indices
+        where pendingTraces[index].epoch != client.epoch && client.isSent(batch: pendingTraces[index].batch) {
+            broker.post(.trace(pendingTraces[index].trace, in: group), to: GatewayID(node: leader, loop: 0))
+            pendingTraces[index].epoch = client.epoch
         }
     }
 }

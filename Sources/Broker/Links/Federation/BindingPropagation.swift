@@ -27,7 +27,7 @@ package struct BindingPropagation {
     /// What the upstream has once it has applied the changes that were handed out.
     private var bound: Set<Key> = []
     /// The keys that are to be sent although they are bound.
-    private var doubted: Set<Key> = []
+    private var toResend: Set<Key> = []
     private var (additions, removals) = (Ring<Key>(), Ring<Key>())
     /// The keys in `additions` and in `removals`.
     private var (adding, removing) = (Set<Key>(), Set<Key>())
@@ -90,8 +90,8 @@ package struct BindingPropagation {
     package mutating func next() -> Change? {
         while let key = additions.popFirst() {
             adding.remove(key)
-            let isDoubted = doubted.remove(key) != nil
-            if wanted[key] != nil, bound.insert(key).inserted || isDoubted { return .bind(key) }
+            let mustResend = toResend.remove(key) != nil
+            if wanted[key] != nil, bound.insert(key).inserted || mustResend { return .bind(key) }
         }
         while let key = removals.popFirst() {
             removing.remove(key)
@@ -103,7 +103,7 @@ package struct BindingPropagation {
     /// Has a downstream binding sent again, in case the upstream has lost it.
     package mutating func resend(_ binding: Binding) {
         let key = Key(routingKey: binding.routingKey, arguments: binding.arguments)
-        doubted.insert(key)
+        toResend.insert(key)
         if adding.insert(key).inserted { additions.append(key) }
     }
 }

@@ -67,10 +67,10 @@ final class QueueFederationRole: LinkRole {
     private func poll() {
         guard let due = nextPoll, due <= context.now, link != nil, let queue else { return }
         nextPoll = nil
-        context.broker.counts(of: queue, asDemand: true) { [weak self] in self?.take($0.counts) }
+        context.broker.counts(of: queue, asDemand: true) { [weak self] in self?.handle($0.counts) }
     }
 
-    private func take(_ answer: QueueCounts?) {
+    private func handle(_ answer: QueueCounts?) {
         // A backlog that shrinks will soon leave the consumers waiting.
         let isDraining = (answer?.ready ?? 0) < (demand?.ready ?? 0)
         let wanted = wantsMessages

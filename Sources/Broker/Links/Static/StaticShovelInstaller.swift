@@ -11,12 +11,13 @@ package final class StaticShovelInstaller {
     /// A shovel whose new definition is invalid has the value nil, and keeps its stored definition.
     private let configured: [String: TopologyValue?]
     private let keepsRemoved: Bool
-    private unowned let broker: BrokerLoop
+    private unowned let broker: GatewayLoop
     /// The shovels that are as this node wants them. Another node may change them again.
     private var finished: Set<String> = []
     private var hasReportedWait = false
 
-    @discardableResult package init(_ configured: [String: TopologyValue?], keepsRemoved: Bool, on broker: BrokerLoop) {
+    @discardableResult package init(_ configured: [String: TopologyValue?], keepsRemoved: Bool, on broker: GatewayLoop)
+    {
         (self.configured, self.keepsRemoved, self.broker) = (configured, keepsRemoved, broker)
         if !configured.isEmpty || !storedNames.isEmpty { start() }
     }
@@ -30,7 +31,7 @@ package final class StaticShovelInstaller {
     private func start() {
         node.confirmMetadata { [self] isCurrent in
             guard isCurrent else { return retry() }
-            guard !node.topology.isEnabled(.staticShovels) else { return takeNextStep() }
+            guard !node.topology.isEnabled(.staticShovels) else { return runNextStep() }
             if !hasReportedWait { broker.logger.info("static shovels start when all nodes support them") }
             hasReportedWait = true
             retry()
@@ -39,7 +40,7 @@ package final class StaticShovelInstaller {
 
     private func retry() { node.schedule(after: .milliseconds(500)) { [self] in start() } }
 
-    private func takeNextStep() {
+    private func runNextStep() {
         for name in Set(configured.keys).union(storedNames).subtracting(finished).sorted() {
             guard let command = command(for: name) else {
                 finished.insert(name)
@@ -48,7 +49,7 @@ package final class StaticShovelInstaller {
             return node.propose(command) { [self] result in
                 guard (try? result.get()) == .done else { return retry() }
                 finished.insert(name)
-                takeNextStep()
+                runNextStep()
             }
         }
     }

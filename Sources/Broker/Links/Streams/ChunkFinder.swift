@@ -34,7 +34,7 @@ final class ChunkFinder {
     private var isOpen = false
     /// Changes whenever a subscription begins or ends, which tells the answers to earlier ones apart.
     private var subscriptions: UInt32 = 0
-    private var question: (start: StreamOffsetSpecification, answer: Answer)?
+    private var query: (start: StreamOffsetSpecification, answer: Answer)?
     private var lastActivity: Instant
 
     /// - Parameters:
@@ -48,7 +48,7 @@ final class ChunkFinder {
     var isClosed: Bool { socket == nil }
 
     func find(from start: StreamOffsetSpecification, _ answer: @escaping Answer) {
-        (question, lastActivity) = ((start, answer), context.now)
+        (query, lastActivity) = ((start, answer), context.now)
         if isOpen { subscribe() }
     }
 
@@ -57,22 +57,22 @@ final class ChunkFinder {
 
     func close() {
         socket.take()?.close()
-        question = nil
+        query = nil
     }
 
     private func subscribe() {
-        guard let question else { return }
-        request(.subscribe(id: 0, stream: stream, question.start, credit: 1, properties: []))
+        guard let query else { return }
+        request(.subscribe(id: 0, stream: stream, query.start, credit: 1, properties: []))
         // RabbitMQ sends a chunk that it has before it answers the next request.
         subscriptions &+= 1
         send(.request(correlation: subscriptions, .metadata(streams: [stream])))
     }
 
     private func answer(_ chunk: Chunk?) {
-        guard let question = question.take() else { return }
+        guard let query = query.take() else { return }
         request(.unsubscribe(id: 0))
         subscriptions &+= 1
-        question.answer(.success(chunk))
+        query.answer(.success(chunk))
     }
 
     private func request(_ request: StreamClientRequest) { send(.request(correlation: 0, request)) }
@@ -83,7 +83,7 @@ final class ChunkFinder {
         writer.withUnsafeBytes { socket?.write($0) }
     }
 
-    private func take(_ frame: StreamServerFrame) {
+    private func handle(_ frame: StreamServerFrame) {
         switch frame {
         case .tune(let frameMax, _):
             send(.tune(frameMax: frameMax, heartbeat: 0))
@@ -91,7 +91,8 @@ final class ChunkFinder {
         case .response(let response) where response.code != .ok:
             socketFailed("it refuses \(response.key) with code \(response.code.rawValue)")
         case .response(let response) where response.key == .peerProperties:
-            guard case .properties(let told) = response.content, told.contains(StreamProperty("cluster_name", cluster))
+            guard case .properties(let properties) = response.content,
+                properties.contains(StreamProperty("cluster_name", cluster))
             else { return socketFailed("it belongs to another cluster") }
             request(.saslHandshake)
         case .response(let response) where response.key == .saslHandshake:
@@ -107,7 +108,7 @@ final class ChunkFinder {
     }
 
     /// Takes the frames that are complete, and returns how many bytes they had.
-    private func takeFrames(_ bytes: UnsafeRawBufferPointer) throws(DecodingFailure) -> Int {
+    private func parseFrames(_ bytes: UnsafeRawBufferPointer) throws(DecodingFailure) -> Int {
         var offset = 0
         while !isClosed, let size = StreamFrame.size(in: bytes, at: offset) {
             let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
@@ -118,7 +119,7 @@ final class ChunkFinder {
                     throw .invalid("frame size")
                 }
                 guard let frame = try StreamFrame(in: rest, at: 0) else { break }
-                take(try StreamServerFrame(frame))
+                handle(try StreamServerFrame(frame))
             }
             offset += size
         }
@@ -133,14 +134,14 @@ extension ChunkFinder: LinkSocketDelegate {
         lastActivity = context.now
         let received = input + bytes.dropFirst(unwanted)
         unwanted -= min(unwanted, bytes.count)
-        guard let used = try? received.withUnsafeBytes(takeFrames) else {
+        guard let used = try? received.withUnsafeBytes(parseFrames) else {
             return socketFailed("it does not speak the stream protocol")
         }
         (input, unwanted) = (Array(received.dropFirst(used)), unwanted + max(0, used - received.count))
     }
 
     func socketFailed(_ reason: String) {
-        let answer = question?.answer
+        let answer = query?.answer
         close()
         answer?(.failure(Failure(reason: reason)))
     }

@@ -6,7 +6,7 @@ import Topology
 ///
 /// A runner's first write claims the position: it succeeds only if no earlier runner has moved it since it was read,
 /// and earlier runners cannot move it afterwards.
-final class PositionStore {
+final class PositionCheckpointer {
     private static let interval = Interval.seconds(1)
 
     private let state: LinkState
@@ -52,7 +52,7 @@ final class PositionStore {
         guard !isWriting else { return }
         // Messages of a queue that carry offsets are counted too, although they may leave nothing to write.
         guard position != saved else { return unsavedCount = 0 }
-        let wait = !isUrgent ? PositionStore.interval : hasFailed ? .milliseconds(50) : .zero
+        let wait = !isUrgent ? PositionCheckpointer.interval : hasFailed ? .milliseconds(50) : .zero
         guard lastWrite.map({ context.now - $0 >= wait }) ?? true, !isOutdated, stored?.epoch ?? 0 <= epoch else {
             return
         }

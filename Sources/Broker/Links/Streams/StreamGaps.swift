@@ -97,10 +97,10 @@ final class StreamGaps {
             case .offset(let offset): .offset(UInt64(clamping: offset))
             case .time(let seconds): .timestamp(Int64(min(seconds, 1 << 50)) * 1_000)
             }
-        finder?.find(from: start) { [weak self] in self?.take($0, for: gap, at: listener) }
+        finder?.find(from: start) { [weak self] in self?.handle($0, for: gap, at: listener) }
     }
 
-    private func take(_ answer: Result<ChunkFinder.Chunk?, ChunkFinder.Failure>, for gap: Gap, at listener: LinkURI) {
+    private func handle(_ answer: Result<ChunkFinder.Chunk?, ChunkFinder.Failure>, for gap: Gap, at listener: LinkURI) {
         if case .success = answer { hasListener = true }
         switch answer {
         case .failure(let failure):

@@ -15,7 +15,7 @@ final class StreamProgress {
     private let source: StreamSource
     private let epoch: UInt64
     private let context: LinkContext
-    private let store: PositionStore
+    private let checkpointer: PositionCheckpointer
     private let gaps: StreamGaps
     private let started: (instant: Instant, time: WallTime)
     /// The most records that the shovel moves beyond its stored position, in addition to its prefetch count.
@@ -65,12 +65,12 @@ final class StreamProgress {
         started = (context.now, context.broker.node.wallTime)
         slack = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
         reach = UInt16(clamping: Int(options.prefetch) + slack)
-        store = PositionStore(token: token, epoch: epoch, context)
+        checkpointer = PositionCheckpointer(token: token, epoch: epoch, context)
         gaps = StreamGaps(id, source, context)
-        position = store.load(for: source)
+        position = checkpointer.load(for: source)
         isFirstSubscription = position == nil
         if !isStream && source.isDeclared { position = startingPosition() }
-        store.onSaved = advance
+        checkpointer.onSaved = advance
         gaps.onChecked = { [weak self] in
             self?.anchor()
             advance()
@@ -81,14 +81,14 @@ final class StreamProgress {
     /// Whether the source is a Warren stream, whose records a Warren target recognizes.
     var isIdentified: Bool { position?.stream ?? 0 != 0 }
     var isUndecided: Bool { reading.isUndecided }
-    var isSaved: Bool { position == store.saved && !isUndecided }
+    var isSaved: Bool { position == checkpointer.saved && !isUndecided }
     /// Whether a successor would not yet know where this pass through the stream has begun.
     var isStarting: Bool {
         guard let position else { return false }
-        return store.saved?.pass != position.pass || (position.next != nil && store.saved?.next == nil)
+        return checkpointer.saved?.pass != position.pass || (position.next != nil && checkpointer.saved?.next == nil)
     }
     /// Whether nothing may be published until the position is stored, or a gap is explained.
-    var holdsBack: Bool { isStarting || gaps.isChecking || store.unsavedCount >= slack }
+    var holdsBack: Bool { isStarting || gaps.isChecking || checkpointer.unsavedCount >= slack }
 
     /// The most records that a successor may send again, which a target must remember; nil if it cannot recognize them.
     var repeatLimit: UInt16? { isIdentified ? reach : nil }
@@ -201,7 +201,7 @@ final class StreamProgress {
     /// Notes a batch of deliveries, and removes the landmark if it was moved before.
     ///
     /// - Returns: false if it has failed the connection.
-    func take(_ messages: inout [LinkMessage], from connection: any EndConnection) -> Bool {
+    func handle(_ messages: inout [LinkMessage], from connection: any EndConnection) -> Bool {
         guard !reading.isQueue, let head = messages.first else { return true }
         reading.isUndecided = false
         guard head.identity == nil, !refusesOffsets, let first = StreamRecord(head) else {
@@ -270,7 +270,7 @@ final class StreamProgress {
             reading.unacknowledged.popFirst()
             position?.next = record.offset + 1
             position?.landmark = record
-            store.unsavedCount += 1
+            checkpointer.unsavedCount += 1
         }
         save()
     }
@@ -281,14 +281,14 @@ final class StreamProgress {
 
     /// - Parameter isStopping: whether the link only waits for `isSaved`.
     func save(isStopping: Bool = false) {
-        store.save(position, isUrgent: isStopping || isStarting || store.unsavedCount > slack / 2)
+        checkpointer.save(position, isUrgent: isStopping || isStarting || checkpointer.unsavedCount > slack / 2)
     }
 
     /// - Parameters:
     ///   - connection: the connection to the source, if there is one.
     ///   - takesMessages: whether a delivery could arrive now.
     func tick(_ connection: (any EndConnection)?, takesMessages: Bool) {
-        if store.isOutdated, let stored = store.load(for: source) {
+        if checkpointer.isOutdated, let stored = checkpointer.load(for: source) {
             (position, isFirstSubscription) = (stored, false)
             connection?.fail("another node has moved the shovel's position in the meantime")
         }

@@ -48,7 +48,7 @@ package final class LinkSupervisor {
     private var (needsPlanning, isStopped) = (true, false)
 
     /// Starts supervising. The broker keeps the supervisor from then on.
-    @discardableResult package init(on broker: BrokerLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
+    @discardableResult package init(on broker: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
         context = LinkContext(broker, dialer: dialer, adapters: adapters)
         broker.metadataWork.observer = self
         scheduleUpdate()
@@ -177,7 +177,7 @@ package final class LinkSupervisor {
     /// Whether a slot's node is silent, but may only be paused and still has its lease. Moving its links would
     /// redeliver the messages that they hold.
     private func mayStillRun(_ slot: Int) -> Bool {
-        guard let runner = placement[slot], let since = context.broker.mail.silentSince[runner.node] else {
+        guard let runner = placement[slot], let since = context.broker.messaging.silentSince[runner.node] else {
             return false
         }
         return context.now - since < LinkSupervisor.lease && !node.hasEnded(runner.node)
@@ -290,7 +290,7 @@ extension LinkSupervisor: TopologyObserver {
     }
 }
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Nil on all event loops but the main one, and until the node is ready.
     package var linkSupervisor: LinkSupervisor? { metadataWork.observer as? LinkSupervisor }
 }

@@ -37,7 +37,7 @@ package final class Link {
     private var consumer = Consumer.none
     private var stream: StreamProgress?
     private let intake: LinkIntake
-    private let keeper: SourceKeeper
+    private let keepAlive: SourceKeepAlive
     private var window = TransferWindow()
     private var limit: TransferLimit
     private var phase = Phase.running
@@ -62,7 +62,7 @@ package final class Link {
         options = role.options
         intake = LinkIntake(context.budget, maximum: options.prefetch)
         reporter = LinkReporter(id, context)
-        keeper = SourceKeeper(name: reporter.name, context)
+        keepAlive = SourceKeepAlive(name: reporter.name, context)
         let random = context.broker.randomNumber()
         let delay = options.reconnectDelay
         source = LinkEnd(options.sourceURIs, address: options.amqp10Source?.name, longestDelay: delay, random: random)
@@ -100,7 +100,7 @@ package final class Link {
             }
         }
         adjustIntake()
-        if consumer == .active && isReading { keeper.stop() }
+        if consumer == .active && isReading { keepAlive.stop() }
         if let connection = source.prepared { adjustConsumer(connection) }
         if case .draining = phase { drain() }
         guard phase == .running else { return }
@@ -108,7 +108,7 @@ package final class Link {
         let held = state == .refused ? target.connection?.refusalReason : blockedReason ?? shortage
         let kept = window.hasKeptMessages ? "the source has taken its messages back while the target was stalled" : nil
         let cause = source.failure ?? target.failure ?? loopGuard?.problem ?? held
-        let reasons = [cause, keeper.problem, kept].compactMap { $0 }
+        let reasons = [cause, keepAlive.problem, kept].compactMap { $0 }
         reporter.report(state, reason: reasons.isEmpty ? nil : reasons.joined(separator: "; "))
     }
 
@@ -141,13 +141,13 @@ package final class Link {
     private func keepSource() {
         guard phase == .running, role.needsSource, consumer != .active || !isReading, let connection = source.amqp091,
             let queue
-        else { return keeper.stop() }
-        keeper.keep(queue.name, at: connection, isReading: isReading)
+        else { return keepAlive.stop() }
+        keepAlive.keep(queue.name, at: connection, isReading: isReading)
     }
 
     private var state: LinkStatus.State {
         if source.failure != nil || target.failure != nil { return .failed }
-        if keeper.problem != nil || loopGuard?.problem != nil { return .failed }
+        if keepAlive.problem != nil || loopGuard?.problem != nil { return .failed }
         guard source.prepared != nil, target.prepared != nil else { return .starting }
         if blockedReason != nil || shortage != nil { return .blocked }
         if stream?.isStarting == true { return .starting }
@@ -221,10 +221,10 @@ package final class Link {
         }
     }
 
-    private func take(_ messages: inout [LinkMessage], from connection: any EndConnection) {
+    private func handle(_ messages: inout [LinkMessage], from connection: any EndConnection) {
         lastDelivery = context.now
         intake.received(count: messages.count, bytes: messages.reduce(0) { $0 + $1.size }, at: lastDelivery)
-        guard stream?.take(&messages, from: connection) != false else { return }
+        guard stream?.handle(&messages, from: connection) != false else { return }
         if limit.remaining != nil { messages = messages.filter { limit.admit(isRedelivered: $0.isRedelivered) } }
         guard window.count + messages.count <= 2 * Int(options.prefetch) else {
             return connection.fail("the broker delivers more messages than the prefetch count allows")
@@ -330,7 +330,7 @@ package final class Link {
         window.resetSource()
         intake.close()
         stream?.endReading()
-        keeper.stop()
+        keepAlive.stop()
         let waiting = onStopped
         onStopped = []
         for done in waiting { done() }
@@ -373,7 +373,7 @@ extension Link: LinkConnectionOwner {
         var deliveries: [LinkMessage] = []
         swap(&deliveries, &connection.deliveries)
         if connection === source.prepared, !deliveries.isEmpty, phase == .running {
-            take(&deliveries, from: connection)
+            handle(&deliveries, from: connection)
         }
         if connection === target.prepared, !connection.confirms.isEmpty {
             let before = window.forwarded

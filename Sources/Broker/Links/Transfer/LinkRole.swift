@@ -84,7 +84,7 @@ package struct SourceQueue: Hashable, Sendable {
 
 /// What the links of one node share. It is confined to the node's main event loop.
 package final class LinkContext {
-    package unowned let broker: BrokerLoop
+    package unowned let broker: GatewayLoop
     private let dialer: any LinkDialer
     private let adapters: LocalAdapters
     let budget: LinkBudget
@@ -96,7 +96,7 @@ package final class LinkContext {
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<TransferBug>()
 
-    init(_ broker: BrokerLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
+    init(_ broker: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
         (self.broker, self.dialer) = (broker, dialer)
         self.adapters = adapters
         budget = LinkBudget(limit: broker.configuration.resourceLimits.links)

@@ -11,7 +11,7 @@ import Primitives
 ///
 /// A declaration does not count the consumers that wait behind a single active one. The keeper's consumer therefore has
 /// the lowest priority on RabbitMQ 4. Version 3 ignores that, so there it is replaced regularly to let others pass.
-final class SourceKeeper {
+final class SourceKeepAlive {
     private static let interval = Interval.milliseconds(500)
     /// A link often waits for a moment.
     private static let delay = Interval.milliseconds(200)
@@ -22,7 +22,7 @@ final class SourceKeeper {
     private let context: LinkContext
     /// The link's connection and its queue; nil while there is nothing to keep.
     private var kept: (source: LinkConnection, queue: String)?
-    private var nextQuestion = Instant.zero
+    private var nextProbe = Instant.zero
     /// The connection that owes an answer.
     private var asked: LinkConnection?
     /// Asks in place of a source connection that is not being read.
@@ -44,23 +44,23 @@ final class SourceKeeper {
     func keep(_ queue: String, at source: LinkConnection, isReading: Bool) {
         if kept?.source !== source {
             stop()
-            (kept, nextQuestion) = ((source, queue), context.now + SourceKeeper.delay)
+            (kept, nextProbe) = ((source, queue), context.now + SourceKeepAlive.delay)
         }
         substitute?.connection.tick()
         holder?.connection.tick()
         if !isReading && asked === source { asked = nil }
-        guard asked == nil, context.now >= nextQuestion else { return }
+        guard asked == nil, context.now >= nextProbe else { return }
         if !isReading && substitute == nil && context.now >= nextAttempt {
             substitute = (LinkConnection(to: source.uri, name: name, context, owner: self), false)
         }
         guard let connection = isReading ? source : substitute.flatMap({ $0.isOpen ? $0.connection : nil }) else {
             return
         }
-        (asked, nextQuestion) = (connection, context.now + SourceKeeper.interval)
+        (asked, nextProbe) = (connection, context.now + SourceKeepAlive.interval)
         connection.ask(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { [self] in
             guard asked === connection else { return }
             asked = nil
-            take($0, from: connection)
+            handle($0, from: connection)
         }
     }
 
@@ -71,7 +71,7 @@ final class SourceKeeper {
         (kept, asked, problem, nextAttempt, mayHold) = (nil, nil, nil, .zero, nil)
     }
 
-    private func take(_ answer: Result<Method, LinkConnection.Refused>, from connection: LinkConnection) {
+    private func handle(_ answer: Result<Method, LinkConnection.Refused>, from connection: LinkConnection) {
         guard let (source, queue) = kept else { return }
         switch answer {
         case .failure(let refused) where refused.code == ReplyCode.notFound.rawValue: source.fail(refused.text)
@@ -128,10 +128,10 @@ final class SourceKeeper {
 
     private func reportUnknownType() {
         note("the user needs the configure permission to find out its type")
-        (asked, nextQuestion) = (nil, nextAttempt)
+        (asked, nextProbe) = (nil, nextAttempt)
     }
 
-    private func decide(mayHold: Bool) { (self.mayHold, asked, nextQuestion) = (mayHold, nil, context.now) }
+    private func decide(mayHold: Bool) { (self.mayHold, asked, nextProbe) = (mayHold, nil, context.now) }
 
     /// RabbitMQ 4 gives credit only to AMQP 1.0 clients, which it always accepts.
     private func hold(_ queue: String, at uri: LinkURI, version: Int) {
@@ -153,17 +153,17 @@ final class SourceKeeper {
         holder?.isConsuming = false
         connection.consume(from: SourceQueue(queue, consumerArguments: arguments)) { [self] in
             holder?.isConsuming = true
-            (problem, nextReplacement) = (nil, context.now + SourceKeeper.replacementInterval)
+            (problem, nextReplacement) = (nil, context.now + SourceKeepAlive.replacementInterval)
         }
     }
 
     private func note(_ reason: String) {
         problem = "the source queue may expire while the link waits: \(reason)"
-        nextAttempt = context.now + SourceKeeper.retryDelay
+        nextAttempt = context.now + SourceKeepAlive.retryDelay
     }
 }
 
-extension SourceKeeper: LinkConnectionOwner {
+extension SourceKeepAlive: LinkConnectionOwner {
     func opened(_ connection: any EndConnection) {
         guard connection === holder?.connection, let queue = kept?.queue else {
             substitute?.isOpen = true

@@ -153,8 +153,8 @@ final class AMQP10EndConnection: EndConnection {
 
     private func renewCredit() {
         guard let link, link.role == .receiver else { return }
-        let room = UInt32(clamping: prefetch - unsettled.count)
-        if link.credit > room || (room > 0 && link.credit <= room / 2) { client.session.grant(room, to: link) }
+        let budget = UInt32(clamping: prefetch - unsettled.count)
+        if link.credit > budget || (budget > 0 && link.credit <= budget / 2) { client.session.grant(budget, to: link) }
     }
 
     func setReading(_ isOn: Bool) {
@@ -192,7 +192,7 @@ final class AMQP10EndConnection: EndConnection {
         return nil
     }
 
-    private func take(_ disposition: Performative.Disposition) {
+    private func handle(_ disposition: Performative.Disposition) {
         // Delivery IDs wrap around, so they are compared by how far they are behind the next one.
         func tag(of id: UInt32) -> Int64 {
             Int64(lastTag) + 1 - Int64(Int32(bitPattern: client.session.nextDeliveryID &- id))
@@ -323,7 +323,7 @@ extension AMQP10EndConnection: LinkSocketDelegate {
         case .attached:
             lastProgress = context.now
             onAttached.take()?()
-        case .disposition(let disposition): take(disposition)
+        case .disposition(let disposition): handle(disposition)
         case .message, .flow, .drained: break
         case .detached(_, let error):
             client.close()

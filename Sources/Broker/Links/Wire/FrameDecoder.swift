@@ -41,7 +41,7 @@ package struct FrameDecoder: ~Copyable {
             var offset = 0
             while let frame = try parser.next(buffer, at: &offset) {
                 let payload = UnsafeRawBufferPointer(rebasing: buffer[frame.payload])
-                if let event = try take(frame, payload, of: chunk) { events.append(event) }
+                if let event = try handle(frame, payload, of: chunk) { events.append(event) }
             }
             input.write(UnsafeRawBufferPointer(rebasing: buffer[offset...]))
             wanted = 0
@@ -57,7 +57,7 @@ package struct FrameDecoder: ~Copyable {
         return (try? decode(bytes, into: &events)).map { events.count }
     }
 
-    private mutating func take(
+    private mutating func handle(
         _ frame: Frame, _ payload: UnsafeRawBufferPointer, of chunk: Bytes
     ) throws(AMQPError) -> Event? {
         switch frame.type {
@@ -65,7 +65,7 @@ package struct FrameDecoder: ~Copyable {
         // Only one channel has messages, but the methods of others may come between their frames.
         case .method where frame.channel != LinkConnection.dataChannel:
             return .method(try Method(payload: payload), channel: frame.channel)
-        case .method: return try takeMethod(payload, chunk[frame.payload])
+        case .method: return try decodeMethod(payload, chunk[frame.payload])
         case .header:
             let header = try ContentHeader(payload: payload)
             guard header.bodySize <= FrameDecoder.bodyLimit else { throw .frame("body of \(header.bodySize) bytes") }
@@ -84,7 +84,7 @@ package struct FrameDecoder: ~Copyable {
         }
     }
 
-    private mutating func takeMethod(_ payload: UnsafeRawBufferPointer, _ bytes: Bytes) throws(AMQPError) -> Event? {
+    private mutating func decodeMethod(_ payload: UnsafeRawBufferPointer, _ bytes: Bytes) throws(AMQPError) -> Event? {
         let id = MethodID.peek(payload)
         // A broker may close the channel in the middle of a message.
         if id != ChannelClose.id { try progress.method(hasContent: id == BasicDeliver.id || id == BasicReturn.id) }

@@ -238,8 +238,8 @@ extension LinkConnection: LinkSocketDelegate {
             case .confirm(let tag, let multiple, let isAck): confirms.append(((multiple ? 0 : tag)...tag, isAck))
             case .start(let start): streamStart = start
             case .returned: failAfterConfirms("the target queue does not exist")
-            case .method(let method, channel: 0): take(method)
-            case .method(let method, let number): take(method, on: number)
+            case .method(let method, channel: 0): handle(method)
+            case .method(let method, let number): handle(method, on: number)
             }
         }
         owner?.received(from: self)
@@ -252,7 +252,7 @@ extension LinkConnection: LinkSocketDelegate {
         fail(reason)
     }
 
-    private func take(_ method: Method) {
+    private func handle(_ method: Method) {
         switch method {
         case .connectionClose(let close):
             send(.connectionCloseOk(ConnectionCloseOk()), on: 0)
@@ -274,7 +274,7 @@ extension LinkConnection: LinkSocketDelegate {
         }
     }
 
-    private func take(_ method: Method, on number: UInt16) {
+    private func handle(_ method: Method, on number: UInt16) {
         guard phase == .open, Int(number) < channels.count else { return }
         switch method {
         case .channelOpenOk:

@@ -47,7 +47,7 @@ final class LocalSocket: LinkSocket {
     /// The unread output at which the adapter is told to wait, and about the most input that it gets in one turn.
     private static let window = 1 << 20
 
-    private let broker: BrokerLoop
+    private let broker: GatewayLoop
     private var delegate: (any LinkSocketDelegate)?
     private var adapter: (any ProtocolAdapter)?
     /// Each element holds whole frames, because a link writes nothing else.
@@ -57,7 +57,7 @@ final class LocalSocket: LinkSocket {
     private var (isClosedByBroker, isAwake) = (false, false)
 
     init(
-        _ uri: LinkURI, number: Int, adapters: LocalAdapters, on broker: BrokerLoop,
+        _ uri: LinkURI, number: Int, adapters: LocalAdapters, on broker: GatewayLoop,
         for delegate: any LinkSocketDelegate
     ) {
         (self.broker, self.delegate) = (broker, delegate)

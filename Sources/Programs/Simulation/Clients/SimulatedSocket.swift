@@ -7,7 +7,7 @@ import Primitives
 /// after a delay.
 final class SimulatedSocket: ConnectionTransport {
     unowned let process: SimulatedProcess
-    private unowned let loop: BrokerLoop
+    private unowned let loop: GatewayLoop
     private var adapter: (any ProtocolAdapter)?
     /// What the client has written and the broker has not read. An AMQP 0-9-1 client writes whole frames.
     var output = ByteWriter()
@@ -26,7 +26,7 @@ final class SimulatedSocket: ConnectionTransport {
     /// The number of unread bytes at which the broker is told to stop writing.
     private static let window = 1 << 10
 
-    init(_ process: SimulatedProcess, on loop: BrokerLoop, readDelay: Interval) {
+    init(_ process: SimulatedProcess, on loop: GatewayLoop, readDelay: Interval) {
         self.process = process
         self.loop = loop
         self.readDelay = readDelay

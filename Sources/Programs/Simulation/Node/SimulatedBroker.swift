@@ -16,9 +16,9 @@ final class SimulatedBroker {
     let queues: QueueService
     private(set) var wiring: NodeWiring!
     /// The broker of the main loop.
-    var loop: BrokerLoop { wiring.brokers.main }
+    var loop: GatewayLoop { wiring.brokers.main }
     /// The brokers of all loops that have started, the main one first.
-    var loops: [BrokerLoop] { wiring.brokers.accessors.compactMap { $0() } }
+    var loops: [GatewayLoop] { wiring.brokers.accessors.compactMap { $0() } }
 
     init(_ process: SimulatedProcess, seed: UInt64) {
         self.process = process
@@ -39,7 +39,7 @@ final class SimulatedBroker {
         configuration.mqtt.maxSessionExpiry = .max
         configuration.queueDefaults.batchesAdaptively = process.simulation.options.shards > 1
         configuration.eventLoops = executors.count
-        let brokers = BrokerLoops(
+        let brokers = GatewayLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: process.now)
@@ -59,7 +59,7 @@ final class SimulatedBroker {
     func crash() {
         for loop in loops {
             for queue in loop.node.topology.groups {
-                loop.take(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
+                loop.receive(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
             }
         }
     }
@@ -72,7 +72,7 @@ final class SimulatedBroker {
         if case .leaderMessage(let message, let group, let node, _) = news {
             process.simulation.trace.tell("\(process.node) heard of \(group) from \(node): \(message)")
         }
-        wiring.take(news)
+        wiring.handle(news)
     }
 }
 

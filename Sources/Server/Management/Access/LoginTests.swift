@@ -36,7 +36,7 @@ struct LoginTests {
             case .success(let principal):
                 report["accepted"] = true
                 report["user"] = try await describe(principal)
-                var resources: [(AccessQuestion.ResourceKind, String)] = []
+                var resources: [(PermissionRequest.ResourceKind, String)] = []
                 if let queue { resources.append((.queue, queue)) }
                 if let exchange { resources.append((.exchange, exchange)) }
                 var decisions: [JSON] = []
@@ -53,7 +53,7 @@ struct LoginTests {
         try await view.ask(within: .seconds(60)) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             var backends: [JSON] = []
-            let observer: BrokerLoop.LoginObserver = { name, result in
+            let observer: GatewayLoop.LoginObserver = { name, result in
                 guard case .failure(let refusal) = result else {
                     return backends.append(["name": .string(name), "answer": "accepted"])
                 }
@@ -87,7 +87,7 @@ struct LoginTests {
     }
 
     private func decide(
-        _ kind: AccessQuestion.ResourceKind, _ name: String, in vhost: String, _ principal: Principal
+        _ kind: PermissionRequest.ResourceKind, _ name: String, in vhost: String, _ principal: Principal
     ) async throws -> JSON {
         let decisions: @Sendable (Access, Topology) -> JSON = { access, topology in
             var members: [String: JSON] = [

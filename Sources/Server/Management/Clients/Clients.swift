@@ -206,7 +206,7 @@ struct ClosingQuestion: PeerQuestion {
     func answer(_ view: NodeView) async throws -> Bool {
         try await view.look { [connection, node, reason] broker in
             guard node.map({ $0 == Nodes.name(of: broker.nodeID, in: broker.topology) }) ?? true else { return true }
-            _ = broker.lookIntoLoops { $0.closeConnections(named: connection, reason: reason) }
+            _ = broker.mapLoops { $0.closeConnections(named: connection, reason: reason) }
             return true
         }
     }

@@ -248,7 +248,7 @@ struct Membership {
                 return (nodes, nodes.filter { !broker.isUp($0) }, left)
             }
             guard down.count < nodes.count else { throw HTTPError(.badRequest, message: "no other node is up") }
-            let intended = try await view.inSlices(records) { $1.loop?.intendedCopies(of: $0) ?? 0 }
+            let intended = try await view.inSlices(records) { $1.loop?.targetReplicaCount(of: $0) ?? 0 }
             let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
             var spread = QueueRebalancer(records, over: nodes, down: Set(down)) { copies[$0.id] ?? 0 }
             return Plan(moves: spread.moves(), short: spread.underReplicatedCount, vacated: left)

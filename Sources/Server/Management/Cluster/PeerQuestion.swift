@@ -68,7 +68,7 @@ extension NodeView {
         let view = self
         try await look { broker in
             let eventLoop = broker.replication.eventLoop
-            broker.loop?.mail.onQuestion = { text, answer in
+            broker.loop?.messaging.onRequest = { text, answer in
                 let answer = NIOLoopBound(answer, eventLoop: eventLoop)
                 Task {
                     let text = Data(text.toArray())

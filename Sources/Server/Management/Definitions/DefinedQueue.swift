@@ -22,7 +22,7 @@ extension DefinedQueue {
     ///
     /// - Returns: the declaration with those of its arguments that a queue takes, and why it does not take the others.
     /// - Throws: when there cannot be such a queue with any arguments.
-    func declaration(_ loop: BrokerLoop) throws(Refusal) -> (QueueDeclaration, [Refusal]) {
+    func declaration(_ loop: GatewayLoop) throws(Refusal) -> (QueueDeclaration, [Refusal]) {
         func declare(_ arguments: FieldTable) throws(Refusal) -> QueueDeclaration {
             try loop.declaration(
                 QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: vhost,

@@ -196,7 +196,7 @@ extension Principal {
                 && topology.allows(user: name, vhost: vhost, .read, exchange: exchange, key: key)
         }
         let exchange = exchange.isEmpty ? "amq.default" : exchange
-        let questions: [AccessQuestion] = [
+        let questions: [PermissionRequest] = [
             .virtualHost(vhost), .resource(vhost: vhost, .exchange, name: exchange, .read),
             .topic(vhost: vhost, exchange: exchange, key: key, .read),
         ]

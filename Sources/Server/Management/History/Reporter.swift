@@ -53,7 +53,7 @@ struct Reporter: Sendable {
             Report.Entry(
                 .exchange(vhost: tally.vhost, name: tally.name),
                 Readings([.published: tally.published, .routed: tally.routed, .unroutable: tally.unroutable]),
-                lostKey: tally.lostKey)
+                lostKey: tally.unroutableKey)
         }
         if reading.isMetadataCurrent, generation != reading.topology.generation {
             generation = reading.topology.generation

@@ -44,7 +44,7 @@ struct NodeFigures: Sendable {
         var messageSizes: ByProtocol<BucketHistogram>
         var confirms: BucketHistogram
 
-        init(_ loop: BrokerLoop) {
+        init(_ loop: GatewayLoop) {
             clients = loop.clientsByProtocol
             churn = loop.statistics.churn
             traffic = loop.trafficByProtocol

@@ -185,7 +185,7 @@ package struct ShownMessage: ResponseEncodable, Sendable {
     }
 
     /// Nil for a message that cannot be read.
-    init?(_ seen: SeenMessage, _ wish: MessageRequest) {
+    init?(_ seen: PeekedMessage, _ wish: MessageRequest) {
         self.init(envelope: seen.message, wish)
         redelivered = seen.history.redelivered
         message_count = Int(clamping: seen.remaining)

@@ -47,9 +47,9 @@ struct QueuePeek {
             let fitting = min(max((limit - size) / max(largest, 1), 1), QueuePeek.portions.upperBound)
             let count = min(wish.count - shown.count, fitting)
             let skipped = seen
-            let part: [SeenMessage]? = try await view.ask(within: NodeView.changeLimit) { broker, done in
+            let part: [PeekedMessage]? = try await view.ask(within: NodeView.changeLimit) { broker, done in
                 guard let loop = broker.loop else { return done(.success(nil)) }
-                loop.look(at: queue, skipping: skipped, count: count) { done(.success($0)) }
+                loop.peek(at: queue, skipping: skipped, count: count) { done(.success($0)) }
             }
             guard let part else { throw HTTPError(.notFound) }
             seen += part.count

@@ -3,7 +3,7 @@ import Logging
 import NIOCore
 import NIOPosix
 
-extension BrokerLoop {
+extension GatewayLoop {
     /// Binds one socket of a listener, on the broker's own event loop.
     ///
     /// - Parameters:

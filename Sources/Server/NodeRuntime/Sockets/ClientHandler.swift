@@ -14,7 +14,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     /// The largest write buffer that is kept, in bytes.
     private static let keptBuffer = 1 << 20
 
-    private let broker: BrokerLoop
+    private let broker: GatewayLoop
     private let outgoing: WriteBuffer
     private let adapters: [any ProtocolAdapter.Type]
     private let kind: ListenerKind
@@ -29,7 +29,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     private var owesRead = false
     private var isClosing = false
 
-    init(_ listener: ListenerDescription, broker: BrokerLoop, outgoing: WriteBuffer) {
+    init(_ listener: ListenerDescription, broker: GatewayLoop, outgoing: WriteBuffer) {
         self.broker = broker
         self.outgoing = outgoing
         adapters = listener.adapters

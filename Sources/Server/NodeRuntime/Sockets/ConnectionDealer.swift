@@ -7,7 +7,7 @@ import Synchronization
 /// A listening channel calls the group's round-robin `next()` for each accepted connection. Whenever a connection opens
 /// or closes, this class advances the group so that it returns the chosen loop next. Connections that arrive in a burst
 /// are assigned round-robin.
-package final class ConnectionDealer: Sendable {
+package final class ConnectionBalancer: Sendable {
     private let group: any EventLoopGroup
     private let loops: [any EventLoop]
     /// Connections by loop.
@@ -21,7 +21,7 @@ package final class ConnectionDealer: Sendable {
     }
 
     /// Counts a connection against `loop` until `end` completes.
-    package func dealt(to loop: any EventLoop, until end: EventLoopFuture<Void>) {
+    package func assigned(to loop: any EventLoop, until end: EventLoopFuture<Void>) {
         guard loops.count > 1 else { return }
         count(1, on: loop)
         end.whenComplete { _ in self.count(-1, on: loop) }
@@ -29,8 +29,8 @@ package final class ConnectionDealer: Sendable {
 
     private func count(_ change: Int, on loop: any EventLoop) {
         counts.withLock { counts in
-            guard let place = loops.firstIndex(where: { $0 === loop }) else { return }
-            counts[place] += change
+            guard let index = loops.firstIndex(where: { $0 === loop }) else { return }
+            counts[index] += change
             let fewest = counts.min() ?? 0
             let next = counts.lastIndex(of: fewest) ?? 0
             let before = loops[(next + loops.count - 1) % loops.count]

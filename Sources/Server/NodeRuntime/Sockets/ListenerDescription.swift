@@ -31,7 +31,7 @@ package struct ListenerDescription: Sendable {
     /// Builds the pipeline of an accepted socket, on that socket's event loop.
     ///
     /// - Parameter outgoing: the event loop's write buffer.
-    package func addHandlers(to channel: any Channel, broker: BrokerLoop, outgoing: WriteBuffer, logger: Logger) throws
+    package func addHandlers(to channel: any Channel, broker: GatewayLoop, outgoing: WriteBuffer, logger: Logger) throws
     {
         let pipeline = channel.pipeline.syncOperations
         if expectsProxyHeader { try pipeline.addHandler(ProxyHandler(logger)) }

@@ -8,12 +8,12 @@ extension TLSCertificates {
     package func addHandlers(to channel: any Channel, logger: Logger) throws {
         let pipeline = channel.pipeline.syncOperations
         try pipeline.addHandler(makeServerHandler())
-        try pipeline.addHandler(HandshakeWitness(logger))
+        try pipeline.addHandler(HandshakeErrorLogger(logger))
     }
 }
 
 /// Logs why a client's TLS handshake failed.
-private final class HandshakeWitness: ChannelInboundHandler {
+private final class HandshakeErrorLogger: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private let logger: Logger
@@ -21,7 +21,9 @@ private final class HandshakeWitness: ChannelInboundHandler {
     init(_ logger: Logger) { self.logger = logger }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if case .handshakeFailed(let failure)? = error as? NIOSSLError, let reason = HandshakeWitness.reason(failure) {
+        if case .handshakeFailed(let failure)? = error as? NIOSSLError,
+            let reason = HandshakeErrorLogger.reason(failure)
+        {
             let isPlain = ["HTTP_REQUEST", "HTTPS_PROXY_REQUEST", "WRONG_VERSION_NUMBER"].contains(reason)
             logger.warning(
                 "connection refused: TLS: \(reason)\(isPlain ? "; the client seems not to use TLS" : "")",

@@ -24,7 +24,7 @@ package final class TLSCertificates: Sendable {
         /// The problems of the trust store that have been logged.
         var loggedProblems: Set<String> = []
         /// The current reload error, kept so that it is logged only once.
-        var trouble: ConfigurationError?
+        var lastError: ConfigurationError?
     }
 
     private static let interval = TimeAmount.seconds(5)
@@ -96,7 +96,7 @@ package final class TLSCertificates: Sendable {
         do throws(ConfigurationError) {
             let contents = try TLSCertificates.read(options)
             guard contents != state.withLock({ $0.contents }) else {
-                return state.withLock { $0.trouble = nil }
+                return state.withLock { $0.lastError = nil }
             }
             let context = try TLSCertificates.context(contents, options)
             let verifier = ChainVerifier(authorities: contents.authorities, options: options)
@@ -104,13 +104,13 @@ package final class TLSCertificates: Sendable {
                 state.contents = contents
                 state.context = context
                 state.verifier = verifier
-                state.trouble = nil
+                state.lastError = nil
             }
             logger.info("loaded a new certificate", metadata: ["section": "\(options.section)"])
         } catch {
             let isKnown = state.withLock { state in
-                defer { state.trouble = error }
-                return state.trouble == error
+                defer { state.lastError = error }
+                return state.lastError == error
             }
             if !isKnown { logger.error("cannot reload the certificate; keeping the current one: \(error)") }
         }
