@@ -80,11 +80,11 @@ struct Server: Service {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: configuration.broker.eventLoops)
         let workerGroup = workers == 0 ? nil : MultiThreadedEventLoopGroup(numberOfThreads: workers)
         let workerLoops = workerGroup.map { Array($0.makeIterator()) } ?? []
-        for (place, worker) in workerLoops.enumerated() {
-            worker.execute { warren_set_thread_name("shard \(place + 1)") }
+        for (index, worker) in workerLoops.enumerated() {
+            worker.execute { warren_set_thread_name("shard \(index + 1)") }
         }
         let loop = group.next()
-        let (ends, end) = AsyncStream.makeStream(of: NodeEnd.self)
+        let (ends, end) = AsyncStream.makeStream(of: NodeExitReason.self)
         let node = try await loop.submit {
             NIOLoopBound(
                 try RunningNode(
@@ -195,7 +195,7 @@ final class RunningNode {
         configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedStore, certificates: ServerCertificates,
         definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, workerLoops: [any EventLoop],
         logger: Logger,
-        onEnd: @escaping @Sendable (NodeEnd) -> Void
+        onEnd: @escaping @Sendable (NodeExitReason) -> Void
     ) throws {
         let others = loops.makeIterator().filter { $0 !== main }
         replication = ReplicationNode(

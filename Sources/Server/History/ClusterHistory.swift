@@ -2,7 +2,7 @@ import Primitives
 
 /// One day of a cluster's statistics, kept within a memory limit. Times are seconds since 1970.
 ///
-/// The owner passes in the reports of all nodes (`take`) and ends each interval (`close`) once they are due. A late
+/// The owner passes in the reports of all nodes (`record`) and ends each interval (`close`) once they are due. A late
 /// report counts towards the next interval.
 package struct ClusterHistory: Sendable {
     /// The sampling interval, in seconds.
@@ -46,18 +46,18 @@ package struct ClusterHistory: Sendable {
 
     // MARK: Recording
 
-    package mutating func take(_ report: Report) {
+    package mutating func record(_ report: Report) {
         for entry in report.entries {
             var sum = open[entry.subject] ?? Report.Entry(entry.subject, Readings())
             sum.readings.follow(by: entry.readings)
             sum.lostKey = entry.lostKey ?? sum.lostKey
             open[entry.subject] = sum
         }
-        for mark in report.marks { note(mark) }
+        for mark in report.marks { addMark(mark) }
     }
 
     /// Adds failovers that this node has observed or received.
-    package mutating func take(_ log: FailoverLog) { failovers.merge(log) }
+    package mutating func record(_ log: FailoverLog) { failovers.merge(log) }
 
     /// Ends the interval at `time`, a multiple of `interval`. When the clocks were set back by more than a minute, the
     /// history begins anew.
@@ -125,13 +125,13 @@ package struct ClusterHistory: Sendable {
         }
     }
 
-    private mutating func note(_ mark: Mark) {
-        let place = marks.lastIndex { $0.time <= mark.time }.map { $0 + 1 } ?? 0
+    private mutating func addMark(_ mark: Mark) {
+        let index = marks.lastIndex { $0.time <= mark.time }.map { $0 + 1 } ?? 0
         let isNear = { (other: Mark) in abs(other.time - mark.time) <= ClusterHistory.markTolerance }
-        let before = marks[..<place].reversed().prefix(while: isNear).first { $0.concernsSame(as: mark) }
-        let after = marks[place...].prefix(while: isNear).first { $0.concernsSame(as: mark) }
+        let before = marks[..<index].reversed().prefix(while: isNear).first { $0.concernsSame(as: mark) }
+        let after = marks[index...].prefix(while: isNear).first { $0.concernsSame(as: mark) }
         guard before?.kind != mark.kind, after?.kind != mark.kind else { return }
-        marks.insert(mark, at: place)
+        marks.insert(mark, at: index)
         if marks.count > ClusterHistory.markLimit { marks.removeFirst() }
     }
 
@@ -176,7 +176,7 @@ package struct ClusterHistory: Sendable {
                 if own.exceeds(allowance) { own.merge(allowance: allowance) }
             }
         }
-        for mark in extract.marks { note(mark) }
+        for mark in extract.marks { addMark(mark) }
         keepWithinLimit()
     }
 

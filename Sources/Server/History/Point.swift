@@ -64,8 +64,8 @@ extension [Point] {
         return run
     }
 
-    /// Returns the time since which all points have satisfied `isSo`; nil if the last point does not.
-    package func start(of isSo: (Readings) -> Bool) -> Int? {
-        reversed().prefix { isSo($0.readings) }.last?.start
+    /// Returns the time since which all points have satisfied `predicate`; nil if the last point does not.
+    package func start(of predicate: (Readings) -> Bool) -> Int? {
+        reversed().prefix { predicate($0.readings) }.last?.start
     }
 }

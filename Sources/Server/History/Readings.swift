@@ -34,7 +34,7 @@ package struct Readings: Hashable, Sendable {
     /// Writes a bitmap of the nonzero measures, followed by their values.
     func encode(into writer: inout ByteWriter) {
         var present: UInt64 = 0
-        for (place, number) in numbers.enumerated() where number > 0 { present |= 1 << UInt64(place) }
+        for (index, number) in numbers.enumerated() where number > 0 { present |= 1 << UInt64(index) }
         writer.writeVarint(present)
         for number in numbers where number > 0 { writer.writeVarint(number) }
     }

@@ -8,7 +8,7 @@ package struct Series: Sendable {
         (600, ClusterHistory.interval), (7_200, 60), (ClusterHistory.span, 600),
     ]
     /// The minimum number of appended points between routine merges.
-    private static let patience = 24
+    private static let pointsPerMerge = 24
     /// The largest valid timestamp, in the year 36812.
     static let lastTime = 1 << 40
 
@@ -62,7 +62,9 @@ package struct Series: Sendable {
         writer.withUnsafeBytes { packed += $0 }
         unmerged += 1
         // The jitter keeps series that began together from all merging in the same interval.
-        if packed.count > allowance || unmerged >= Series.patience + packed.count % 8 { merge(allowance: allowance) }
+        if packed.count > allowance || unmerged >= Series.pointsPerMerge + packed.count % 8 {
+            merge(allowance: allowance)
+        }
     }
 
     /// Merges points by age, halving the resolution until they fit in 3/4 of `allowance` or it is at its coarsest.

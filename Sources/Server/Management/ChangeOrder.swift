@@ -3,7 +3,7 @@ import NodeRuntime
 import Topology
 
 /// Changes that depend on what is there, made by this node one after the other: each sees what those before it did.
-actor ChangeOrder {
+actor ChangeSerializer {
     private var last: Task<Void, Never>?
 
     /// Waits for the changes that came before, and makes this one.
@@ -19,7 +19,7 @@ actor ChangeOrder {
 }
 
 /// A change of the metadata, and what it was built on.
-struct Amendment: Sendable {
+struct ConditionalChange: Sendable {
     var basis: TopologyBasis
     var command: TopologyCommand
 }
@@ -30,8 +30,8 @@ extension NodeView {
 
     /// As `propose`, for a change that is built on what is there: behind those that were asked of this node before, and
     /// built anew when one through another node came first.
-    func amend(_ change: @escaping @Sendable (NodeBroker) throws -> Amendment) async throws -> TopologyOutcome {
-        try await changeOrder.perform {
+    func amend(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome {
+        try await changeSerializer.perform {
             var outcome = try await propose(change)
             for _ in 1..<NodeView.attempts where outcome == .stale { outcome = try await propose(change) }
             return outcome
@@ -39,7 +39,8 @@ extension NodeView {
     }
 
     /// Makes a change unless somebody has changed its basis.
-    func propose(_ change: @escaping @Sendable (NodeBroker) throws -> Amendment) async throws -> TopologyOutcome {
+    func propose(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome
+    {
         try await propose { broker -> TopologyCommand in
             let amendment = try change(broker)
             guard broker.topology.isEnabled(.conditionalChanges) else { return amendment.command }

@@ -7,7 +7,7 @@ import Primitives
 import Topology
 
 /// What RabbitMQ's tools ask for before they get to their business.
-struct Formalities {
+struct CompatibilityRoutes {
     let view: NodeView
     let isOAuthEnabled: Bool
 
@@ -25,7 +25,7 @@ struct Formalities {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("version") { _, _ in JSONAnswer(value: .string(Overview.rabbitMQVersion)) }
-        group.get("cluster-name") { _, _ in try await view.look { Name(name: $0.clusterName) } }
+        group.get("cluster-name") { _, _ in try await view.read { Name(name: $0.clusterName) } }
         group.put("cluster-name") { request, context in
             try Parameters.checkRight(to: Topology.clusterNameParameter, context.principal)
             let name = try await request.json(context).text(of: "name")

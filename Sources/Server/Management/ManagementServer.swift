@@ -57,7 +57,7 @@ package struct ManagementServer: Sendable {
         Failovers(view: view).addRoutes(to: restricted)
         Latencies(view: view).addRoutes(to: restricted)
         Traces(view: view).addRoutes(to: restricted)
-        Formalities(view: view, isOAuthEnabled: !logins.providers.isEmpty).addRoutes(to: restricted)
+        CompatibilityRoutes(view: view, isOAuthEnabled: !logins.providers.isEmpty).addRoutes(to: restricted)
         VirtualHosts(view: view, sessionMinutes: logins.sessionMinutes).addRoutes(to: restricted)
         Users(view: view, passwordRule: logins.passwordRule).addRoutes(to: restricted)
         LoginTests(view: view).addRoutes(to: restricted)

@@ -14,7 +14,7 @@ package struct NodeView: Sendable {
     private let eventLoop: any EventLoop
     /// Peer discovery keeps this current.
     package let foreignNodes = ForeignNodes()
-    let changeOrder = ChangeOrder()
+    let changeSerializer = ChangeSerializer()
     let lanes = ScanLanes()
     let keeper: HistoryKeeper
     let faults: ConfigurationFaults
@@ -29,9 +29,9 @@ package struct NodeView: Sendable {
     }
 
     /// Runs `look` on the main loop.
-    func look<Value: Sendable>(_ look: @escaping @Sendable (NodeBroker) throws -> Value) async throws -> Value {
+    func read<Value: Sendable>(_ read: @escaping @Sendable (NodeBroker) throws -> Value) async throws -> Value {
         let broker = self.broker
-        return try await eventLoop.submit { try look(broker.value) }.get()
+        return try await eventLoop.submit { try read(broker.value) }.get()
     }
 
     /// Starts something on the main loop and waits for its end.
@@ -41,13 +41,13 @@ package struct NodeView: Sendable {
     }
 
     /// Collects what all loops have of something, and runs `look` on the main one with it.
-    func look<Part: Sendable, Value: Sendable>(
+    func read<Part: Sendable, Value: Sendable>(
         at parts: @escaping @Sendable (GatewayLoop) -> [Part],
-        _ look: @escaping @Sendable (NodeBroker, [Part]) throws -> Value
+        _ body: @escaping @Sendable (NodeBroker, [Part]) throws -> Value
     ) async throws -> Value {
         let broker = self.broker
         return try await eventLoop.flatSubmit {
-            broker.value.mapLoops(parts).flatMapThrowing { try look(broker.value, $0.flatMap { $0 }) }
+            broker.value.mapLoops(parts).flatMapThrowing { try body(broker.value, $0.flatMap { $0 }) }
         }.get()
     }
 
@@ -89,7 +89,7 @@ package struct NodeView: Sendable {
 
     /// How long a change may take, elections included.
     static let changeLimit = TimeAmount.seconds(8)
-    private static let changePatience = Interval(nanoseconds: UInt64(changeLimit.nanoseconds))
+    private static let changeTimeout = Interval(nanoseconds: UInt64(changeLimit.nanoseconds))
 }
 
 extension NodeView {
@@ -119,7 +119,7 @@ extension NodeView {
     /// The principal in the form in which other nodes can tell what it may see.
     func listed(_ principal: Principal) async throws -> Principal {
         guard principal.authorization != nil else { return principal }
-        return principal.listingVirtualHosts(in: try await look { $0.topology })
+        return principal.listingVirtualHosts(in: try await read { $0.topology })
     }
 
     /// Waits until `checks` needs no more answers from the user's login backend.
@@ -155,7 +155,7 @@ extension NodeView {
                 _ = try VirtualHosts.find(vhost, principal, broker)
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
                 let access = Access(loop, principal, vhost: vhost)
-                let operations = Operations(access, within: NodeView.changePatience)
+                let operations = Operations(access, within: NodeView.changeTimeout)
                 func attempt() {
                     do {
                         try start(operations, broker) { done($0.mapError { $0 }) }

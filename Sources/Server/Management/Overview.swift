@@ -71,7 +71,7 @@ struct Overview {
             guard !principal.seesEverything else {
                 return try await view.sampled(.cluster, for: request) { _ in try await totals(for: principal) }
             }
-            let topology = try await view.look { $0.topology }
+            let topology = try await view.read { $0.topology }
             let vhosts = topology.virtualHosts.map(\.name).filter { principal.sees(vhost: $0, in: topology) }
             return try await view.sampled(.cluster, for: request, vhosts: vhosts) { _ in
                 try await totals(of: principal, in: vhosts)
@@ -87,7 +87,7 @@ struct Overview {
         let consumers = try await clients.consumers(principal).count
         let all = try await view.messagesOfVirtualHosts()
         let held = vhosts.compactMap { all[Bytes($0)] }.reduce(HeldMessages(), +)
-        return try await view.look { broker in
+        return try await view.read { broker in
             let topology = broker.topology
             return Totals(
                 cluster_name: broker.clusterName,
@@ -103,13 +103,13 @@ struct Overview {
     }
 
     private func totals(for principal: Principal) async throws -> Totals {
-        let nodes = try await view.askAll(TotalsQuestion())
+        let nodes = try await view.askAll(TotalsRequest())
         let orphans = try await view.messagesWithoutLeader().map(\.held)
         let held = (nodes.map(\.held) + orphans).reduce(HeldMessages(), +)
         let own = managementListeners
         let faults = nodes.flatMap { $0.faults ?? [] }
         let foreignNodes = await view.foreignNodes.names
-        return try await view.look { broker in
+        return try await view.read { broker in
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             return Totals(
@@ -218,7 +218,7 @@ struct NodeTotals: Codable, Sendable {
 }
 
 /// Asks a node for its clients.
-struct TotalsQuestion: PeerQuestion {
+struct TotalsRequest: NodeRequest {
     static let name = "totals"
     var visitsManyQueues: Bool { true }
 
@@ -228,11 +228,11 @@ struct TotalsQuestion: PeerQuestion {
     }
 
     func answer(_ view: NodeView) async throws -> NodeTotals {
-        let held = try await view.lookAtReplicas { groups, shard in
+        let held = try await view.mapReplicas { groups, shard in
             groups.filter { shard.leader(of: $0).node == shard.node }.compactMap(shard.queues.status).map(
                 HeldMessages.init)
         }.joined().reduce(HeldMessages(), +)
-        return try await view.look(
+        return try await view.read(
             at: { [Part(clients: $0.clientsByProtocol, traffic: TrafficInterval($0))] }
         ) { broker, parts in
             let clients = parts.flatMap(\.clients.values).reduce(ClientTotals(), +)

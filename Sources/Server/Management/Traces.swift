@@ -15,11 +15,11 @@ struct Traces {
             // A longer name was cut where it was noted.
             let name = request.query.get("name")?.clipped(toBytes: TraceRecord.nameLimit)
             let nodes = try await view.askAll(
-                TracesQuestion(trace: name, principal: try await view.listed(context.principal)))
+                TracesRequest(trace: name, principal: try await view.listed(context.principal)))
             let answered = Set(nodes.map(\.node))
             return TracesView(
                 traces: TraceView.list(nodes.flatMap(\.steps)),
-                silent_nodes: try await view.look { broker in
+                silent_nodes: try await view.read { broker in
                     broker.topology.nodes.map { Nodes.name(of: $0.id, in: broker.topology) }
                 }.filter { !answered.contains($0) })
         }
@@ -27,7 +27,7 @@ struct Traces {
 }
 
 /// Asks a node for what it saw of traced messages.
-struct TracesQuestion: PeerQuestion {
+struct TracesRequest: NodeRequest {
     static let name = "traces"
 
     struct Answer: Codable, Sendable {
@@ -46,7 +46,7 @@ struct TracesQuestion: PeerQuestion {
     }
 
     func answer(_ view: NodeView) async throws -> Answer {
-        try await view.look(at: { $0.tracing.journal.records }) { [trace, principal] broker, records in
+        try await view.read(at: { $0.tracing.journal.records }) { [trace, principal] broker, records in
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()
@@ -62,7 +62,7 @@ struct TracesQuestion: PeerQuestion {
                     }
                 })
             // Whose connections there are is not for everybody.
-            if !principal.seesEverything { for place in answer.steps.indices { answer.steps[place].connection = nil } }
+            if !principal.seesEverything { for index in answer.steps.indices { answer.steps[index].connection = nil } }
             return answer
         }
     }
@@ -85,7 +85,8 @@ package struct TraceView: Codable, Hashable, Sendable {
     /// The newest messages first.
     package static func list(_ steps: [TraceStepView]) -> [TraceView] {
         Dictionary(grouping: steps, by: \.trace).map { name, steps in
-            TraceView(name: name, steps: steps.sorted { ($0.microseconds, $0.place) < ($1.microseconds, $1.place) })
+            TraceView(
+                name: name, steps: steps.sorted { ($0.microseconds, $0.stepOrder) < ($1.microseconds, $1.stepOrder) })
         }.sorted { ($0.steps.first?.microseconds ?? 0, $0.name) > ($1.steps.first?.microseconds ?? 0, $1.name) }
     }
 }
@@ -120,5 +121,5 @@ package struct TraceStepView: Codable, Hashable, Sendable {
     }
 
     /// Tells the order of steps that fall into one tick of a clock.
-    fileprivate var place: Int { TraceStep.allCases.firstIndex { $0.rawValue == step } ?? TraceStep.allCases.count }
+    fileprivate var stepOrder: Int { TraceStep.allCases.firstIndex { $0.rawValue == step } ?? TraceStep.allCases.count }
 }

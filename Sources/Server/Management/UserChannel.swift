@@ -58,7 +58,7 @@ extension NodeView {
     ) async throws -> Value {
         let principal = context.principal
         let endpoints = context.endpoints
-        let session = try await look { broker in
+        let session = try await read { broker in
             guard broker.topology.virtualHost(vhost) != nil || !principal.seesEverything else {
                 throw HTTPError(.notFound, message: "vhost '\(vhost)' not found")
             }
@@ -78,7 +78,7 @@ extension NodeView {
         } catch {
             result = .failure(error)
         }
-        try await look { _ in session.value.end() }
+        try await read { _ in session.value.end() }
         return try result.get()
     }
 }

@@ -66,34 +66,34 @@ package struct CheckedConfiguration {
     }
 
     private mutating func correct(_ lines: [Line], on machine: Machine, inspect: Inspection) {
-        let all = lines.enumerated().compactMap { place, line in line.correction.map { (place, $0) } }
+        let all = lines.enumerated().compactMap { position, line in line.correction.map { (position, $0) } }
         let keys = settings.map(\.key) + all.map { $0.1.setting.key }
         let objections = lines.map { $0.correction?.objection(among: settings) }
-        let corrections = all.filter { place, correction in
-            objections[place] == nil && !correction.namesAnonymousUser && !correction.locksFirstUser(among: keys)
+        let corrections = all.filter { position, correction in
+            objections[position] == nil && !correction.namesAnonymousUser && !correction.locksFirstUser(among: keys)
         }
         let enabled = Set(configuration.clientListeners.map(\.kind))
         var applied: Set<Int> = []
         var failures: [Int: String] = [:]
         // The second round is for a correction that depends on a later one.
-        for (place, correction) in corrections + corrections.reversed() where !applied.contains(place) {
+        for (position, correction) in corrections + corrections.reversed() where !applied.contains(position) {
             let settings = lines.enumerated().compactMap { index, line in
-                index == place || applied.contains(index) ? line.correction?.setting : line.written
+                index == position || applied.contains(index) ? line.correction?.setting : line.written
             }
             let trial = CheckedConfiguration(literal: settings, on: machine, inspect: inspect)
             let hosts = trial.configuration.requiredHosts.subtracting(configuration.requiredHosts)
             let foreign = hosts.first { !machine.isHere($0) }.map { "\($0) is not an address of this machine" }
             let problem = trial.problems.first?.description ?? foreign
-            failures[place] = correction.isAmbiguous ? "another key is as similar" : problem
-            guard failures[place] == nil else { continue }
-            applied.insert(place)
+            failures[position] = correction.isAmbiguous ? "another key is as similar" : problem
+            guard failures[position] == nil else { continue }
+            applied.insert(position)
             self = trial
         }
         configuration.closeListeners(because: "it depends on a misspelt key or an unknown variable") {
             !enabled.contains($0.kind)
         }
-        for (place, correction) in all {
-            report(correction, among: keys, objection: objections[place], failure: failures[place])
+        for (position, correction) in all {
+            report(correction, among: keys, objection: objections[position], failure: failures[position])
         }
     }
 

@@ -29,14 +29,14 @@ struct ConfigurationLines {
         return line
     }
 
-    /// Advances past the line that contains the offset `place`.
-    private mutating func move(to place: Int) {
+    /// Advances past the line that contains the offset `offset`.
+    private mutating func move(to offset: Int) {
         while position < text.count {
             let end = end(from: position)
             let isPair = end + 1 < text.count && text[end] == UInt8(ascii: "\r") && text[end + 1] == UInt8(ascii: "\n")
             position = min(end + (isPair ? 2 : 1), text.count)
             number += 1
-            if end >= place { return }
+            if end >= offset { return }
         }
     }
 
@@ -103,18 +103,18 @@ struct ConfigurationLines {
 
     /// Returns the offset of the next run of `count` single quotes.
     private func closing(_ count: Int, from start: Int) -> Int? {
-        var place = start
-        while place + count <= text.count {
-            guard let next = text[place...].firstIndex(of: ConfigurationLines.quote) else { return nil }
+        var offset = start
+        while offset + count <= text.count {
+            guard let next = text[offset...].firstIndex(of: ConfigurationLines.quote) else { return nil }
             if text[next...].prefix(count).count(where: { $0 == ConfigurationLines.quote }) == count { return next }
-            place = next + 1
+            offset = next + 1
         }
         return nil
     }
 
     /// Whether nothing but blanks and a comment follow in the line.
-    private func isEnd(_ place: Int) -> Bool {
-        guard let next = text[place...].first(where: { !ConfigurationLines.isBlank($0) }) else { return true }
+    private func isEnd(_ offset: Int) -> Bool {
+        guard let next = text[offset...].first(where: { !ConfigurationLines.isBlank($0) }) else { return true }
         return [UInt8(ascii: "\n"), UInt8(ascii: "\r"), ConfigurationLines.hash].contains(next)
     }
 

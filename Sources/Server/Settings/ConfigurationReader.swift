@@ -133,24 +133,24 @@ package struct ConfigurationReader {
     private func value(
         _ name: String, of setting: Setting, _ values: [String: Setting], beneath: [String]
     ) throws(ConfigurationError) -> String {
-        let place = "\(setting.origin): \(setting.key): $(\(name))"
+        let location = "\(setting.origin): \(setting.key): $(\(name))"
         if name.first == "<" {
             let path = name.dropFirst().trimmed
             let source = String(setting.origin[..<(setting.origin.lastIndex(of: ":") ?? setting.origin.endIndex)])
             let file = path.hasPrefix("/") ? path : ConfigurationReader.directory(of: source) + path
             guard let text = self.file(file).flatMap(PasswordText.value) else {
-                throw ConfigurationError("\(place): \(file) cannot be read")
+                throw ConfigurationError("\(location): \(file) cannot be read")
             }
             return text
         }
         if let other = values[name] {
             guard !beneath.contains(name), name != setting.key else {
-                throw ConfigurationError("\(place): circular reference")
+                throw ConfigurationError("\(location): circular reference")
             }
             return try resolved(other, values, beneath: beneath + [setting.key]).value
         }
         guard let variable = variables[name] else {
-            throw ConfigurationError("\(place): there is no such key and no such environment variable")
+            throw ConfigurationError("\(location): there is no such key and no such environment variable")
         }
         return variable
     }

@@ -16,8 +16,8 @@ struct KeyPattern: ExpressibleByStringLiteral, Hashable, Sendable {
         else { return false }
         var rest = key.dropFirst(first.count).dropLast(last.count)
         for part in parts.dropFirst().dropLast() where !part.isEmpty {
-            guard let place = rest.firstRange(of: part) else { return false }
-            rest = rest[place.upperBound...]
+            guard let range = rest.firstRange(of: part) else { return false }
+            rest = rest[range.upperBound...]
         }
         return true
     }

@@ -18,9 +18,9 @@ package struct NamedListeners: Hashable, Sendable {
     mutating func set(_ name: String, _ address: ListenAddress) {
         if !isConfigured { close() }
         // A later file may give the same address a different name.
-        if let place = names.firstIndex(of: name) ?? addresses.firstIndex(of: address) {
-            names.remove(at: place)
-            addresses.remove(at: place)
+        if let index = names.firstIndex(of: name) ?? addresses.firstIndex(of: address) {
+            names.remove(at: index)
+            addresses.remove(at: index)
         }
         names.append(name)
         addresses.append(address)

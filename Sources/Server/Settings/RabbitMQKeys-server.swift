@@ -1,18 +1,18 @@
 extension RabbitMQKeys {
     /// The keys of RabbitMQ's core server that are safe to ignore.
     static let serverRules: [RabbitMQKeys] = [
-        passedOver(
+        ignored(
             "only a majority of the nodes serves clients; see cluster.close_connections_in_minority",
             keys: ["cluster_partition_handling*", "prevent_startup_if_node_was_reset"]),
-        passedOver("Warren has no mirrored queues", keys: ["mirroring_*", "log.mirroring.*"]),
-        passedOver(
+        ignored("Warren has no mirrored queues", keys: ["mirroring_*", "log.mirroring.*"]),
+        ignored(
             "a new queue's leader is the declaring client's node, unless x-queue-leader-locator says otherwise",
             keys: ["queue_master_locator", "queue_leader_locator"]),
-        passedOver(
+        ignored(
             "redeclaring a queue requires either its current type or no type", unless: "false",
             keys: ["quorum_queue.property_equivalence.*"]),
-        passedOver("replication is tuned automatically", keys: ["raft.*", "quorum_queue.*", "metadata_store.*"]),
-        passedOver(
+        ignored("replication is tuned automatically", keys: ["raft.*", "quorum_queue.*", "metadata_store.*"]),
+        ignored(
             "peers are discovered only through cluster_formation.classic_config.nodes, DNS or the pod's name",
             keys: [
                 "cluster_formation.aws.*", "cluster_formation.consul.*", "cluster_formation.discovery_*",
@@ -21,8 +21,8 @@ extension RabbitMQKeys {
                 "cluster_formation.node_type", "cluster_formation.proxy.*",
                 "cluster_formation.randomized_startup_delay_range.*", "cluster_formation.registration.*",
             ]),
-        passedOver("nodes authenticate each other with cluster.secret", keys: ["distributed_cookie"]),
-        passedOver(
+        ignored("nodes authenticate each other with cluster.secret", keys: ["distributed_cookie"]),
+        ignored(
             "it is specific to RabbitMQ's runtime or storage",
             keys: [
                 "background_gc_*", "channel_interceptor.*", "classic_queue.*", "cluster_keepalive_interval",
@@ -34,38 +34,38 @@ extension RabbitMQKeys {
                 "vm_memory_calculation_strategy",
                 "vm_memory_high_watermark_paging_ratio",
             ]),
-        passedOver(
+        ignored(
             "Warren does not enforce this limit", unless: "infinity",
             keys: [
                 "channel_max_per_node", "channel_tx_message_max", "cluster_exchange_limit", "cluster_queue_limit",
                 "runtime_parameters.limits.*", "vhost_max",
             ]),
-        passedOver(
+        ignored(
             "queue and exchange types cannot be disabled", unless: "true", keys: ["exchange_types.*", "queue_types.*"]),
         unknown(keys: ["credential_validator.*"]),
-        passedOver(
+        ignored(
             "new passwords are hashed with SHA-256, and imported hashes keep their algorithm",
             unless: "rabbit_password_hashing_sha256", keys: ["password_hashing_module"]),
-        passedOver(
+        ignored(
             "definitions are loaded only from local files",
             keys: ["definitions.hashing.algorithm", "definitions.https.*", "definitions.tls.*"]),
-        passedOver(
+        ignored(
             "Warren writes a single log, to log.console and log.file",
             keys: [
                 "log.channel.*", "log.connection.*", "log.console.*", "log.default.*", "log.error_logger_format_depth",
                 "log.exchange*", "log.federation.*", "log.file.*", "log.journald*", "log.prelaunch.*", "log.queue.*",
                 "log.ra.*", "log.summarize_process_state", "log.syslog*", "log.upgrade.*", "log.user.*",
             ]),
-        passedOver(
+        ignored(
             "it only affects what RabbitMQ displays",
             keys: ["cluster_tags.*", "motd_file", "node_tags.*", "product.*", "reverse_dns_lookups"]),
-        passedOver("Warren has no switch for this feature", keys: ["deprecated_features.*"]),
-        passedOver("Warren applies its own limit", keys: ["initial_frame_max", "ssl_handshake_timeout"]),
+        ignored("Warren has no switch for this feature", keys: ["deprecated_features.*"]),
+        ignored("Warren applies its own limit", keys: ["initial_frame_max", "ssl_handshake_timeout"]),
     ]
 
     /// The keys of RabbitMQ's plugins that are safe to ignore.
     static let pluginRules: [RabbitMQKeys] = [
-        passedOver(
+        ignored(
             "this aspect of the management API is not configurable",
             keys: [
                 "collect_statistics*", "http_dispatch.*", "management.cors.*",
@@ -80,22 +80,22 @@ extension RabbitMQKeys {
                 + ["backlog", "compress", "*_timeout", "max_connections", "max_keepalive"].map {
                     KeyPattern("management.ssl.\($0)")
                 }),
-        passedOver(
+        ignored(
             "management.listener.ssl is not true", unless: "none",
             keys: ["management.listener.ssl_opts", "management.listener.ssl_opts.*"]),
-        passedOver("metrics are served on the management port", keys: ["prometheus.*"]),
-        passedOver("use management.oauth_*, as in RabbitMQ 4", keys: ["management.uaa_*"]),
-        passedOver(
+        ignored("metrics are served on the management port", keys: ["prometheus.*"]),
+        ignored("use management.oauth_*, as in RabbitMQ 4", keys: ["management.uaa_*"]),
+        ignored(
             "certificates are read only from trust_store.directory", unless: "file", keys: ["trust_store.*"]),
-        passedOver(
+        ignored(
             "set src-predeclared and dest-predeclared in each shovel instead", unless: "false",
             keys: ["shovel.topology.predeclared"]),
-        passedOver(
+        ignored(
             "shovels and federation links are configured only by their definitions and URIs",
             keys: ["amqp10_client.*", "amqp_client.*", "federation.*"]),
-        passedOver("the keys of a static shovel have the form shovel.static.NAME.KEY", keys: ["shovel.*"]),
-        passedOver(
+        ignored("the keys of a static shovel have the form shovel.static.NAME.KEY", keys: ["shovel.*"]),
+        ignored(
             "TLS is configured by the individual ssl_options.* keys", unless: "none", keys: ["ssl_options"]),
-        passedOver("Warren does not use it", keys: ["aws.*", "event_exchange.*", "tracing.*"]),
+        ignored("Warren does not use it", keys: ["aws.*", "event_exchange.*", "tracing.*"]),
     ]
 }

@@ -6,16 +6,16 @@ extension RabbitMQKeys {
         refused(
             "the certificate and key are read only from certfile and keyfile",
             keys: keys("cert", "key.*", "psk_identity")),
-        passedOver(
+        ignored(
             "the client's order of cipher suites and curves is used",
             keys: keys("honor_cipher_order", "honor_ecc_order")),
-        passedOver("TLS renegotiation is always disabled", unless: "false", keys: keys("client_renegotiation")),
-        passedOver("TLS renegotiation is always disabled", unless: "true", keys: keys("secure_renegotiate")),
-        passedOver("SSL 3.0 is not supported", unless: "false", keys: ["ssl_allow_poodle_attack"]),
-        passedOver(
+        ignored("TLS renegotiation is always disabled", unless: "false", keys: keys("client_renegotiation")),
+        ignored("TLS renegotiation is always disabled", unless: "true", keys: keys("secure_renegotiate")),
+        ignored("SSL 3.0 is not supported", unless: "false", keys: ["ssl_allow_poodle_attack"]),
+        ignored(
             "Warren uses the TLS library's default",
             keys: keys("bypass_pem_cache", "dh", "dhfile", "log_alert", "log_level", "reuse_session*")),
-        passedOver(
+        ignored(
             "the user name is taken only from the certificate's subject",
             keys: ["ssl_cert_login_san_index", "ssl_cert_login_san_type"]),
     ]

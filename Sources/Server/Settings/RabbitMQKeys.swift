@@ -5,9 +5,9 @@
 struct RabbitMQKeys {
     enum Outcome: Hashable, Sendable {
         /// The setting matches Warren's fixed behavior.
-        case holds
+        case satisfied
         /// The setting is ignored, for the given reason.
-        case passedOver(String)
+        case ignored(String)
         /// The setting prevents the node from starting, for the given reason.
         case refused(String)
         /// RabbitMQ has no such key either, but released versions start with any key of its section.
@@ -19,8 +19,8 @@ struct RabbitMQKeys {
     private let exceptions: [String]
     private let patterns: [KeyPattern]
 
-    static func passedOver(_ reason: String, unless exceptions: String..., keys: [KeyPattern]) -> RabbitMQKeys {
-        RabbitMQKeys(outcome: .passedOver(reason), exceptions: exceptions, patterns: keys)
+    static func ignored(_ reason: String, unless exceptions: String..., keys: [KeyPattern]) -> RabbitMQKeys {
+        RabbitMQKeys(outcome: .ignored(reason), exceptions: exceptions, patterns: keys)
     }
 
     static func refused(_ reason: String, unless exceptions: String..., keys: [KeyPattern]) -> RabbitMQKeys {
@@ -34,7 +34,7 @@ struct RabbitMQKeys {
     /// Returns the outcome of the first rule that matches, or nil if none does.
     static func outcome(of setting: Setting) -> Outcome? {
         guard let rule = rules.first(where: { $0.patterns.contains { $0.matches(setting.key) } }) else { return nil }
-        return rule.exceptions.contains(setting.word) ? .holds : rule.outcome
+        return rule.exceptions.contains(setting.word) ? .satisfied : rule.outcome
     }
 
     /// The keys that the rules list without a wildcard.

@@ -30,7 +30,7 @@ extension ServerConfiguration {
 
     /// Whether Warren honors the setting, as opposed to ignoring or rejecting it.
     static func hasEffect(_ setting: Setting) -> Bool {
-        parser(setting.key) != nil || RabbitMQKeys.outcome(of: setting) == .holds
+        parser(setting.key) != nil || RabbitMQKeys.outcome(of: setting) == .satisfied
     }
 
     /// Whether the key is a RabbitMQ key that Warren implements.
@@ -50,8 +50,8 @@ extension ServerConfiguration {
     mutating func apply(_ setting: Setting) throws(ConfigurationError) {
         guard let parse = ServerConfiguration.parser(setting.key) else {
             switch RabbitMQKeys.outcome(of: setting) {
-            case .holds?: return
-            case .passedOver(let reason)?:
+            case .satisfied?: return
+            case .ignored(let reason)?:
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)")
             case .unknown?:
                 let nearest = setting.key.nearest(of: ServerConfiguration.keys)
@@ -71,9 +71,9 @@ extension ServerConfiguration {
             guard let section = ServerConfiguration.optionalSection(of: setting.key) else { throw problem }
             return disable(section, because: problem)
         }
-        links.staticShovels.noteReference(of: setting)
+        links.staticShovels.recordReference(of: setting)
         // Prefix the parser's warnings with the setting's origin.
-        for place in warnings.indices.dropFirst(count) { warnings[place] = "\(setting.origin): \(warnings[place])" }
+        for index in warnings.indices.dropFirst(count) { warnings[index] = "\(setting.origin): \(warnings[index])" }
         hasOrigins[setting.key] = setting.origin
     }
 
@@ -95,7 +95,7 @@ extension ServerConfiguration {
     /// Applies the quoting and comment rules of the setting's key, and adds a warning if the result may be unexpected.
     static func read(_ setting: Setting) -> Setting {
         guard let parse = parser(setting.key) else { return setting }
-        func takes(_ value: String) -> Bool {
+        func accepts(_ value: String) -> Bool {
             var trial = ServerConfiguration()
             return parse(&trial, value) == nil
         }
@@ -108,14 +108,14 @@ extension ServerConfiguration {
         }
         let isOwn = isOwn(setting.key)
         let keepsQuotes = keepsQuotes.contains(setting.key)
-        guard let loose = setting.loose, takes(loose.value) else {
+        guard let loose = setting.loose, accepts(loose.value) else {
             let plain = setting.value.withoutTypographicQuotes
             guard plain != setting.value else { return reading(plain) }
-            if !keepsQuotes && !isOwn && takes(plain) { return reading(plain) }
+            if !keepsQuotes && !isOwn && accepts(plain) { return reading(plain) }
             return reading(
                 setting.value, "typographic quotes become part of the value; use straight single quotes instead")
         }
-        guard takes(setting.value) else { return reading(loose.value) }
+        guard accepts(setting.value) else { return reading(loose.value) }
         switch loose.difference {
         case .quotes where isOwn || !keepsQuotes: return reading(loose.value)
         case .hash where isOwn:

@@ -12,8 +12,8 @@ extension ServerConfiguration {
     }
 
     /// Keeps client listeners closed, with a warning and a failing health check.
-    package mutating func closeListeners(because reason: String, where isMeant: (ConfiguredListener) -> Bool) {
-        for listener in clientListeners where isMeant(listener) {
+    package mutating func closeListeners(because reason: String, where isIncluded: (ConfiguredListener) -> Bool) {
+        for listener in clientListeners where isIncluded(listener) {
             listeners.closed.insert(listener)
             report(closure: "\(reason); the \(listener.kind.displayName) listener stays closed (\(listener.address))")
         }
@@ -96,7 +96,9 @@ extension ServerConfiguration {
                 close(protectedBy: "auth_backends", because: "\(name) is unknown")
             }
         }
-        for line in ConfigurationFile.strangers(variables, keys: ServerConfiguration.keys) { report(ignored: line) }
+        for line in ConfigurationFile.unknownVariableWarnings(variables, keys: ServerConfiguration.keys) {
+            report(ignored: line)
+        }
     }
 
     // MARK: RabbitMQ's keys

@@ -101,9 +101,9 @@ package struct SettingsLoader {
     private mutating func keepLoopbackUsers() {
         let foreign = merged.base.filter { $0.key.hasPrefix("loopback_users") && !merged.isOwn($0) }
         let limits = foreign.filter { limit in limit.word == "true" && foreign.last { $0.key == limit.key } == limit }
-        for (place, setting) in merged.base.enumerated() where !limits.isEmpty && merged.isOwn(setting) {
+        for (index, setting) in merged.base.enumerated() where !limits.isEmpty && merged.isOwn(setting) {
             guard setting.key == "loopback_users" else { continue }
-            merged.base[place] = Setting(key: "loopback_users.guest", value: "false", origin: setting.origin)
+            merged.base[index] = Setting(key: "loopback_users.guest", value: "false", origin: setting.origin)
         }
         let own = merged.base.filter { $0.key.hasPrefix("loopback_users.") && merged.isOwn($0) }
         merged.base.removeAll { setting in own.contains(setting) && limits.contains { $0.key == setting.key } }

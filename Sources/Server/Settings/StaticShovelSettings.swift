@@ -46,7 +46,7 @@ package struct StaticShovelSettings: Sendable {
     }
 
     /// An empty exchange or routing key is valid, so a shovel must not take it for the value of a broken reference.
-    mutating func noteReference(of setting: Setting) {
+    mutating func recordReference(of setting: Setting) {
         guard setting.key.hasPrefix(Self.prefix) else { return }
         brokenReferences[String(setting.key.dropFirst(Self.prefix.count))] = setting.isUnresolved ? setting.origin : nil
     }

@@ -13,7 +13,7 @@ import Testing
 
     private mutating func pass(_ entries: [Report.Entry], marks: [Mark] = []) {
         now += ClusterHistory.interval
-        history.take(Report(entries, marks: marks))
+        history.record(Report(entries, marks: marks))
         history.close(at: now)
     }
 
@@ -159,7 +159,7 @@ import Testing
                 for _ in 0...random.next(below: 3) {
                     bytes[Int(random.next(below: UInt64(bytes.count)))] = UInt8(truncatingIfNeeded: random.next())
                 }
-                if let report = try? Report(decoding: Bytes(bytes)) { history.take(report) } else { refused += 1 }
+                if let report = try? Report(decoding: Bytes(bytes)) { history.record(report) } else { refused += 1 }
                 if let extract = try? Extract(decoding: Bytes(bytes)) { history.adopt(extract) }
                 history.close(at: now + 5)
                 for subject in history.subjects { #expect(history[subject].points.rate(of: .published, at: now) >= 0) }

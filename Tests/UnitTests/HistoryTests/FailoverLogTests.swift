@@ -33,8 +33,8 @@ import Testing
     @Test func theLogKeepsTheNewestRecordsForADay() {
         var history = ClusterHistory(limit: 1 << 20)
         let all = (0..<FailoverLog.capacity + 5).map { failover(after: $0 * 2_000_000) }
-        history.take(FailoverLog(observed: Array(all[10...])))
-        history.take(FailoverLog(observed: Array(all[..<10])))
+        history.record(FailoverLog(observed: Array(all[10...])))
+        history.record(FailoverLog(observed: Array(all[..<10])))
         #expect(history.failovers.incidents == Array(all[5...]))
         history.close(at: FailoverLogTests.now + ClusterHistory.span + 100)
         #expect(history.failovers.incidents == Array(all[50...]))

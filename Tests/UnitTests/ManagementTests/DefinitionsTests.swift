@@ -263,7 +263,8 @@ import Topology
             """#
         #expect(try changes(other) == changes(plain))
         #expect(
-            try read(#"{"queues":[{"vhost":"v","name":"q","durabel":false}]}"#).strangers == ["'durabel' of queues"])
+            try read(#"{"queues":[{"vhost":"v","name":"q","durabel":false}]}"#).unknownFields == ["'durabel' of queues"]
+        )
     }
 
     @Test func findsTheFileInAForm() throws {

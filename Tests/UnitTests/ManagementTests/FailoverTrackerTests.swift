@@ -21,7 +21,7 @@ import Testing
     }
 
     private mutating func found() -> [Failover] {
-        tracker.take(
+        tracker.process(
             journal.records(after: tracker.lastEvent), microseconds: { Int($0.nanoseconds / 1_000) },
             queue: { _ in ("orders", "/") }
         ).incidents

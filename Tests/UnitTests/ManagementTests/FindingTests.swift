@@ -81,7 +81,7 @@ import Testing
     }
 
     @Test mutating func withoutAHistoryTheCountsSinceTheStartAreTold() {
-        (facts.endings[.expired], facts.messageTTL) = (1_200, .init(500))
+        (facts.removals[.expired], facts.messageTTL) = (1_200, .init(500))
         #expect(
             said == ["The queue has dropped 1,200 messages that expired (message-ttl 500 ms, or a per-message TTL)"])
     }

@@ -22,15 +22,15 @@ import Testing
         ),
     ])
     func saysWhyANodeIsNotReady(obstacle: ServiceObstacle, sentence: String) {
-        #expect("\(Unreadiness(obstacle))" == sentence)
+        #expect("\(NotReadyReason(obstacle))" == sentence)
     }
 
     @Test func namesTheNodesThatAreMissed() {
-        let cutOff = Unreadiness(.cutOff, unlinked: ["a", "b"], unheard: ["c"])
+        let cutOff = NotReadyReason(.cutOff, unlinked: ["a", "b"], silent: ["c"])
         #expect(
             "\(cutOff)"
                 == "the node cannot reach a majority of the cluster (not connected to a, b; no heartbeats from c)")
-        #expect("\(Unreadiness(.cutOff, unheard: ["c"]))".hasSuffix(" (no heartbeats from c)"))
+        #expect("\(NotReadyReason(.cutOff, silent: ["c"]))".hasSuffix(" (no heartbeats from c)"))
     }
 
     // MARK: Links
@@ -42,14 +42,14 @@ import Testing
             peer_address: "")
         node.cluster_links = try others?.map { other in
             let figures = #""recv_bytes":0,"send_bytes":0,"pending_bytes":0,"silence_microseconds":0"#
-            return try JSONDecoder().decode(NodeLink.self, from: Data(#"{"name":"\#(other)",\#(figures)}"#.utf8))
+            return try JSONDecoder().decode(PeerLinkView.self, from: Data(#"{"name":"\#(other)",\#(figures)}"#.utf8))
         }
         return node
     }
 
     private func missing(_ nodes: NodeStatus...) -> [[String]?] {
         var nodes = nodes
-        nodes.noteMissingLinks()
+        nodes.markMissingPeerLinks()
         return nodes.map(\.not_linked)
     }
 
@@ -66,9 +66,9 @@ import Testing
     @Test func whoDoesNotAnswerIsNotCountedOn() throws {
         var nodes = [try node("a", linkedWith: ["b"]), try node("b", linkedWith: ["a"])]
         for place in nodes.indices { nodes[place].id = UInt16(place + 1) }
-        #expect(nodes.apart.isEmpty)
+        #expect(nodes.unlinkedPeers.isEmpty)
         nodes[1].cluster_links = nil
-        #expect(nodes.apart == [NodeID(1): [NodeID(2)], NodeID(2): [NodeID(1)]])
+        #expect(nodes.unlinkedPeers == [NodeID(1): [NodeID(2)], NodeID(2): [NodeID(1)]])
     }
 
     // MARK: What a node says of itself

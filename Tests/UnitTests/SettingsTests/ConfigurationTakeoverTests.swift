@@ -92,7 +92,7 @@ import Testing
             "WARREN_HEARTBEAT": "1", "WARREN_PORT_OFFSET": "100", "PATH": "",
         ]
         #expect(
-            ConfigurationFile.strangers(variables, keys: ServerConfiguration.keys) == [
+            ConfigurationFile.unknownVariableWarnings(variables, keys: ServerConfiguration.keys) == [
                 "WARREN_DEFAULT_PASSWORD has no effect; did you mean WARREN_DEFAULT_PASS?",
                 "WARREN_HEARTBAET has no effect; did you mean WARREN_HEARTBEAT?",
                 "WARREN_LOOPBACK_USERS_ADMIN has no effect; did you mean WARREN_LOOPBACK_USERS?",

@@ -45,7 +45,7 @@ struct AwaitQuorumCommand: NodeCommand {
             }
         }
         var reason = ""
-        let isSafe = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
+        let isSafe = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
             let answer = try await client.check(["node-is-quorum-critical"])
             reason = answer.reason
             return answer.isOk
@@ -59,7 +59,7 @@ struct AwaitQuorumCommand: NodeCommand {
         var lastWorthWaiting = lastCatchingUp
         var announced: Set<[StopObstacle]> = []
         var lines: [String] = []
-        let mayStop = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
+        let mayStop = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
             let report = try await ask(client)
             let obstacles = report.obstacles
             let now = ContinuousClock.now

@@ -46,7 +46,7 @@ struct ClusterCommand: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             var nodes: [JSON] = []
-            _ = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
+            _ = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
                 nodes = try await client.get(["nodes"]).array ?? []
                 return nodes.contains { $0.isNode(name) && $0["running"]?.bool == true }
             }
@@ -93,7 +93,7 @@ struct ClusterCommand: AsyncParsableCommand {
             var reason = ""
             var moved: Int64 = 0
             var short: Int64 = 0
-            let isDone = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
+            let isDone = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
                 do throws(ManagementFailure) {
                     try await client.delete(["nodes", name])
                     return true
@@ -182,7 +182,7 @@ struct ReviveCommand: NodeCommand {
 }
 
 /// Asks again until the answer is yes.
-enum Patience {
+enum Polling {
     private static let step = Duration.milliseconds(200)
 
     static func wait(

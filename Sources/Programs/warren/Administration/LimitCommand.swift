@@ -14,7 +14,7 @@ struct LimitCommand: AsyncParsableCommand {
         var part: String { rawValue + "-limits" }
     }
 
-    struct Place: ParsableArguments {
+    struct LimitTarget: ParsableArguments {
         @Argument(help: "The kind of limit: vhost or user.")
         var owner: Owner
 
@@ -43,7 +43,7 @@ struct LimitCommand: AsyncParsableCommand {
     struct Set: NodeCommand {
         static let configuration = CommandConfiguration(commandName: "set", abstract: "Sets a limit.")
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: LimitTarget
 
         @Argument(help: "The maximum number allowed.")
         var value: Int64
@@ -59,7 +59,7 @@ struct LimitCommand: AsyncParsableCommand {
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(commandName: "delete", abstract: "Deletes a limit.")
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: LimitTarget
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {

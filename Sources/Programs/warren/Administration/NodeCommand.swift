@@ -146,7 +146,7 @@ extension NodeCommand {
 
     private var client: ManagementClient {
         let local = concernsOneNode ? Array(DefaultNodes.addresses.prefix(1)) : DefaultNodes.addresses
-        let note: @Sendable ([NodeAddress]) -> Void = { nodes in
+        let reportSilence: @Sendable ([NodeAddress]) -> Void = { nodes in
             let names = nodes.map(\.description).joined(separator: " and ")
             StandardError.write("warren: still waiting for a response from \(names)")
         }
@@ -154,7 +154,7 @@ extension NodeCommand {
             nodes: connection.nodes?.addresses ?? local, user: connection.user ?? "guest",
             password: connection.effectivePassword ?? "guest", token: connection.effectiveToken,
             trust: connection.trust, silenceLimit: connection.requestTimeout.map { .seconds($0) } ?? silenceLimit,
-            onSilence: saysThatItWaits ? note : nil)
+            onSilence: saysThatItWaits ? reportSilence : nil)
     }
 
     func run() async throws {

@@ -12,7 +12,7 @@ struct PermissionCommand: AsyncParsableCommand {
         ])
 
     /// A user in a virtual host.
-    struct Place: ParsableArguments {
+    struct Grantee: ParsableArguments {
         @Argument(help: "The user's name.")
         var name: String
 
@@ -40,7 +40,7 @@ struct PermissionCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "set", abstract: "Sets a user's permissions in a virtual host.")
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: Grantee
 
         @Argument(help: "Pattern for the names that the user may declare and delete.")
         var configure: String
@@ -66,7 +66,7 @@ struct PermissionCommand: AsyncParsableCommand {
             commandName: "delete",
             abstract: "Revokes a user's access to a virtual host. Exits with 1 if the user has no permissions there.")
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: Grantee
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -94,7 +94,7 @@ struct PermissionCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "set-topic", abstract: "Sets the routing keys that a user may use on a topic exchange.")
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: Grantee
 
         @Argument(help: "The topic exchange.")
         var exchange: String
@@ -120,7 +120,7 @@ struct PermissionCommand: AsyncParsableCommand {
             commandName: "delete-topic",
             abstract: "Deletes a user's topic permissions, allowing all routing keys. Exits with 1 if there are none.")
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: Grantee
         @OptionGroup var connection: NodeOptions
 
         @Argument(help: "Delete only the topic permissions for this exchange.")

@@ -29,12 +29,12 @@ extension QueueCommand {
         ]
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            var wish: [String: JSON] = [
+            var body: [String: JSON] = [
                 "ackmode": "ack_requeue_true", "count": .integer(Int64(count)), "encoding": "auto",
             ]
-            if let truncate { wish["truncate"] = .integer(Int64(truncate)) }
+            if let truncate { body["truncate"] = .integer(Int64(truncate)) }
             let found = try await finding(queue.description) { () throws(ManagementFailure) in
-                try await client.post(queue.path + ["get"], .object(wish))
+                try await client.post(queue.path + ["get"], .object(body))
             }
             print(format.isJSON ? found.description : ObjectListing.table(found.array ?? [], Peek.members))
             return true

@@ -46,8 +46,9 @@ struct StatusCommand: NodeCommand {
             print(format.isJSON ? report.json.description : report.text)
             return report.isCaughtUp
         }
-        let wish = QueuePage.Wish(number: page ?? 1, size: pageSize)
-        var report = try await ClusterReport(client, showing: format.isJSON && page == nil ? .allQueues : .page(wish))
+        let request = QueuePage.Wish(number: page ?? 1, size: pageSize)
+        var report = try await ClusterReport(
+            client, showing: format.isJSON && page == nil ? .allQueues : .page(request))
         try await report.addHealth(client)
         if format.isJSON, let caveat = report.caveat { StandardError.write(caveat) }
         print(format.isJSON ? report.json.description : report.text)

@@ -21,7 +21,7 @@ struct Terminal {
     static var isOutput: Bool { isatty(STDOUT_FILENO) != 0 }
 
     /// Whether somebody can see a screen and type at it.
-    static var isThere: Bool { isOutput && isatty(STDIN_FILENO) != 0 }
+    static var isInteractive: Bool { isOutput && isatty(STDIN_FILENO) != 0 }
 
     /// Columns and lines.
     static var size: (width: Int, height: Int) {
@@ -51,10 +51,10 @@ struct Terminal {
     private static func write(_ text: String) { FileHandle.standardOutput.write(Data(text.utf8)) }
 
     /// The bytes that are typed, until there are no more.
-    static func keys(_ take: @escaping @Sendable (UInt8) -> Void) {
+    static func keys(_ onKey: @escaping @Sendable (UInt8) -> Void) {
         let thread = Thread {
             var byte: UInt8 = 0
-            while read(STDIN_FILENO, &byte, 1) == 1 { take(byte) }
+            while read(STDIN_FILENO, &byte, 1) == 1 { onKey(byte) }
         }
         thread.start()
     }

@@ -51,7 +51,7 @@ struct TopCommand: NodeCommand {
         let start = ContinuousClock.now
         var view = TopView(order: sort, page: page ?? 1)
         let printed = page.map { QueuePage.Wish(number: $0, size: pageSize, order: sort) }
-        let first = once || !Terminal.isThere ? printed : view.wish(height: Terminal.size.height)
+        let first = once || !Terminal.isInteractive ? printed : view.wish(height: Terminal.size.height)
         view.take(try await TopSample(client, first, clock: start))
         guard !once, let terminal = Terminal() else {
             // Rates need two looks.
@@ -108,12 +108,12 @@ struct TopCommand: NodeCommand {
             case .end: return
             }
             let size = Terminal.size
-            let wish = view.wish(height: size.height)
-            if pause != nil, wish != asked {
+            let request = view.wish(height: size.height)
+            if pause != nil, request != asked {
                 pause?.cancel()
                 pause = nil
-                asked = wish
-                Task { _ = sink.yield(await TopCommand.look(client, wish, since: start)) }
+                asked = request
+                Task { _ = sink.yield(await TopCommand.fetchSample(client, request, since: start)) }
             }
             terminal.show(view.lines(width: size.width, height: size.height, keys: view.keys(height: size.height)))
         }
@@ -127,11 +127,11 @@ struct TopCommand: NodeCommand {
         }
     }
 
-    private static func look(
-        _ client: ManagementClient, _ wish: QueuePage.Wish, since start: ContinuousClock.Instant
+    private static func fetchSample(
+        _ client: ManagementClient, _ request: QueuePage.Wish, since start: ContinuousClock.Instant
     ) async -> Event {
         do throws(ManagementFailure) {
-            return .sample(try await TopSample(client, wish, clock: start))
+            return .sample(try await TopSample(client, request, clock: start))
         } catch {
             return .failure(error.description)
         }

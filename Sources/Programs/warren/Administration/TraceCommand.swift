@@ -58,12 +58,12 @@ struct TraceCommand: NodeCommand {
     private static func rows(of trace: JSON) -> [JSON] {
         let steps = trace["steps"]?.array ?? []
         let start = steps.first?["microseconds"]?.integer ?? 0
-        return steps.enumerated().map { place, step in
+        return steps.enumerated().map { index, step in
             guard case .object(var members) = step else { return step }
             let microseconds = step["microseconds"]?.integer ?? 0
             let date = Date(timeIntervalSince1970: Double(microseconds) / 1_000_000)
             members["time"] = .string(
-                place == 0
+                index == 0
                     ? date.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
                     : String(format: "+%.3f ms", Double(microseconds - start) / 1_000))
             return .object(members)

@@ -94,7 +94,7 @@ struct RabbitMQTool: AsyncParsableCommand {
         let limit = try seconds(default: probe == .startup ? 300 : 60)
         let client = try local.client(timeout: .seconds(limit))
         var failure: String?
-        _ = try await Patience.wait(seconds: limit) {
+        _ = try await Polling.wait(seconds: limit) {
             failure = await probe.failure(of: client, configuration: local.configuration)
             return failure == nil || probe != .startup
         }

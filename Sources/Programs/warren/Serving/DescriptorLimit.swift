@@ -23,14 +23,14 @@ extension ServerConfiguration {
         let workers = ShardLayout(shards: shard.shards).workers
         let loops = broker.eventLoops + 3 * workers + ProcessInfo.processInfo.activeProcessorCount
         let files = Int(clamping: limits.rlim_cur)
-        let room = DescriptorBudget.clients(limit: files, loops: loops)
-        if room < broker.connectionLimit {
+        let capacity = DescriptorBudget.clients(limit: files, loops: loops)
+        if capacity < broker.connectionLimit {
             logger.warning(
                 "the open file limit (ulimit -n) allows fewer clients than max_connections",
                 metadata: [
-                    "max_connections": "\(broker.connectionLimit)", "admitted": "\(room)", "files": "\(files)",
+                    "max_connections": "\(broker.connectionLimit)", "admitted": "\(capacity)", "files": "\(files)",
                 ])
-            broker.connectionLimit = room
+            broker.connectionLimit = capacity
         }
         return DescriptorBudget.management(limit: files, clients: broker.connectionLimit)
     }

@@ -17,14 +17,14 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
     private var taken = 0
 
     private let output: DescriptorStream
-    private let noteOmission: @Sendable (Int) -> Void
+    private let reportOmitted: @Sendable (Int) -> Void
 
     /// Starts the thread, which runs as long as the process.
     ///
-    /// - Parameter noteOmission: called on the thread: so many lines found no room, and there is some again.
-    init(_ output: DescriptorStream, noteOmission: @escaping @Sendable (Int) -> Void) {
+    /// - Parameter reportOmitted: called on the thread: so many lines found no room, and there is some again.
+    init(_ output: DescriptorStream, reportOmitted: @escaping @Sendable (Int) -> Void) {
         self.output = output
-        self.noteOmission = noteOmission
+        self.reportOmitted = reportOmitted
         let thread = Thread { self.run() }
         thread.name = "log output"
         thread.start()
@@ -41,9 +41,9 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
 
     private func run() {
         while true {
-            let portion = next()
-            portion.text.withUnsafeBytes { write($0) }
-            if portion.omitted > 0 { noteOmission(portion.omitted) }
+            let batch = next()
+            batch.text.withUnsafeBytes { write($0) }
+            if batch.omitted > 0 { reportOmitted(batch.omitted) }
         }
     }
 
@@ -71,7 +71,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
 
     private static let all = Mutex<[LogThread]>([])
     /// How long the end of the process waits for somebody who reads nothing of a log.
-    private static let patience: TimeInterval = 1
+    private static let stallTimeout: TimeInterval = 1
     /// How long it waits for those who do.
     private static let longestWait: TimeInterval = 10
 
@@ -85,12 +85,12 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
         condition.lock()
         defer { condition.unlock() }
         var seen = taken
-        var deadline = Date(timeIntervalSinceNow: LogThread.patience)
+        var deadline = Date(timeIntervalSinceNow: LogThread.stallTimeout)
         while isWriting || !backlog.isEmpty {
             if condition.wait(until: min(deadline, end)) { continue }
             guard taken > seen, Date() < end else { return }
             seen = taken
-            deadline = Date(timeIntervalSinceNow: LogThread.patience)
+            deadline = Date(timeIntervalSinceNow: LogThread.stallTimeout)
         }
     }
 }

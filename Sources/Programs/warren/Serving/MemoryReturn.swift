@@ -4,7 +4,7 @@ import Glibc
 import NIOCore
 
 /// Gives memory that a node no longer needs back to the system, when it has little else to do or is short of it.
-struct MemoryReturn {
+struct HeapTrimmer {
     /// Half of what the start runs of the program and its libraries is never run again, and need not stay mapped.
     private static let startSeconds = 10
     /// Between trimmings that no growth asks for, at least.
@@ -34,11 +34,11 @@ struct MemoryReturn {
     /// - Parameters:
     ///   - resident: bytes.
     ///   - measure: the resident bytes; called behind a trimming.
-    mutating func giveBack(resident: UInt64, measure: () -> UInt64) {
+    mutating func trimIfDue(resident: UInt64, measure: () -> UInt64) {
         let load = processorSeconds() - busy
         busy += load
         let isQuiet = load < 0.1
-        if isStarting && seconds >= MemoryReturn.startSeconds && isQuiet {
+        if isStarting && seconds >= HeapTrimmer.startSeconds && isQuiet {
             isStarting = false
             warren_release_program()
         }
@@ -54,8 +54,8 @@ struct MemoryReturn {
         for loop in loops { loop.execute { warren_trim_thread() } }
         let left = measure()
         trimming.trimmed(resident: left)
-        let pause = left + (1 << 20) <= resident ? 0 : took * MemoryReturn.pausePerFruitlessSecond
-        nextTrimming = .now + .seconds(max(MemoryReturn.leastPauseSeconds, pause))
+        let pause = left + (1 << 20) <= resident ? 0 : took * HeapTrimmer.pausePerFruitlessSecond
+        nextTrimming = .now + .seconds(max(HeapTrimmer.leastPauseSeconds, pause))
     }
 }
 

@@ -4,7 +4,7 @@ import Logging
 import ServiceLifecycle
 
 /// Why a node's process ends without having been told to.
-enum NodeEnd: Sendable {
+enum NodeExitReason: Sendable {
     /// It cannot go on.
     case failure(String)
     /// It goes on when it is started anew, which it does by itself.

@@ -22,12 +22,12 @@ final class ResourceWatch: Sendable {
     ) {
         let thread = Thread { [stopping, stopped] in
             let managementLoops = Array(MultiThreadedEventLoopGroup.singleton.makeIterator())
-            var memory = MemoryReturn(limit: memoryLimit, loops: loops + managementLoops)
+            var memory = HeapTrimmer(limit: memoryLimit, loops: loops + managementLoops)
             var turn = 0
             repeat {
                 var reading = ResourceReading(measuring: directory)
                 if turn % 4 == 0, let used = reading.memoryUsed {
-                    memory.giveBack(resident: used) {
+                    memory.trimIfDue(resident: used) {
                         reading = ResourceReading(measuring: directory)
                         return reading.memoryUsed ?? used
                     }

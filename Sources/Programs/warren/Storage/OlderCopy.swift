@@ -4,7 +4,7 @@ import Primitives
 import Topology
 
 /// What it takes that a node goes on by an older copy of its data directory.
-struct OlderCopy {
+struct OlderCopyReport {
     private let contents: StoreContents
     private let topology: Topology
     /// Of the newest entry: files are written by each start, too.

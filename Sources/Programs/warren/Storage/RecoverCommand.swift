@@ -85,7 +85,7 @@ struct RecoverCommand: StoreUsing {
     private func acceptOlderCopy() throws {
         let contents = try attempt { () throws(LogStoreFailure) in try self.contents() }
         let metadata = topology(contents.groups.first { $0.recovered.group == .topology }?.recovered)
-        OlderCopy(contents, topology: metadata, in: directory).lines.forEach { print($0) }
+        OlderCopyReport(contents, topology: metadata, in: directory).lines.forEach { print($0) }
         guard writes else { return }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
         defer { giveToOwner() }

@@ -9,10 +9,10 @@ struct AccessRights {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         addLists("permissions", to: group) { topology, choice in
-            topology.permissions.filter { choice.isMeant($0.user, $0.vhost) }.map { PermissionView($0) }
+            topology.permissions.filter { choice.matches($0.user, $0.vhost) }.map { PermissionView($0) }
         }
         addLists("topic-permissions", to: group) { topology, choice in
-            topology.topicPermissions.filter { choice.isMeant($0.user, $0.vhost) }.map { TopicPermissionView($0) }
+            topology.topicPermissions.filter { choice.matches($0.user, $0.vhost) }.map { TopicPermissionView($0) }
         }
         addChanges(to: group)
         // As in RabbitMQ, only DELETE uses the exchange in the path.
@@ -21,7 +21,7 @@ struct AccessRights {
     }
 
     /// Those of one user, or in one virtual host.
-    private struct Choice: Sendable {
+    private struct PermissionFilter: Sendable {
         var user: String?
         var vhost: String?
 
@@ -31,7 +31,7 @@ struct AccessRights {
             else { throw HTTPError(.notFound) }
         }
 
-        func isMeant(_ user: String, _ vhost: String) -> Bool {
+        func matches(_ user: String, _ vhost: String) -> Bool {
             user.hasSameBytes(as: self.user ?? user) && vhost.hasSameBytes(as: self.vhost ?? vhost)
         }
     }
@@ -39,13 +39,13 @@ struct AccessRights {
     /// All of a kind, those of a user, and those in a virtual host.
     private func addLists<Item: ResponseEncodable & Sendable>(
         _ kind: String, to group: RouterGroup<ManagementContext>,
-        _ list: @escaping @Sendable (Topology, Choice) -> [Item]
+        _ list: @escaping @Sendable (Topology, PermissionFilter) -> [Item]
     ) {
         for path in [kind, "users/:user/\(kind)", "vhosts/:vhost/\(kind)"] {
             group.get(RouterPath(path)) { _, context -> [Item] in
                 try context.principal.checkAdministrator()
-                let choice = Choice(user: try? context.part("user"), vhost: try? context.part("vhost"))
-                let topology = try await view.look { $0.topology }
+                let choice = PermissionFilter(user: try? context.part("user"), vhost: try? context.part("vhost"))
+                let topology = try await view.read { $0.topology }
                 try choice.check(topology)
                 return list(topology, choice)
             }
@@ -54,35 +54,35 @@ struct AccessRights {
 
     private func addChanges(to group: RouterGroup<ManagementContext>) {
         group.get("permissions/:vhost/:user") { _, context in
-            let place = try Place(context)
-            let topology = try await view.look { $0.topology }
-            guard let found = topology.permissions(user: place.user, vhost: place.vhost) else {
+            let target = try PermissionPath(context)
+            let topology = try await view.read { $0.topology }
+            guard let found = topology.permissions(user: target.user, vhost: target.vhost) else {
                 throw HTTPError(.notFound)
             }
             return PermissionView(found)
         }
         group.put("permissions/:vhost/:user") { request, context in
-            let place = try Place(context)
+            let target = try PermissionPath(context)
             let body = try await request.json(context)
             let configure = try body.pattern("configure")
             let write = try body.pattern("write")
             let read = try body.pattern("read")
-            let isNew = try await view.look { broker in
-                try place.check(broker.topology)
-                return broker.topology.permissions(user: place.user, vhost: place.vhost) == nil
+            let isNew = try await view.read { broker in
+                try target.check(broker.topology)
+                return broker.topology.permissions(user: target.user, vhost: target.vhost) == nil
             }
             try await view.propose { _ in
-                .setPermissions(user: place.user, vhost: place.vhost, configure: configure, write: write, read: read)
+                .setPermissions(user: target.user, vhost: target.vhost, configure: configure, write: write, read: read)
             }.check()
             return Response.changed(isNew: isNew)
         }
         group.delete("permissions/:vhost/:user") { _, context in
-            let place = try Place(context)
+            let target = try PermissionPath(context)
             try await view.propose { broker in
-                guard broker.topology.permissions(user: place.user, vhost: place.vhost) != nil else {
+                guard broker.topology.permissions(user: target.user, vhost: target.vhost) != nil else {
                     throw HTTPError(.notFound)
                 }
-                return .clearPermissions(user: place.user, vhost: place.vhost)
+                return .clearPermissions(user: target.user, vhost: target.vhost)
             }.check()
             return Response.changed(isNew: false)
         }
@@ -90,41 +90,41 @@ struct AccessRights {
 
     private func addTopicChanges(at path: RouterPath, to group: RouterGroup<ManagementContext>) {
         group.get(path) { _, context in
-            let place = try Place(context)
-            let topology = try await view.look { $0.topology }
-            let found = place.topics(topology)
+            let target = try PermissionPath(context)
+            let topology = try await view.read { $0.topology }
+            let found = target.topics(topology)
             guard !found.isEmpty else { throw HTTPError(.notFound) }
             return found.map { TopicPermissionView($0) }
         }
         group.put(path) { request, context in
-            let place = try Place(context)
+            let target = try PermissionPath(context)
             let body = try await request.json(context)
             let exchange = try body.text(of: "exchange")
             let write = try body.pattern("write")
             let read = try body.pattern("read")
-            let isNew = try await view.look { broker in
-                try place.check(broker.topology)
-                return place.topics(broker.topology).isEmpty
+            let isNew = try await view.read { broker in
+                try target.check(broker.topology)
+                return target.topics(broker.topology).isEmpty
             }
             try await view.propose { _ in
                 .setTopicPermissions(
-                    user: place.user, vhost: place.vhost, exchange: exchange, write: write, read: read)
+                    user: target.user, vhost: target.vhost, exchange: exchange, write: write, read: read)
             }.check()
             return Response.changed(isNew: isNew)
         }
-        group.delete(path) { _, context in try await clear(try Place(context), try? context.part("exchange")) }
+        group.delete(path) { _, context in try await clear(try PermissionPath(context), try? context.part("exchange")) }
     }
 
-    private func clear(_ place: Place, _ exchange: String?) async throws -> Response {
+    private func clear(_ target: PermissionPath, _ exchange: String?) async throws -> Response {
         try await view.propose { broker in
-            guard !place.topics(broker.topology).isEmpty else { throw HTTPError(.notFound) }
-            return .clearTopicPermissions(user: place.user, vhost: place.vhost, exchange: exchange)
+            guard !target.topics(broker.topology).isEmpty else { throw HTTPError(.notFound) }
+            return .clearTopicPermissions(user: target.user, vhost: target.vhost, exchange: exchange)
         }.check()
         return .changed(isNew: false)
     }
 
     /// A user in a virtual host, for an administrator.
-    private struct Place: Sendable {
+    private struct PermissionPath: Sendable {
         var user: String
         var vhost: String
 

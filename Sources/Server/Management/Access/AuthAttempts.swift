@@ -11,22 +11,22 @@ struct AuthAttempts {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("auth/attempts/:node") { _, context in
             try context.principal.checkMonitor()
-            return try await ask(try context.part("node"), AuthAttemptsQuestion(resets: false))
+            return try await ask(try context.part("node"), AuthAttemptsRequest(resets: false))
         }
         group.delete("auth/attempts/:node") { _, context in
             try context.principal.checkAdministrator()
-            _ = try await ask(try context.part("node"), AuthAttemptsQuestion(resets: true))
+            _ = try await ask(try context.part("node"), AuthAttemptsRequest(resets: true))
             return Response(status: .noContent)
         }
     }
 
-    private func ask(_ name: String, _ question: AuthAttemptsQuestion) async throws -> [AuthAttemptsView] {
-        let (node, own) = try await view.look { broker in
+    private func ask(_ name: String, _ request: AuthAttemptsRequest) async throws -> [AuthAttemptsView] {
+        let (node, own) = try await view.read { broker in
             (broker.clusterMembers.first { Nodes.name(of: $0, in: broker.topology) == name }, broker.nodeID)
         }
         guard let node else { throw HTTPError(.notFound) }
-        if node == own { return try await question.answer(view) }
-        guard let answer = try await view.ask(node, question, within: NodeView.patience) else {
+        if node == own { return try await request.answer(view) }
+        guard let answer = try await view.ask(node, request, within: NodeView.peerTimeout) else {
             throw HTTPError(.serviceUnavailable, message: "node \(name) did not answer, or runs an older release")
         }
         return answer
@@ -42,14 +42,14 @@ struct AuthAttemptsView: ResponseCodable, Sendable {
 }
 
 /// Asks a node for its counts of logins.
-struct AuthAttemptsQuestion: PeerQuestion {
+struct AuthAttemptsRequest: NodeRequest {
     static let name = "auth-attempts"
 
     /// Whether the node first sets the counts to zero.
     var resets: Bool
 
     func answer(_ view: NodeView) async throws -> [AuthAttemptsView] {
-        guard let attempts = try await view.look({ $0.loop?.connectionCount.loginAttempts }) else { return [] }
+        guard let attempts = try await view.read({ $0.loop?.connectionCount.loginAttempts }) else { return [] }
         if resets { attempts.reset() }
         return attempts.counts.map { clientProtocol, counts in
             AuthAttemptsView(

@@ -51,7 +51,7 @@ extension HeldMessages {
 }
 
 /// Asks a node for what the queues that it leads hold, and what its clients do, by virtual host.
-struct HeldMessagesQuestion: PeerQuestion {
+struct HeldMessagesRequest: NodeRequest {
     static let name = "held-messages"
     var visitsManyQueues: Bool { true }
 
@@ -75,29 +75,31 @@ struct HeldMessagesQuestion: PeerQuestion {
 }
 
 extension NodeView {
-    /// - Parameter isMeant: whether the queues count that a node leads; given this one and the leader, if there is one.
+    /// - Parameter isIncluded: whether the queues count that a node leads; given this one and the leader, if there is one.
     fileprivate func heldMessages(
-        _ isMeant: @escaping @Sendable (NodeID, NodeID?) -> Bool
-    ) async throws -> [HeldMessagesQuestion.Part] {
-        let queues = try await lookAtQueues { queue, broker -> HeldMessagesQuestion.Part? in
-            guard let status = broker.status(of: queue.group), isMeant(broker.nodeID, status.leader) else { return nil }
-            return HeldMessagesQuestion.Part(vhost: queue.vhost, held: HeldMessages(status))
+        _ isIncluded: @escaping @Sendable (NodeID, NodeID?) -> Bool
+    ) async throws -> [HeldMessagesRequest.Part] {
+        let queues = try await mapQueues { queue, broker -> HeldMessagesRequest.Part? in
+            guard let status = broker.status(of: queue.group), isIncluded(broker.nodeID, status.leader) else {
+                return nil
+            }
+            return HeldMessagesRequest.Part(vhost: queue.vhost, held: HeldMessages(status))
         }
-        return sum(queues).map { HeldMessagesQuestion.Part(vhost: String(decoding: $0.key), held: $0.value) }
+        return sum(queues).map { HeldMessagesRequest.Part(vhost: String(decoding: $0.key), held: $0.value) }
     }
 
-    private func sum(_ parts: [HeldMessagesQuestion.Part]) -> [Bytes: HeldMessages] {
+    private func sum(_ parts: [HeldMessagesRequest.Part]) -> [Bytes: HeldMessages] {
         Dictionary(parts.map { (Bytes($0.vhost), $0.held) }, uniquingKeysWith: +)
     }
 
     /// What queues hold that nobody leads, as this node has them: their messages are still there.
-    func messagesWithoutLeader() async throws -> [HeldMessagesQuestion.Part] {
-        guard try await look({ $0.shard.campaigns.leaderlessGroups > 0 }) else { return [] }
+    func messagesWithoutLeader() async throws -> [HeldMessagesRequest.Part] {
+        guard try await read({ $0.shard.campaigns.leaderlessGroups > 0 }) else { return [] }
         return try await heldMessages { $1 == nil }
     }
 
     /// What all queues hold, by the bytes of their virtual hosts' names.
     func messagesOfVirtualHosts() async throws -> [Bytes: HeldMessages] {
-        sum(try await askAll(HeldMessagesQuestion()).flatMap { $0 } + messagesWithoutLeader())
+        sum(try await askAll(HeldMessagesRequest()).flatMap { $0 } + messagesWithoutLeader())
     }
 }

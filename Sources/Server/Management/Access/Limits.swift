@@ -20,7 +20,7 @@ struct Limits {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("vhost-limits") { _, context in
             let principal = context.principal
-            return try await view.look { broker in
+            return try await view.read { broker in
                 Limits.ofHosts(
                     broker.topology.virtualHosts.map(\.name).filter { principal.sees(vhost: $0, in: broker.topology) },
                     broker.topology)
@@ -44,14 +44,14 @@ struct Limits {
     private func addUserRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("user-limits") { _, context in
             try context.principal.checkAdministrator()
-            return try await view.look { Limits.ofUsers($0.topology.users.map(\.name), $0.topology) }
+            return try await view.read { Limits.ofUsers($0.topology.users.map(\.name), $0.topology) }
         }
         group.get("user-limits/:user") { _, context in
             let user = try context.part("user")
             guard context.principal.seesEverything || context.principal.isStoredUser(user) else {
                 throw Refusals.accessRefused
             }
-            return try await view.look { broker in
+            return try await view.read { broker in
                 guard broker.topology.user(user) != nil else { throw HTTPError(.notFound) }
                 return Limits.ofUsers([user], broker.topology)
             }

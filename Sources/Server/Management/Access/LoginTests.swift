@@ -68,7 +68,7 @@ struct LoginTests {
 
     private func describe(_ principal: Principal) async throws -> JSON {
         try await view.decideVirtualHosts(for: principal)
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         let vhosts = topology.virtualHosts.map(\.name).filter { principal.mayEnter($0, topology) }
         var lines = vhosts.compactMap { principal.permissions(in: $0, topology) }.map {
             "vhost '\($0.vhost)': configure '\($0.configure.text)', write '\($0.write.text)', read '\($0.read.text)'"
@@ -104,7 +104,7 @@ struct LoginTests {
             return .object(members)
         }
         try await view.decide(for: principal, in: vhost) { _ = decisions($0, $1) }
-        return try await view.look { broker in
+        return try await view.read { broker in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             return decisions(Access(loop, principal, vhost: vhost), broker.topology)
         }

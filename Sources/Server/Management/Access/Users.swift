@@ -12,11 +12,11 @@ struct Users {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("users") { _, context in
             try context.principal.checkAdministrator()
-            return try await view.look { broker in broker.topology.users.map { UserView($0, broker.topology) } }
+            return try await view.read { broker in broker.topology.users.map { UserView($0, broker.topology) } }
         }
         group.get("users/without-permissions") { _, context in
             try context.principal.checkAdministrator()
-            return try await view.look { broker in
+            return try await view.read { broker in
                 let entitled = Set(broker.topology.permissions.map(\.user))
                 return broker.topology.users.filter { !entitled.contains($0.name) }
                     .map { UserView($0, broker.topology) }
@@ -38,7 +38,7 @@ struct Users {
         group.get("users/:user") { _, context in
             let name = try context.part("user")
             try context.principal.checkAdministrator()
-            return try await view.look { broker in
+            return try await view.read { broker in
                 guard let user = broker.topology.user(name) else { throw HTTPError(.notFound) }
                 return UserView(user, broker.topology)
             }
@@ -47,7 +47,7 @@ struct Users {
             let name = try context.part("user")
             try context.principal.checkAdministrator()
             let user = try UserRecord(name: name, try await request.json(context), rule: passwordRule)
-            let isNew = try await view.look { $0.topology.user(name) == nil }
+            let isNew = try await view.read { $0.topology.user(name) == nil }
             try await view.propose { _ in .putUser(user) }.check()
             return Response.changed(isNew: isNew)
         }

@@ -27,13 +27,13 @@ struct VirtualHosts {
                 login_session_timeout: sessionMinutes)
         }
         group.get("vhosts") { request, context in
-            let topology = try await view.look { $0.topology }
+            let topology = try await view.read { $0.topology }
             let records = topology.virtualHosts.filter { context.principal.sees(vhost: $0.name, in: topology) }
             return try await view.sampled(.virtualHost, for: request) { _ in try await describe(records) }
         }
         group.get("vhosts/:vhost") { request, context in
             let name = try context.part("vhost")
-            let record = try VirtualHosts.find(name, context.principal, try await view.look { $0.topology })
+            let record = try VirtualHosts.find(name, context.principal, try await view.read { $0.topology })
             return try await view.sampled(.virtualHost, for: request) { _ in try await describe([record])[0] }
         }
         group.put("vhosts/:vhost") { request, context in
@@ -41,11 +41,11 @@ struct VirtualHosts {
             try context.principal.checkAdministrator()
             let body = try await request.json(context)
             let isCopied = try body.flag("tracing")
-            let current = try await view.look { $0.topology.virtualHost(name) }
+            let current = try await view.read { $0.topology.virtualHost(name) }
             // What the body leaves out stays as the change before this one left it.
             try await view.amend {
                 let current = $0.topology.virtualHost(name)
-                return Amendment(
+                return ConditionalChange(
                     basis: .virtualHost(name: name, current),
                     command: .putVirtualHost(try VirtualHostRecord(name, body, current)))
             }.check()
@@ -85,15 +85,15 @@ struct VirtualHosts {
                         .preconditionFailed,
                         message: "Refusing to delete virtual host '\(name)' because it is protected from deletion")
                 }
-                return Amendment(
+                return ConditionalChange(
                     basis: .parameter(name: protected, broker.topology.parameter(protected)?.value),
                     command: .deleteVirtualHost(name))
             }.check()
             // Another of this name begins anew.
-            for change in try await view.look({ KeptDefinitions(in: $0.topology).removal(of: name) }) {
+            for change in try await view.read({ KeptDefinitions(in: $0.topology).removal(of: name) }) {
                 try await view.propose { _ in change }.check()
             }
-            if try await view.look({ $0.topology.lists(name, in: Topology.copiedVirtualHostsParameter) }) {
+            if try await view.read({ $0.topology.lists(name, in: Topology.copiedVirtualHostsParameter) }) {
                 try await set(Topology.copiedVirtualHostsParameter, of: name, false)
             }
             return Response.changed(isNew: false)
@@ -104,7 +104,7 @@ struct VirtualHosts {
     private func set(tags given: JSON, of vhost: String) async throws {
         let words = given.array?.compactMap(\.string) ?? given.string?.split(separator: ",").map(String.init) ?? []
         let tags = words.map { $0.trimmingCharacters(in: .whitespaces) }.filter { !$0.isEmpty }
-        var members = KeptDefinitions(in: try await view.look { $0.topology }).members(of: vhost)
+        var members = KeptDefinitions(in: try await view.read { $0.topology }).members(of: vhost)
         let value: JSON? = tags.isEmpty ? nil : .array(tags.map { .string($0) })
         guard members["tags"] != value else { return }
         members["tags"] = value
@@ -117,7 +117,7 @@ struct VirtualHosts {
         try await view.amend { broker in
             let others = broker.topology.names(in: parameter).filter { !$0.hasSameBytes(as: vhost) }
             let names = (others + (isOn ? [vhost] : [])).sorted().map { TopologyValue.string($0) }
-            return Amendment(
+            return ConditionalChange(
                 basis: .parameter(name: parameter, broker.topology.parameter(parameter)?.value),
                 command: .setParameter(name: parameter, names.isEmpty ? nil : .list(names)))
         }.check()
@@ -138,7 +138,7 @@ struct VirtualHosts {
 
     private func describe(_ records: [VirtualHostRecord]) async throws -> [JSON] {
         let messages = try await view.messagesOfVirtualHosts()
-        let kept = KeptDefinitions(in: try await view.look { $0.topology })
+        let kept = KeptDefinitions(in: try await view.read { $0.topology })
         return try await view.inSlices(records) { record, broker in
             VirtualHosts.describe(record, tags: kept.members(of: record.name)["tags"]?.array ?? [], broker)
         }.map { host in
@@ -173,7 +173,7 @@ extension NodeView {
     /// - Throws: as `VirtualHosts.find`.
     func virtualHost(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
         let name = try context.part("vhost")
-        let topology = try await look { $0.topology }
+        let topology = try await read { $0.topology }
         _ = try VirtualHosts.find(name, context.principal, topology)
         return (name, topology)
     }
@@ -181,7 +181,7 @@ extension NodeView {
     /// The same for a list that is empty, and not an error, if the virtual host does not exist.
     func virtualHostFilter(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
         let name = try context.part("vhost")
-        let topology = try await look { $0.topology }
+        let topology = try await read { $0.topology }
         guard context.principal.sees(vhost: name, in: topology) else { throw Refusals.accessRefused }
         return (name, topology)
     }

@@ -34,9 +34,9 @@ struct Backups {
         group.post("queues/:vhost/:name/image") { _, context in try await open(try await queue(context)) }
         group.get("queues/:vhost/:name/image/:id") { request, context in
             guard let id = UInt64(try context.part("id")),
-                let place = Int(request.query["from"] ?? "0")
+                let position = Int(request.query["from"] ?? "0")
             else { throw HTTPError(.badRequest, message: "the image ID and the 'from' parameter must be numbers") }
-            return try await read(id, from: place, of: try await queue(context))
+            return try await read(id, from: position, of: try await queue(context))
         }
         group.post("queues/:vhost/:name/restore") { request, context in
             let queue = try await queue(context)
@@ -58,7 +58,7 @@ struct Backups {
         try context.principal.checkAdministrator()
         let vhost = try context.part("vhost")
         let name = try context.part("name")
-        return try await view.look { try Membership.queue(name, vhost: vhost, $0) }
+        return try await view.read { try Membership.queue(name, vhost: vhost, $0) }
     }
 
     private func open(_ queue: QueueRecord) async throws -> Image {
@@ -79,9 +79,9 @@ struct Backups {
         HTTPError(.misdirectedRequest, message: "this node is not the leader of queue '\(queue.name)'")
     }
 
-    private func read(_ id: UInt64, from place: Int, of queue: QueueRecord) async throws -> ByteBuffer {
+    private func read(_ id: UInt64, from position: Int, of queue: QueueRecord) async throws -> ByteBuffer {
         let part: QueueImagePart = try await view.ask(within: NodeView.changeLimit) { broker, done in
-            broker.readImage(id, of: queue.group, from: place) { answer in
+            broker.readImage(id, of: queue.group, from: position) { answer in
                 switch answer {
                 case .part(let part): done(.success(part))
                 case .gone: done(.failure(HTTPError(.gone, message: Backups.lostImage)))
@@ -106,10 +106,10 @@ struct Backups {
         let now = WallTime.now
         let messages: [RestoredMessage]
         do {
-            messages = try BackupMessages(decoding: bytes).messages.enumerated().map { place, stored in
+            messages = try BackupMessages(decoding: bytes).messages.enumerated().map { position, stored in
                 try RestoredMessage(
                     stored.message, due: stored.due, now: now,
-                    id: PublishingID(publisher: first.publisher, number: first.number + UInt64(place)))
+                    id: PublishingID(publisher: first.publisher, number: first.number + UInt64(position)))
             }
         } catch {
             throw HTTPError(.badRequest, message: "the body does not contain valid backup messages: \(error)")

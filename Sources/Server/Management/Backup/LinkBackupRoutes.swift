@@ -16,7 +16,7 @@ struct LinkBackupRoutes {
         group.get("warren/link-states") { _, context in
             try context.principal.checkAdministrator()
             try await view.refresh()
-            return LinkBackupRoutes.list(try await view.look { $0.topology })
+            return LinkBackupRoutes.list(try await view.read { $0.topology })
         }
         group.post("warren/link-states") { request, context in
             try context.principal.checkAdministrator()
@@ -50,7 +50,7 @@ struct LinkBackupRoutes {
         let stream = (link["stream"]?.string).flatMap { UInt64($0) }
         let state = SavedLinkState(owner, value: link["state"]?.topologyValue, localStream: stream)
         try await view.refresh()
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         let isComplete = link["complete"]?.bool ?? false
         switch state.restoration(in: topology, isComplete: isComplete, pass: .random(in: 0...UInt64.max)) {
         case .nothing: break

@@ -53,7 +53,7 @@ struct MQTTBackupRoutes {
         } catch {
             throw HTTPError(.badRequest, message: "the body is not a valid page of an MQTT backup: \(error)")
         }
-        try await view.look { broker in
+        try await view.read { broker in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             guard loop.alarmedNodes.isEmpty else {
                 throw HTTPError(.serviceUnavailable, message: "publishers are blocked by a memory or disk alarm")

@@ -72,7 +72,7 @@ struct StreamBackupRoutes {
     private func stream(_ context: ManagementContext, orHistory: Bool) async throws -> QueueRecord {
         try context.principal.checkAdministrator()
         let (vhost, name) = (try context.part("vhost"), try context.part("name"))
-        return try await view.look { broker in
+        return try await view.read { broker in
             let (queue, topology) = (try Membership.queue(name, vhost: vhost, broker), broker.topology)
             guard queue.type != .stream else { return queue }
             guard orHistory, StreamSettings(of: queue, in: topology).role == .history else {

@@ -79,7 +79,7 @@ struct Clients {
         guard principal.isAdministrator || principal.isNamed(connection.user) else { throw Refusals.accessRefused }
         let reason = request.headers.first { $0.name.canonicalName == "x-reason" }?.value
         _ = try await view.askAll(
-            ClosingQuestion(
+            CloseConnectionRequest(
                 connection: connection.name, node: connection.node, reason: reason ?? "Closed via management plugin"))
     }
 
@@ -88,14 +88,14 @@ struct Clients {
 
     func connections(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConnectionView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        return try await view.askAll(ConnectionsQuestion(filter: filter)).joined().filter {
+        return try await view.askAll(ConnectionsRequest(filter: filter)).joined().filter {
             filter.matches(connection: $0.name, vhost: $0.vhost, user: $0.user)
         }
     }
 
     func channels(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ChannelView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        var all = try await view.askAll(ChannelsQuestion(filter: filter)).joined().filter {
+        var all = try await view.askAll(ChannelsRequest(filter: filter)).joined().filter {
             filter.matches(connection: $0.connection_details.name, vhost: $0.vhost, user: $0.user)
         }
         for index in all.indices where all[index].protocol == nil { all[index].protocol = Clients.olderProtocol }
@@ -104,12 +104,12 @@ struct Clients {
 
     func consumers(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConsumerView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        var all = try await view.askAll(ConsumersQuestion(filter: filter)).joined().filter {
+        var all = try await view.askAll(ConsumersRequest(filter: filter)).joined().filter {
             filter.matches(
                 connection: $0.channel_details.connection_name, vhost: $0.queue.vhost, user: $0.channel_details.user)
         }
         for index in all.indices where all[index].protocol == nil { all[index].protocol = Clients.olderProtocol }
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         // Only a queue knows which of its consumers is the single active one.
         let groups = all.map {
             $0.consumer_id == nil ? nil : topology.queue($0.queue.name, vhost: $0.queue.vhost)?.group
@@ -141,14 +141,14 @@ extension Principal {
 }
 
 /// Which connections a node has.
-struct ConnectionsQuestion: PeerQuestion {
+struct ConnectionsRequest: NodeRequest {
     static let name = "connections"
 
     /// Nil from an older release.
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConnectionView] {
-        let node = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+        let node = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
         let clock = WallClock()
         return try await view.collect { $0.connectionSnapshots(filter ?? ClientFilter()) }.map { connection in
             var view = ConnectionView(connection, node: node)
@@ -159,21 +159,21 @@ struct ConnectionsQuestion: PeerQuestion {
 }
 
 /// Which channels a node has.
-struct ChannelsQuestion: PeerQuestion {
+struct ChannelsRequest: NodeRequest {
     static let name = "channels"
 
     /// Nil from an older release.
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ChannelView] {
-        let node = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+        let node = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
         let channels = try await view.collect { $0.channelSnapshots(filter ?? ClientFilter()) }
         return channels.map { ChannelView($0, node: node) }
     }
 }
 
 /// Which consumers a node has.
-struct ConsumersQuestion: PeerQuestion {
+struct ConsumersRequest: NodeRequest {
     static let name = "consumers"
 
     /// Nil for all. An older release does not know it, and answers with all.
@@ -182,7 +182,7 @@ struct ConsumersQuestion: PeerQuestion {
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConsumerView] {
-        let node = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+        let node = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
         let consumers = try await view.collect { $0.consumerSnapshots(filter ?? ClientFilter()) }
             .filter { queue == nil || queue == ConsumerView.Queue($0) }
         let clock = WallClock()
@@ -195,7 +195,7 @@ struct ConsumersQuestion: PeerQuestion {
 }
 
 /// Has a node close its connection of a name.
-struct ClosingQuestion: PeerQuestion {
+struct CloseConnectionRequest: NodeRequest {
     static let name = "close-connection"
 
     var connection: String
@@ -204,7 +204,7 @@ struct ClosingQuestion: PeerQuestion {
     var reason: String
 
     func answer(_ view: NodeView) async throws -> Bool {
-        try await view.look { [connection, node, reason] broker in
+        try await view.read { [connection, node, reason] broker in
             guard node.map({ $0 == Nodes.name(of: broker.nodeID, in: broker.topology) }) ?? true else { return true }
             _ = broker.mapLoops { $0.closeConnections(named: connection, reason: reason) }
             return true

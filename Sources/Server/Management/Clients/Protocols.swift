@@ -20,7 +20,7 @@ struct Protocols {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/protocols") { _, context -> [ProtocolView] in
             try context.principal.checkMonitor()
-            let parts = try await view.askAll(TotalsQuestion()).flatMap(\.byProtocol)
+            let parts = try await view.askAll(TotalsRequest()).flatMap(\.byProtocol)
             return Dictionary(grouping: parts, by: \.name).sorted { $0.key < $1.key }.map { name, parts in
                 let statistics = JSON(summing: parts.flatMap(\.messages))
                 return ProtocolView(

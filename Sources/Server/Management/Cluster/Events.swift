@@ -26,12 +26,12 @@ struct Events {
                 after[String(part[..<colon])] = number
             }
             return try await view.askAll(
-                EventsQuestion(after: after, principal: try await view.listed(context.principal)))
+                EventsRequest(after: after, principal: try await view.listed(context.principal)))
         }
     }
 
     fileprivate func list(after sequence: UInt64, _ principal: Principal) async throws -> JournalView {
-        var (result, records) = try await view.look { broker in
+        var (result, records) = try await view.read { broker in
             let shard = broker.shard
             let result = JournalView(
                 node: Nodes.name(of: broker.nodeID, in: broker.topology), shard.journal,
@@ -65,7 +65,7 @@ struct Events {
 }
 
 /// Asks a node for its events.
-struct EventsQuestion: PeerQuestion {
+struct EventsRequest: NodeRequest {
     static let name = "events"
 
     /// Numbers of events that are known, by node.
@@ -79,7 +79,7 @@ struct EventsQuestion: PeerQuestion {
     }
 
     func answer(_ view: NodeView) async throws -> JournalView {
-        let name = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+        let name = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
         return try await Events(view: view).list(after: after[name] ?? 0, principal)
     }
 }

@@ -11,7 +11,7 @@ struct FeatureFlags {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("feature-flags") { _, _ in
-            try await view.look { broker in
+            try await view.read { broker in
                 ClusterFeature.allCases.map { FeatureFlagView($0, broker.topology) } + FeatureFlagView.signs
             }
         }
@@ -20,7 +20,7 @@ struct FeatureFlags {
             let name = try context.part("name")
             if FeatureFlagView.signs.contains(where: { $0.name == name }) { return Response(status: .noContent) }
             guard let feature = ClusterFeature(rawValue: name) else { throw HTTPError(.notFound) }
-            try await view.look { broker in
+            try await view.read { broker in
                 guard !broker.topology.isEnabled(feature) else { return }
                 throw HTTPError(
                     .badRequest,

@@ -22,7 +22,7 @@ struct LeaderTransfers {
         let deadline = Instant.now + Self.timeout
         var nextAttempt = Instant.zero
         while true {
-            let (isDone, obstacle) = try await view.look { broker -> (Bool, String?) in
+            let (isDone, obstacle) = try await view.read { broker -> (Bool, String?) in
                 guard let queue = broker.topology.queue(group: group) else { throw HTTPError(.notFound) }
                 guard broker.isUp(queue.preferredLeader) else { return (false, "the node is unreachable") }
                 guard let leader = broker.knownLeader(of: queue) else { return (false, "the queue has no leader") }
@@ -48,7 +48,7 @@ struct LeaderTransfers {
     /// - Returns: the IDs of those queues.
     func returnAll() async throws -> [UInt64] {
         let nodes = try await view.askAll(TransferRequest()).filter { !$0.isDrained }.map(\.node)
-        let misplaced = try await view.lookAtQueues { queue, broker -> UInt64? in
+        let misplaced = try await view.mapQueues { queue, broker -> UInt64? in
             guard !queue.isTransient, nodes.contains(queue.preferredLeader.rawValue),
                 let leader = broker.knownLeader(of: queue), leader != queue.preferredLeader
             else { return nil }
@@ -60,7 +60,7 @@ struct LeaderTransfers {
 }
 
 /// Asks a node to hand leaderships to their preferred leaders, and whether it accepts leaderships itself.
-struct TransferRequest: PeerQuestion {
+struct TransferRequest: NodeRequest {
     static let name = "transfer"
 
     struct Answer: Codable, Sendable {
@@ -74,7 +74,7 @@ struct TransferRequest: PeerQuestion {
     var nodes: [UInt16] = []
 
     func answer(_ view: NodeView) async throws -> Answer {
-        try await view.look { broker in
+        try await view.read { broker in
             let balancer = broker.shard.balancer
             if let group { balancer.returnLeadership(of: GroupID(group), now: .now) }
             for node in nodes { balancer.returnLeaderships(to: NodeID(node), now: .now) }

@@ -28,7 +28,7 @@ struct Leaders {
     }
 
     private func answer(for principal: Principal) async throws -> Answer {
-        let leads = try await view.lookAtQueues { queue, broker -> Lead? in
+        let leads = try await view.mapQueues { queue, broker -> Lead? in
             guard principal.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
             let node = broker.knownLeader(of: queue)
             let isLed = node.map { broker.isUp($0) } ?? false

@@ -28,13 +28,13 @@ struct MemberView: ResponseCodable {
 }
 
 /// Asks a node for its replica of a queue; nil without one.
-struct MembersQuestion: PeerQuestion {
+struct MembersRequest: NodeRequest {
     static let name = "members"
 
     var group: UInt64
 
     func answer(_ view: NodeView) async throws -> MemberView? {
-        try await view.look { [group] broker in
+        try await view.read { [group] broker in
             let group = GroupID(group)
             let found = broker.withShard(of: group) { ($0.replicaState(of: group), $0.inspector.base(of: group)) }
             guard case (let own?, let base) = found else { return nil }

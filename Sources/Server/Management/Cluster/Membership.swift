@@ -64,7 +64,7 @@ struct Membership {
         try await view.amend { broker in
             let queue = try Membership.group(name, vhost: vhost, broker)
             let (nodes, leader) = try members(broker, queue)
-            return Amendment(QueueRebalancer.Move(of: queue, to: nodes, preferredLeader: leader))
+            return ConditionalChange(QueueRebalancer.Move(of: queue, to: nodes, preferredLeader: leader))
         }.check()
         return Response(status: .noContent)
     }
@@ -72,7 +72,7 @@ struct Membership {
     private func remove(_ node: String, _ check: RemovalCheck, _ context: ManagementContext) async throws -> Response {
         try context.principal.checkAdministrator()
         let (vhost, name) = (try context.part("vhost"), try context.part("name"))
-        let removal = try await view.look { broker in
+        let removal = try await view.read { broker in
             let queue = try Membership.group(name, vhost: vhost, broker)
             let rest = try Membership.members(of: queue, without: try Membership.node(named: node, broker))
             return RemovalCheck.Removal(record: queue, members: rest.members)
@@ -100,7 +100,7 @@ struct Membership {
         }
         let vhost = try context.part("vhost")
         let name = try context.part("name")
-        let group = try await view.look { try Membership.group(name, vhost: vhost, $0).group }
+        let group = try await view.read { try Membership.group(name, vhost: vhost, $0).group }
         if try await LeaderTransfers(view: view).complete(group) { return done }
         return try EditedResponse(status: .accepted, response: Pending()).response(from: request, context: context)
     }
@@ -141,12 +141,12 @@ struct Membership {
         let vhost = try context.part("vhost")
         let name = try context.part("name")
         let principal = context.principal
-        let (group, members) = try await view.look { broker in
+        let (group, members) = try await view.read { broker in
             _ = try VirtualHosts.find(vhost, principal, broker)
             let queue = try Membership.group(name, vhost: vhost, broker)
             return (queue.group, queue.replicas.map { Nodes.name(of: $0.node, in: broker.topology) })
         }
-        let states = try await view.askAll(MembersQuestion(group: group.rawValue)).compactMap { $0 }
+        let states = try await view.askAll(MembersRequest(group: group.rawValue)).compactMap { $0 }
         return members.map { name in states.first { $0.node == name } ?? MemberView(node: name, state: "noproc") }
     }
 
@@ -186,11 +186,11 @@ struct Membership {
         _ check: RemovalCheck?, returnsLeaders: Bool = false,
         _ plan: @escaping @Sendable ([QueueRecord]) async throws -> Plan
     ) async throws -> Count {
-        try await view.changeOrder.perform {
+        try await view.changeSerializer.perform {
             var count = Count(queues: 0)
             var planned: Set<UInt64> = []
             for _ in 1...Membership.plans {
-                let records = try await view.look { $0.topology }.queues
+                let records = try await view.read { $0.topology }.queues
                 let next = try await plan(records)
                 let forced = try await check?.check(next.removals(among: records)) ?? []
                 let made = try await make(next.moves)
@@ -215,7 +215,7 @@ struct Membership {
             made += try await withThrowingTaskGroup(of: Bool.self) { group in
                 for move in rest.prefix(Membership.window) {
                     group.addTask {
-                        let outcome = try await view.propose { _ in Amendment(move) }
+                        let outcome = try await view.propose { _ in ConditionalChange(move) }
                         guard outcome != .stale else { return false }
                         try outcome.check()
                         return true
@@ -242,7 +242,7 @@ struct Membership {
     ) async throws -> Count {
         try principal.checkAdministrator()
         return try await perform(check, returnsLeaders: true) { records in
-            let (nodes, down, left) = try await view.look { broker in
+            let (nodes, down, left) = try await view.read { broker in
                 let left = try avoided.map { try Membership.node(named: $0, broker) }
                 let nodes = broker.shard.clusterMembers.filter { !left.contains($0) }
                 return (nodes, nodes.filter { !broker.isUp($0) }, left)
@@ -265,7 +265,7 @@ struct Membership {
         let queues = try Membership.pattern("queue_pattern", of: body)
         let vhosts = try Membership.pattern("vhost_pattern", of: body)
         return try await perform(nil) { records in
-            let node = try await view.look { try Membership.node(named: name, $0) }
+            let node = try await view.read { try Membership.node(named: name, $0) }
             let moves = records.compactMap { queue -> QueueRebalancer.Move? in
                 guard !queue.isTransient, !queue.members.contains(node), queues.matches(queue.name),
                     vhosts.matches(queue.vhost), strategy == "all" || queue.members.count.isMultiple(of: 2)
@@ -286,7 +286,7 @@ struct Membership {
     private func shrink(on name: String, _ check: RemovalCheck, _ principal: Principal) async throws -> Count {
         try principal.checkAdministrator()
         return try await perform(check) { records in
-            let node = try await view.look { try Membership.node(named: name, $0) }
+            let node = try await view.read { try Membership.node(named: name, $0) }
             let moves = records.compactMap { queue -> QueueRebalancer.Move? in
                 guard !queue.isTransient, queue.members.contains(node),
                     let (members, leader) = try? Membership.members(of: queue, without: node)
@@ -298,7 +298,7 @@ struct Membership {
     }
 }
 
-extension Amendment {
+extension ConditionalChange {
     init(_ move: QueueRebalancer.Move) { self.init(basis: move.basis, command: move.command) }
 }
 

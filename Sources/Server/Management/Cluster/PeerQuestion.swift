@@ -9,7 +9,7 @@ import Topology
 
 /// Something that each node knows of itself only, and that any node is asked for. In JSON: releases differ in what they
 /// know.
-protocol PeerQuestion: Codable, Sendable {
+protocol NodeRequest: Codable, Sendable {
     associatedtype Answer: Codable & Sendable
 
     static var name: String { get }
@@ -21,35 +21,35 @@ protocol PeerQuestion: Codable, Sendable {
 }
 
 /// A question as it travels.
-private struct NamedQuestion<Question: PeerQuestion>: Codable {
+private struct NamedRequest<Question: NodeRequest>: Codable {
     var name = Question.name
     var question: Question
 }
 
 /// What is read of a question first.
-private struct QuestionName: Decodable {
+private struct RequestName: Decodable {
     var name: String
 
-    private static let known: [any PeerQuestion.Type] = [
-        ConnectionsQuestion.self, ChannelsQuestion.self, ConsumersQuestion.self, ClosingQuestion.self,
-        NodeQuestion.self, QueuesQuestion.self, EventsQuestion.self, MembersQuestion.self, TotalsQuestion.self,
+    private static let known: [any NodeRequest.Type] = [
+        ConnectionsRequest.self, ChannelsRequest.self, ConsumersRequest.self, CloseConnectionRequest.self,
+        NodeStatsRequest.self, QueuesRequest.self, EventsRequest.self, MembersRequest.self, TotalsRequest.self,
         TransferRequest.self,
-        TracesQuestion.self, HeldMessagesQuestion.self, ReportQuestion.self, HistoryPartQuestion.self,
-        ConnectionHistoryQuestion.self, HeapQuestion.self, StreamsQuestion.self, StreamPublishersQuestion.self,
-        LinksQuestion.self, LinkRestartQuestion.self, AuthAttemptsQuestion.self, StreamHoldingsQuestion.self,
-        FailedLinksQuestion.self,
+        TracesRequest.self, HeldMessagesRequest.self, ReportRequest.self, HistoryPartRequest.self,
+        ConnectionHistoryRequest.self, HeapRequest.self, StreamsRequest.self, StreamPublishersRequest.self,
+        LinksRequest.self, LinkRestartRequest.self, AuthAttemptsRequest.self, StreamHoldingsRequest.self,
+        FailedLinksRequest.self,
     ]
 
     /// The kind of question that this is; nil for one of another release.
-    var type: (any PeerQuestion.Type)? { QuestionName.known.first { $0.name == name } }
+    var type: (any NodeRequest.Type)? { RequestName.known.first { $0.name == name } }
 }
 
-extension PeerQuestion {
+extension NodeRequest {
     var visitsManyQueues: Bool { false }
 
     /// - Parameter text: a question of this kind.
     fileprivate static func answer(_ text: Data, _ view: NodeView) async throws -> Data {
-        let asked = try JSONDecoder().decode(NamedQuestion<Self>.self, from: text)
+        let asked = try JSONDecoder().decode(NamedRequest<Self>.self, from: text)
         func answer() async throws -> Data { try JSONEncoder().encode(try await asked.question.answer(view)) }
         guard asked.question.visitsManyQueues else { return try await answer() }
         return try await view.scan(in: view.lanes.peers, answer)
@@ -58,7 +58,7 @@ extension PeerQuestion {
 
 extension NodeView {
     /// How long a node that is up and does not answer holds up the others.
-    static let patience = Interval.milliseconds(900)
+    static let peerTimeout = Interval.milliseconds(900)
     /// The additional time for each queue of a large cluster, if a question visits many. Totals would be wrong without
     /// the answer.
     private static let microsecondsPerQueue = 200
@@ -66,14 +66,14 @@ extension NodeView {
     /// Answers what other nodes ask.
     func answerPeers() async throws {
         let view = self
-        try await look { broker in
+        try await read { broker in
             let eventLoop = broker.replication.eventLoop
             broker.loop?.messaging.onRequest = { text, answer in
                 let answer = NIOLoopBound(answer, eventLoop: eventLoop)
                 Task {
                     let text = Data(text.toArray())
-                    guard let question = try JSONDecoder().decode(QuestionName.self, from: text).type else { return }
-                    let bytes = Bytes([UInt8](try await question.answer(text, view)))
+                    guard let requestType = try JSONDecoder().decode(RequestName.self, from: text).type else { return }
+                    let bytes = Bytes([UInt8](try await requestType.answer(text, view)))
                     eventLoop.execute { answer.value(bytes) }
                 }
             }
@@ -81,33 +81,33 @@ extension NodeView {
     }
 
     /// The answers of all nodes that can be reached, this one's first.
-    func askAll<Question: PeerQuestion>(
-        _ question: Question, within patience: Interval = NodeView.patience
+    func askAll<Question: NodeRequest>(
+        _ request: Question, within timeout: Interval = NodeView.peerTimeout
     ) async throws -> [Question.Answer] {
-        let others = try await look { broker in
+        let others = try await read { broker in
             broker.topology.nodes.map(\.id).filter { $0 != broker.nodeID && broker.isUp($0) }
         }
         return try await withThrowingTaskGroup(of: (Int, Question.Answer?).self) { group in
-            for (place, node) in others.enumerated() {
-                group.addTask { (place + 1, try await ask(node, question, within: patience)) }
+            for (index, node) in others.enumerated() {
+                group.addTask { (index + 1, try await ask(node, request, within: timeout)) }
             }
-            var answers: [(Int, Question.Answer)] = [(0, try await question.answer(self))]
-            for try await case (let place, let answer?) in group { answers.append((place, answer)) }
+            var answers: [(Int, Question.Answer)] = [(0, try await request.answer(self))]
+            for try await case (let index, let answer?) in group { answers.append((index, answer)) }
             return answers.sorted { $0.0 < $1.0 }.map(\.1)
         }
     }
 
     /// Another node's answer; nil when it does not come in time.
-    func ask<Question: PeerQuestion>(
-        _ node: NodeID, _ question: Question, within patience: Interval
+    func ask<Question: NodeRequest>(
+        _ node: NodeID, _ request: Question, within timeout: Interval
     ) async throws -> Question.Answer? {
-        let text = Bytes([UInt8](try JSONEncoder().encode(NamedQuestion(question: question))))
-        let queues = question.visitsManyQueues ? try await look { $0.topology.groupCount } : 0
+        let text = Bytes([UInt8](try JSONEncoder().encode(NamedRequest(question: request))))
+        let queues = request.visitsManyQueues ? try await read { $0.topology.groupCount } : 0
         let laneTime = ScanLanes.peerWaitSeconds * 1_000_000
         let scanTime = queues < ScanLanes.leastQueues ? 0 : laneTime + queues * NodeView.microsecondsPerQueue
         let answer: Bytes? = try await ask(within: .seconds(2) + .microseconds(Int64(scanTime))) { broker, done in
             guard let loop = broker.loop else { return done(.success(nil)) }
-            loop.ask(node, text, within: patience + .microseconds(UInt64(scanTime))) { done(.success($0)) }
+            loop.ask(node, text, within: timeout + .microseconds(UInt64(scanTime))) { done(.success($0)) }
         }
         // One that runs another release may say less than is needed here.
         return answer.flatMap { try? JSONDecoder().decode(Question.Answer.self, from: Data($0.toArray())) }

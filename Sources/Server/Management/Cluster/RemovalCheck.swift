@@ -49,7 +49,7 @@ struct RemovalCheck {
     }
 
     private func refusal(of removal: Removal, _ offsets: OffsetRanges) async throws -> HTTPError {
-        let names = try await view.look { broker in removal.leaving.map { Nodes.name(of: $0, in: broker.topology) } }
+        let names = try await view.read { broker in removal.leaving.map { Nodes.name(of: $0, in: broker.topology) } }
         return HTTPError(
             .conflict,
             message: "the other replicas of \(TopologyResource.queue(removal.record.name, vhost: removal.record.vhost))"
@@ -60,7 +60,7 @@ struct RemovalCheck {
     /// Records that the leaving members have left, so that no replica waits for their records any more.
     func release(_ removals: [Removal]) async throws {
         for removal in removals {
-            let record = try await view.look { $0.topology.queue(group: removal.record.group) }
+            let record = try await view.read { $0.topology.queue(group: removal.record.group) }
             guard let record, record.members == removal.members,
                 record.replicas.allSatisfy({ removal.record.replica(on: $0.node) != nil || !$0.isLeaving })
             else { continue }

@@ -13,7 +13,7 @@ package struct BootDefinitions: Sendable {
     private let file: DefinitionsRecord.File
 
     /// How long the founding of a cluster waits for all of its nodes, so that queues have their replicas on them.
-    private static let patience = Duration.seconds(60)
+    private static let clusterTimeout = Duration.seconds(60)
 
     /// Reads a file, or the files of a directory whose names end in `.json`, in order of their names.
     ///
@@ -73,27 +73,27 @@ package struct BootDefinitions: Sendable {
     package func load(
         into view: NodeView, nodes: Int, skipsKnown: Bool, skipsUnsupported: Bool, logger: Logger
     ) async throws {
-        let take = DefinitionsImport(view: view, skipsUnsupported: skipsUnsupported)
+        let importer = DefinitionsImport(view: view, skipsUnsupported: skipsUnsupported)
         let (start, hasLinks) = (ContinuousClock.now, !definitions.links.isEmpty)
         while true {
-            let isOurs = try await view.look { broker -> Bool? in
+            let isOurs = try await view.read { broker -> Bool? in
                 guard broker.loadsDefinitions == true, !broker.topology.isBootstrapped else {
                     return broker.loadsDefinitions
                 }
                 // A new cluster enables its features once all nodes are linked. Until then, links would be paused.
                 let isComplete =
                     broker.topology.nodes.count >= nodes && (!hasLinks || broker.topology.isEnabled(.links))
-                return isComplete || ContinuousClock.now > start + BootDefinitions.patience ? true : nil
+                return isComplete || ContinuousClock.now > start + BootDefinitions.clusterTimeout ? true : nil
             }
             do {
                 if let isOurs {
                     if isOurs {
-                        try await load(take, skipsKnown: skipsKnown, logger)
+                        try await load(importer, skipsKnown: skipsKnown, logger)
                     } else if try await verdict(view) == .known {
                         // Another node loaded them. From then on it shows when this node's file changes.
                         try await change(view) { [file] in $0.changes(noting: file, isNewest: false) }
                     }
-                    return try await view.look { $0.awaitsDefinitions = false }
+                    return try await view.read { $0.awaitsDefinitions = false }
                 }
             } catch is ProposeFailure {
                 logger.warning("retrying to load definitions, because the cluster's metadata had no leader")
@@ -110,8 +110,8 @@ package struct BootDefinitions: Sendable {
         }
     }
 
-    private func load(_ take: DefinitionsImport, skipsKnown: Bool, _ logger: Logger) async throws {
-        let view = take.view
+    private func load(_ importer: DefinitionsImport, skipsKnown: Bool, _ logger: Logger) async throws {
+        let view = importer.view
         let found = try await verdict(view)
         switch skipsKnown ? found : .new {
         case .known:
@@ -126,7 +126,7 @@ package struct BootDefinitions: Sendable {
                 """, metadata: ["path": "\(path)"])
         case .new:
             try await change(view) { [file] in $0.changes(beginning: file) }
-            let report = try await take.run(definitions)
+            let report = try await importer.run(definitions)
             try await change(view) { [file] in $0.changes(noting: file, isNewest: true) }
             for line in report.kept { logger.warning("\(line)", metadata: ["path": "\(path)"]) }
             for line in report.skipped {
@@ -137,7 +137,7 @@ package struct BootDefinitions: Sendable {
     }
 
     private func verdict(_ view: NodeView) async throws -> DefinitionsRecord.Verdict {
-        try await view.look { [file, definitions] broker in
+        try await view.read { [file, definitions] broker in
             let topology = broker.topology
             // What a new cluster has of them came from another attempt to found it.
             let isPartlyThere = topology.isBootstrapped && definitions.isPartlyThere(in: topology)
@@ -149,7 +149,7 @@ package struct BootDefinitions: Sendable {
     private func change(
         _ view: NodeView, _ changes: @escaping @Sendable (DefinitionsRecord) -> [TopologyCommand]
     ) async throws {
-        let commands = try await view.look { changes(DefinitionsRecord(of: $0.nodeID, in: $0.topology)) }
+        let commands = try await view.read { changes(DefinitionsRecord(of: $0.nodeID, in: $0.topology)) }
         for command in commands { try await view.propose { _ in command }.check() }
     }
 }

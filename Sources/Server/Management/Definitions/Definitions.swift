@@ -16,21 +16,22 @@ struct Definitions {
         for path in ["definitions", "all-configuration"] {
             group.get(RouterPath(path)) { request, context in
                 try context.principal.checkAdministrator()
-                let (topology, name) = try await view.look { ($0.topology, $0.clusterName) }
+                let (topology, name) = try await view.read { ($0.topology, $0.clusterName) }
                 return try answer(DefinitionsDocument.cluster(topology, name: name), request, context)
             }
-            group.post(RouterPath(path)) { request, context in try await take(request, context, into: nil) }
+            group.post(RouterPath(path)) { request, context in try await importDefinitions(request, context, into: nil)
+            }
         }
         group.get("definitions/:vhost") { request, context in
             let vhost = try context.part("vhost")
             try context.principal.checkAdministrator()
             let principal = context.principal
-            let topology = try await view.look { $0.topology }
+            let topology = try await view.read { $0.topology }
             let record = try VirtualHosts.find(vhost, principal, topology)
             return try answer(DefinitionsDocument.virtualHost(record, topology), request, context)
         }
         group.post("definitions/:vhost") { request, context in
-            try await take(request, context, into: try context.part("vhost"))
+            try await importDefinitions(request, context, into: try context.part("vhost"))
         }
         // A route of its own, because an earlier release would ignore a query parameter and import the document.
         group.post("warren/definitions/check") { request, context -> DefinitionsReport in
@@ -70,10 +71,12 @@ struct Definitions {
         return try ImportedDefinitions(content, into: vhost, by: context.principal.name, passwordRule: passwordRule)
     }
 
-    private func take(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws -> Response {
+    private func importDefinitions(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws
+        -> Response
+    {
         let principal = context.principal
         try principal.checkAdministrator()
-        if let vhost { _ = try await view.look { try VirtualHosts.find(vhost, principal, $0) } }
+        if let vhost { _ = try await view.read { try VirtualHosts.find(vhost, principal, $0) } }
         let definitions = try await read(request, context, into: vhost)
         let skips = request.uri.queryParameters.get(Queries.skipping)
         let report: DefinitionsReport
@@ -81,8 +84,8 @@ struct Definitions {
             report = try await DefinitionsImport(view: view, skipsUnsupported: skips == "true").run(definitions)
         } catch let refused as DefinitionsRefused {
             // A single thing is soon mended. Whoever names the parameter may have done so by the command line's option.
-            let cure = skips == nil ? "?\(Queries.skipping)=true" : Queries.skipping
-            let advice = refused.refusals.count > 1 ? ". Use \(cure) to import everything else" : ""
+            let option = skips == nil ? "?\(Queries.skipping)=true" : Queries.skipping
+            let advice = refused.refusals.count > 1 ? ". Use \(option) to import everything else" : ""
             throw HTTPError(.badRequest, message: "\(refused)\(advice)")
         }
         // RabbitMQ's tools expect no body. A client that sends the parameter knows Warren's API and gets the report.

@@ -13,7 +13,7 @@ struct DefinitionsImport {
     let skipsUnsupported: Bool
 
     /// Steps taken together.
-    private static let portion = 128
+    private static let batchSize = 128
 
     /// Checks everything as the metadata are now, then takes one step after the other.
     ///
@@ -21,29 +21,29 @@ struct DefinitionsImport {
     ///   for what somebody else's changes of the metadata made impossible meanwhile. `ProposeFailure` or
     ///   `NodeView.Timeout` when the cluster did not answer in time: it can be done again.
     func run(_ definitions: ImportedDefinitions) async throws -> DefinitionsReport {
-        let rehearsal = try await rehearse(definitions)
-        guard skipsUnsupported || rehearsal.refusals.isEmpty else {
-            throw DefinitionsRefused(refusals: rehearsal.refusals)
+        let dryRun = try await simulate(definitions)
+        guard skipsUnsupported || dryRun.refusals.isEmpty else {
+            throw DefinitionsRefused(refusals: dryRun.refusals)
         }
-        for steps in rehearsal.portions { try await take(steps) }
+        for steps in dryRun.batches { try await apply(steps) }
         var notes: [String] = []
         for link in definitions.links {
-            if let note = try await LinkChanges(view: view).take(link) { notes.append("\(link.item): \(note)") }
+            if let note = try await LinkChanges(view: view).importLink(link) { notes.append("\(link.item): \(note)") }
         }
-        return DefinitionsReport(kept: definitions.kept + notes, skipped: rehearsal.skipped + definitions.strangers)
+        return DefinitionsReport(kept: definitions.kept + notes, skipped: dryRun.skipped + definitions.unknownFields)
     }
 
     /// Reports what an import would skip, without changing anything. Unknown members do not stop an import, so they
     /// are listed with what has no effect.
     func check(_ definitions: ImportedDefinitions) async throws -> DefinitionsReport {
-        let skipped = try await rehearse(definitions).skipped
-        return DefinitionsReport(kept: definitions.kept + definitions.strangers, skipped: skipped)
+        let skipped = try await simulate(definitions).skipped
+        return DefinitionsReport(kept: definitions.kept + definitions.unknownFields, skipped: skipped)
     }
 
     /// What would become of steps.
-    private struct Rehearsal {
+    private struct DryRun {
         /// Those that can be taken.
-        var portions: [[DefinitionStep]] = []
+        var batches: [[DefinitionStep]] = []
         var refusals: [DefinitionsRefusal]
         /// What needs something that was refused.
         var consequences: [DefinitionsRefusal] = []
@@ -51,55 +51,55 @@ struct DefinitionsImport {
         var skipped: [String] { (refusals + consequences).map(\.description) }
     }
 
-    private func rehearse(_ definitions: ImportedDefinitions) async throws -> Rehearsal {
-        let portions = definitions.stages.flatMap { stage in
-            stride(from: 0, to: stage.count, by: DefinitionsImport.portion).map {
-                Array(stage[$0..<min($0 + DefinitionsImport.portion, stage.count)])
+    private func simulate(_ definitions: ImportedDefinitions) async throws -> DryRun {
+        let batches = definitions.stages.flatMap { stage in
+            stride(from: 0, to: stage.count, by: DefinitionsImport.batchSize).map {
+                Array(stage[$0..<min($0 + DefinitionsImport.batchSize, stage.count)])
             }
         }
         // When this node knows of a command, it knows of all before it: here one that changes nothing.
         _ = try await view.propose { .nodeIncarnation($0.nodeID, $0.incarnation) }
-        var rehearsal = Rehearsal(refusals: definitions.refusals)
+        var dryRun = DryRun(refusals: definitions.refusals)
         var changes: [Change] = []
-        for (number, steps) in portions.enumerated() {
-            let found = try await view.look { broker in
+        for (number, steps) in batches.enumerated() {
+            let found = try await view.read { broker in
                 var refusals: [DefinitionsRefusal] = []
                 let changes = DefinitionsImport.changes(for: steps, in: number, broker, &refusals)
                 return (changes, refusals)
             }
             changes += found.0
-            rehearsal.refusals += found.1
+            dryRun.refusals += found.1
         }
-        let topology = try await view.look { $0.topology }
-        rehearsal.portions = portions.map { _ in [] }
-        var missing = Set(rehearsal.refusals.map(\.item))
+        let topology = try await view.read { $0.topology }
+        dryRun.batches = batches.map { _ in [] }
+        var missing = Set(dryRun.refusals.map(\.item))
         for (change, outcome) in zip(changes, topology.dryRun(changes.map(\.command))) {
             do {
                 try outcome.checkImported()
-                rehearsal.portions[change.portion].append(change.step)
+                dryRun.batches[change.batch].append(change.step)
             } catch {
                 let refusal = DefinitionsRefusal(change.step.item, error)
                 if case .notFound(let resource) = outcome, missing.contains("\(resource)") {
-                    rehearsal.consequences.append(refusal)
+                    dryRun.consequences.append(refusal)
                 } else {
-                    rehearsal.refusals.append(refusal)
+                    dryRun.refusals.append(refusal)
                 }
                 missing.insert(refusal.item)
             }
         }
-        return rehearsal
+        return dryRun
     }
 
     /// A step, and the command that takes it.
     private struct Change {
         var step: DefinitionStep
-        var portion: Int
+        var batch: Int
         var command: TopologyCommand
     }
 
     /// The changes to propose for steps; none for those that are taken already.
     private static func changes(
-        for steps: [DefinitionStep], in portion: Int = 0, _ broker: NodeBroker, _ refusals: inout [DefinitionsRefusal]
+        for steps: [DefinitionStep], in batch: Int = 0, _ broker: NodeBroker, _ refusals: inout [DefinitionsRefusal]
     ) -> [Change] {
         steps.enumerated().compactMap { number, step in
             do {
@@ -107,7 +107,7 @@ struct DefinitionsImport {
                 guard command.isReadable else {
                     throw HTTPError(.badRequest, message: "a name or value is too long, or has too many items")
                 }
-                return Change(step: step, portion: portion, command: command)
+                return Change(step: step, batch: batch, command: command)
             } catch {
                 refusals.append(DefinitionsRefusal(step.item, error))
                 return nil
@@ -115,7 +115,7 @@ struct DefinitionsImport {
         }
     }
 
-    private func take(_ steps: [DefinitionStep]) async throws {
+    private func apply(_ steps: [DefinitionStep]) async throws {
         try await view.ask(within: NodeView.changeLimit) {
             (broker, done: @escaping (Result<Void, any Error>) -> Void) in
             // They were said before.

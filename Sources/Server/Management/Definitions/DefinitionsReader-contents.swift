@@ -17,8 +17,8 @@ extension DefinitionsReader {
 
     /// A policy without any setting that means something stays, as those of lower priority do not apply beside it.
     mutating func policy(_ kind: PolicyKind, _ item: JSON, _ vhost: String) throws -> [Change] {
-        let place = Policies.Place(kind: kind, vhost: vhost, name: try item.text(of: "name"))
-        var record = try PolicyRecord(place, item)
+        let target = Policies.PolicyPath(kind: kind, vhost: vhost, name: try item.text(of: "name"))
+        var record = try PolicyRecord(target, item)
         func isGood(_ name: String, _ value: TopologyValue) -> Bool {
             var single = record
             single.definition = TopologyArguments([(name, value)])
@@ -62,7 +62,7 @@ extension DefinitionsReader {
         }
         guard let known = Parameters.Component(rawValue: component) else {
             guard !DefinitionsReader.internals.contains(component) else { return [] }
-            note("the component \(component)")
+            warnNoEffect("the component \(component)")
             let parameter = ParameterView(vhost: vhost, component: component, name: name, value: value)
             return [.put(KeptDefinitions.parameter(parameter))]
         }

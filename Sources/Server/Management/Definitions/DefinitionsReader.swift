@@ -17,7 +17,7 @@ struct DefinitionsReader {
     /// What has no effect here and is kept.
     private(set) var kept: [String] = []
     /// Members of items that mean nothing.
-    private(set) var strangers: Set<String> = []
+    private(set) var unknownFields: Set<String> = []
 
     /// Shovels and federation, which are no steps of the stages.
     var links: [ImportedLink] = []
@@ -85,7 +85,7 @@ struct DefinitionsReader {
                 if section == .vhosts {
                     return steps + [try keep(others, item)].compactMap { $0 }
                 }
-                strangers.formUnion(others.keys.map { "'\($0)' of \(section.rawValue)" })
+                unknownFields.formUnion(others.keys.map { "'\($0)' of \(section.rawValue)" })
                 return steps
             } catch {
                 refuse(error)
@@ -98,7 +98,7 @@ struct DefinitionsReader {
     mutating func refuse(_ error: any Error) { refusals.append(DefinitionsRefusal(title, error)) }
 
     /// Notes that something of the item that is being read has no effect.
-    mutating func note(_ what: String) { warn("\(what) has no effect in Warren") }
+    mutating func warnNoEffect(_ what: String) { warn("\(what) has no effect in Warren") }
 
     mutating func warn(_ sentence: String) { kept.append("\(title): \(sentence)") }
 
@@ -161,7 +161,7 @@ struct DefinitionsReader {
         for name in ["description", "default_queue_type"] { members[name] = nil }
         guard !members.isEmpty else { return nil }
         members = members.filter { $0.value != [] && $0.value != .null && $0.value != false }
-        for name in members.keys.sorted() where name != "tags" { note(name) }
+        for name in members.keys.sorted() where name != "tags" { warnNoEffect(name) }
         return DefinitionStep(title, .put(KeptDefinitions.members(members, of: try item.text(of: "name"))))
     }
 
@@ -207,7 +207,7 @@ struct DefinitionsReader {
         return document.filter { !known.contains($0.key) }.sorted { $0.key < $1.key }.compactMap { name, value in
             let command = KeptDefinitions.member(name, value)
             guard command.isReadable else {
-                strangers.insert("'\(name)' of the document")
+                unknownFields.insert("'\(name)' of the document")
                 return nil
             }
             return DefinitionStep("'\(name)'", .put(command))

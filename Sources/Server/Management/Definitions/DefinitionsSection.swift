@@ -87,20 +87,20 @@ enum DefinitionsSection: String, CaseIterable {
     /// How refusals name an item.
     func title(of item: JSON, in vhost: String?) -> String {
         func named(_ kind: String, _ member: String = "name") -> String { "\(kind) '\(item[member]?.string ?? "")'" }
-        let place = vhost.map { " in vhost '\($0)'" } ?? ""
+        let location = vhost.map { " in vhost '\($0)'" } ?? ""
         return switch self {
         case .users: named("user")
         case .vhosts: named("vhost")
-        case .permissions: "permissions of " + named("user", "user") + place
-        case .topicPermissions: "topic permissions of " + named("user", "user") + place
+        case .permissions: "permissions of " + named("user", "user") + location
+        case .topicPermissions: "topic permissions of " + named("user", "user") + location
         case .globalParameters: named("global parameter")
-        case .parameters: named("parameter") + place
-        case .policies: named("policy") + place
-        case .queues: named("queue") + place
-        case .exchanges: named("exchange") + place
+        case .parameters: named("parameter") + location
+        case .policies: named("policy") + location
+        case .queues: named("queue") + location
+        case .exchanges: named("exchange") + location
         case .bindings:
             "binding from " + named("exchange", "source") + " to "
-                + named(item["destination_type"]?.string ?? "", "destination") + place
+                + named(item["destination_type"]?.string ?? "", "destination") + location
         }
     }
 }

@@ -16,7 +16,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
     /// What comes in and has no effect, for people.
     package private(set) var kept: [String]
     /// What means nothing and is left out, for people.
-    package private(set) var strangers: [String]
+    package private(set) var unknownFields: [String]
 
     /// The largest document taken, in bytes.
     package static let sizeLimit = 64 << 20
@@ -45,7 +45,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         links = reader.links
         refusals = reader.refusals
         kept = reader.kept
-        strangers = reader.strangers.sorted()
+        unknownFields = reader.unknownFields.sorted()
     }
 
     /// Several documents, one after the other.
@@ -54,7 +54,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         links = documents.flatMap(\.links)
         refusals = documents.flatMap(\.refusals)
         kept = documents.flatMap(\.kept)
-        strangers = documents.flatMap(\.strangers)
+        unknownFields = documents.flatMap(\.unknownFields)
     }
 
     /// What a new cluster begins with in place of the default user: the first user who is given access to a virtual

@@ -33,7 +33,7 @@ struct QueueDiagnoses {
     }
 
     /// What the diagnoses of all queues have in common.
-    private struct Situation: Sendable {
+    private struct SharedFacts: Sendable {
         var topology: Topology
         var node: NodeID
         var isInMajority: Bool
@@ -59,9 +59,9 @@ struct QueueDiagnoses {
         group.get("queues/:vhost/:name/why") { _, context in
             let record = try await view.queue(context)
             let queue = try await view.describeWithConsumers(record)
-            let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
+            let (shared, history) = (try await view.read { SharedFacts($0) }, await view.keeper.history)
             try await decideLosses(around: [record], [queue], history, for: context.principal)
-            let findings = facts(of: record, queue, situation, history, context.principal).findings.map(
+            let findings = facts(of: record, queue, shared, history, context.principal).findings.map(
                 FindingView.init)
             var answer = findings[0]
             answer.findings = findings
@@ -71,16 +71,16 @@ struct QueueDiagnoses {
 
     /// Adds the most serious finding to each item of a page of the queue list.
     func add(to items: [JSON], for principal: Principal) async throws -> [JSON] {
-        let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
+        let (shared, history) = (try await view.read { SharedFacts($0) }, await view.keeper.history)
         let found = items.indices.compactMap { index in
-            situation.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
+            shared.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
                 .map { (index: index, record: $0) }
         }
         let queues = try await withConsumers(try await view.describe(found.map(\.record)))
         try await decideLosses(around: found.map(\.record), queues, history, for: principal)
         var items = items
         for ((index, record), queue) in zip(found, queues) {
-            let finding = facts(of: record, queue, situation, history, principal).findings[0]
+            let finding = facts(of: record, queue, shared, history, principal).findings[0]
             items[index] = items[index].setting("diagnosis", to: try JSON(of: FindingView(finding)))
         }
         return items
@@ -106,21 +106,21 @@ struct QueueDiagnoses {
         }
         var (queues, all) = (queues, [ConsumerView]?.none)
         if wanted.count > QueueDiagnoses.separateRequests {
-            all = try await view.askAll(ConsumersQuestion(queue: nil)).flatMap { $0 }
+            all = try await view.askAll(ConsumersRequest(queue: nil)).flatMap { $0 }
         }
         for index in wanted {
             let candidates =
-                if let all { all } else { try await view.askAll(ConsumersQuestion(queue: names[index])).flatMap { $0 } }
+                if let all { all } else { try await view.askAll(ConsumersRequest(queue: names[index])).flatMap { $0 } }
             queues[index].summary.consumer_details = candidates.filter { $0.queue == names[index] }
         }
         return queues
     }
 
     private func facts(
-        of record: QueueRecord, _ queue: QueueView, _ situation: Situation, _ history: ClusterHistory,
+        of record: QueueRecord, _ queue: QueueView, _ shared: SharedFacts, _ history: ClusterHistory,
         _ principal: Principal
     ) -> QueueFacts {
-        let topology = situation.topology
+        let topology = shared.topology
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
             guard let last = history.marks.last(where: { $0.node == node && $0.name == name }), last.kind == kind
@@ -129,19 +129,19 @@ struct QueueDiagnoses {
             let hasRestarted = history.marks.contains { $0.node == node && $0.kind == .started && $0.time > last.time }
             return hasRestarted ? nil : last.time
         }
-        var facts = QueueFacts(now: situation.now)
+        var facts = QueueFacts(now: shared.now)
         let voters = topology.voters(among: record.members)
         facts.members = voters.count
         facts.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
         // The history learns of a loss seconds later. Until then its last mark may be that of an earlier outage.
         facts.down = voters.compactMap { node in
-            situation.down[node].map { (name(node), $0 ?? since(.lost, node)) }
+            shared.down[node].map { (name(node), $0 ?? since(.lost, node)) }
         }
-        if !situation.isInMajority { facts.minorityNode = name(situation.node) }
-        facts.alarms = situation.alarms.map { (name($0.node), $0.resource, since(.alarmRaised, $0.node, $0.resource)) }
+        if !shared.isInMajority { facts.minorityNode = name(shared.node) }
+        facts.alarms = shared.alarms.map { (name($0.node), $0.resource, since(.alarmRaised, $0.node, $0.resource)) }
         facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
-        facts.take(queue)
-        facts.takeLimits(of: record, in: topology)
+        facts.setStatistics(queue)
+        facts.setLimits(of: record, in: topology)
         facts.blockedLetters = QueueDiagnoses.blockage(of: queue, in: topology, for: principal)
         facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: principal)
         return facts
@@ -196,16 +196,16 @@ extension Principal {
                 && topology.allows(user: name, vhost: vhost, .read, exchange: exchange, key: key)
         }
         let exchange = exchange.isEmpty ? "amq.default" : exchange
-        let questions: [PermissionRequest] = [
+        let requests: [PermissionRequest] = [
             .virtualHost(vhost), .resource(vhost: vhost, .exchange, name: exchange, .read),
             .topic(vhost: vhost, exchange: exchange, key: key, .read),
         ]
-        return questions.allSatisfy { authorization.allows($0, now: nil) }
+        return requests.allSatisfy { authorization.allows($0, now: nil) }
     }
 }
 
 extension QueueFacts {
-    fileprivate mutating func take(_ queue: QueueView) {
+    fileprivate mutating func setStatistics(_ queue: QueueView) {
         hasLeader = queue.leader != nil
         (ready, unacknowledged) = (queue.messages_ready, queue.messages_unacknowledged)
         (delayed, deadLetters, consumerCount) = (queue.messages_delayed, queue.messages_dlx, queue.consumers)
@@ -227,11 +227,11 @@ extension QueueFacts {
             acknowledged: (statistics["settle_details"] ?? statistics["ack_details"])?.rate ?? 0,
             ready: queue.messages_ready_details.rate)
         for figure in SampledFigure.Owner.queue.figures where figure.group == "messages_ended" {
-            endings[figure.measures[0]] = UInt64(clamping: queue.messages_ended?[figure.name]?.integer ?? 0)
+            removals[figure.measures[0]] = UInt64(clamping: queue.messages_ended?[figure.name]?.integer ?? 0)
         }
     }
 
-    fileprivate mutating func takeLimits(of queue: QueueRecord, in topology: Topology) {
+    fileprivate mutating func setLimits(of queue: QueueRecord, in topology: Topology) {
         let arguments = topology.effectiveArguments(of: queue)
         let policies = [topology.policy(.operator, of: queue), topology.policy(.user, of: queue)].compactMap { $0 }
         func limit(_ name: String) -> Limit? {

@@ -3,7 +3,7 @@ import History
 // Why messages stay in a queue.
 extension QueueFacts {
     /// A consumer that has answered nothing for so many seconds is named.
-    private static let patience = 10
+    private static let quietSeconds = 10
     /// Messages that wait are a backlog when they are so many, and more than consumers take in so many seconds.
     private static let backlogLeast = (messages: 10, seconds: 2.0)
 
@@ -11,9 +11,9 @@ extension QueueFacts {
         // Whoever has not answered at all while a backlog grows is not just slow.
         let isStuck = ready >= QueueFacts.backlogLeast.messages && rates.acknowledged == 0 && rates.redelivered == 0
         let quiet = consumers.filter {
-            $0.held > 0 && now - ($0.quietSince ?? now) >= (isStuck ? 2 : QueueFacts.patience)
+            $0.held > 0 && now - ($0.quietSince ?? now) >= (isStuck ? 2 : QueueFacts.quietSeconds)
         }
-        let holding = [holders(quiet), strangers].compactMap { $0 }
+        let holding = [holders(quiet), unknownHolders].compactMap { $0 }
         guard ready > 0, quiet.isEmpty || quiet.count < consumers.count(where: { $0.held > 0 }) else { return holding }
         // Rates lag: what a consumer acknowledged that has just left were no gets. Nor is a look one.
         let hadConsumers = history.map { $0.points.values(of: .consumers, at: [$0.end - 10, $0.end - 5, $0.end]) }
@@ -47,7 +47,7 @@ extension QueueFacts {
     }
 
     /// Unacknowledged messages that no listed consumer holds. While messages flow, the two counts differ anyway.
-    private var strangers: Finding? {
+    private var unknownHolders: Finding? {
         let count = unacknowledged - consumers.reduce(0) { $0 + $1.held }
         guard count > 0, rates.delivered == 0, rates.acknowledged == 0 else { return nil }
         if consumers.contains(where: { !$0.acknowledges }) {

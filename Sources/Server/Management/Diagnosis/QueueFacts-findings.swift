@@ -7,11 +7,11 @@ extension QueueFacts {
         if let outage { return [outage] + alarmFindings }
         if let lags = consumerLags {
             let all = alarmFindings + repairs + laggards(among: lags) + misroutings
-            return all.isEmpty ? [Finding(.nothing, calmStream(lags: lags))] : all
+            return all.isEmpty ? [Finding(.nothing, healthyStreamSummary(lags: lags))] : all
         }
-        let (current, past) = vanishings
+        let (current, past) = removalFindings
         let all = alarmFindings + current + backlog + repairs + misroutings + past + waiting
-        return all.isEmpty ? [Finding(.nothing, calm)] : all
+        return all.isEmpty ? [Finding(.nothing, healthySummary)] : all
     }
 
     private var outage: Finding? {
@@ -72,7 +72,7 @@ extension QueueFacts {
         return [Finding(.delayed, Words.count(delayed, "message is", "messages are") + " delayed and not due yet")]
     }
 
-    private var calm: String {
+    private var healthySummary: String {
         if rates.published > 0 || rates.delivered > 0 {
             return "The queue is keeping up: it receives \(Words.rate(rates.published)) and delivers "
                 + Words.rate(rates.delivered)

@@ -27,7 +27,7 @@ extension QueueFacts {
     }
 
     /// Describes a stream that has no problem.
-    func calmStream(lags: [UInt64]) -> String {
+    func healthyStreamSummary(lags: [UInt64]) -> String {
         let flow = rates.published > 0 ? " and receives \(Words.rate(rates.published))" : ""
         let state =
             "The stream holds \(Words.count(ready, "message", "messages"))\(flow)"

@@ -3,12 +3,12 @@ import History
 // Why messages leave a queue without an acknowledgement, or do not get in.
 extension QueueFacts {
     /// What has happened within so many seconds goes on.
-    private static let lately = 30
+    private static let recentSeconds = 30
     /// What is older than so many seconds is not told.
     private static let memory = 3_600
 
     /// How messages have lately left in one way.
-    private struct Drain {
+    private struct Outflow {
         /// `15 messages/s` or `3 messages`.
         var amount: String
         var since: Int?
@@ -17,53 +17,56 @@ extension QueueFacts {
         var isSteady: Bool
     }
 
-    private func drain(_ measure: Measure) -> Drain? {
+    private func outflow(_ measure: Measure) -> Outflow? {
         func messages(_ count: UInt64) -> String { Words.count(count, "message", "messages") }
         guard let (points, end) = history else {
-            let count = endings[measure]
-            return count == 0 ? nil : Drain(amount: messages(count), goesOn: false, isSteady: false)
+            let count = removals[measure]
+            return count == 0 ? nil : Outflow(amount: messages(count), goesOn: false, isSteady: false)
         }
         guard let run = points.lastRun(of: measure, pause: 60), end - run.end <= QueueFacts.memory else { return nil }
         let rate = points.rate(of: measure, at: end)
         let isSteady = run.end == end && rate >= 1
-        return Drain(
+        return Outflow(
             amount: isSteady ? Words.rate(rate) : messages(run.count), since: run.start,
-            goesOn: end - run.end <= QueueFacts.lately, isSteady: isSteady)
+            goesOn: end - run.end <= QueueFacts.recentSeconds, isSteady: isSteady)
     }
 
-    var vanishings: (current: [Finding], past: [Finding]) {
+    var removalFindings: (current: [Finding], past: [Finding]) {
         var (current, past) = ([Finding](), [Finding]())
-        func tell(_ cause: Finding.Cause, _ drain: Drain?, _ sentence: (_ does: String) -> String) {
-            guard let drain else { return }
+        func report(_ cause: Finding.Cause, _ outflow: Outflow?, _ sentence: (_ does: String) -> String) {
+            guard let outflow else { return }
             let isGone = deadLetterExchange == nil || lacksDeadLetterExchange
             let lack = lacksDeadLetterExchange ? deadLetterExchange : nil
             let reason = lack.map { " (its dead-letter exchange '\($0)' does not exist)" } ?? ""
             let verbs = isGone ? ("has been dropping", "has dropped") : ("has been dead-lettering", "has dead-lettered")
             let finding = Finding(
-                cause, sentence("\(drain.isSteady ? verbs.0 : verbs.1) \(drain.amount)") + reason, since: drain.since)
-            if drain.goesOn { current.append(finding) } else { past.append(finding) }
+                cause, sentence("\(outflow.isSteady ? verbs.0 : verbs.1) \(outflow.amount)") + reason,
+                since: outflow.since)
+            if outflow.goesOn { current.append(finding) } else { past.append(finding) }
         }
         if let refusal {
             current.append(refusal)
         } else {
-            tell(.lengthLimit, drain(.beyondLimit)) { "\(author(of: maxLength ?? maxLengthBytes)) \($0) at \(lengths)" }
+            report(.lengthLimit, outflow(.beyondLimit)) {
+                "\(author(of: maxLength ?? maxLengthBytes)) \($0) at \(lengths)"
+            }
         }
-        let failures = drain(.failedTooOften)
+        let failures = outflow(.failedTooOften)
         if deadLetterExchange == nil, deadLetters > 0 {
             let many = Words.count(deadLetters, "message", "messages")
             let sentence = "\(many) that \(tooOften) \(deadLetters == 1 ? "has" : "have") been parked"
             let finding = Finding(.poisonMessage, sentence, since: failures?.since)
             if failures?.goesOn ?? false { current.append(finding) } else { past.append(finding) }
         } else {
-            tell(.poisonMessage, failures) { "The queue \($0) that \(tooOften)" }
+            report(.poisonMessage, failures) { "The queue \($0) that \(tooOften)" }
         }
         if let returns { current.append(returns) }
-        tell(.expired, drain(.expired)) { does in
+        report(.expired, outflow(.expired)) { does in
             guard let messageTTL else { return "The queue \(does) whose per-message TTL expired" }
             return "\(author(of: messageTTL)) \(does) that expired "
                 + "(message-ttl \(Words.number(messageTTL.value)) ms, or a per-message TTL)"
         }
-        tell(.rejected, drain(.rejected)) { "The queue \($0) that consumers rejected" }
+        report(.rejected, outflow(.rejected)) { "The queue \($0) that consumers rejected" }
         if let blockage {
             current.insert(blockage, at: 0)
         } else if let stuckLetters {
@@ -97,7 +100,7 @@ extension QueueFacts {
         // Nobody tells how many bytes count, but what is published and does not arrive was refused.
         let missing = rates.published - rates.ready - rates.delivered
         guard let maxLengthBytes, bytes >= maxLengthBytes.value / 2, ready > 0, delayed == 0,
-            missing >= max(1, rates.published / 10), drain(.expired)?.goesOn != true, drain(.purged)?.goesOn != true
+            missing >= max(1, rates.published / 10), outflow(.expired)?.goesOn != true, outflow(.purged)?.goesOn != true
         else { return nil }
         return Finding(.lengthLimit, "\(author(of: maxLengthBytes)) is rejecting \(Words.rate(missing)) at \(lengths)")
     }
@@ -108,9 +111,10 @@ extension QueueFacts {
             guard rates.redelivered > 0, rates.redelivered >= rates.delivered / 2 else { return nil }
             return Finding(.poisonMessage, "Consumers are requeueing \(Words.rate(rates.redelivered))")
         }
-        guard let run = points.lastRun(of: .redelivered, pause: QueueFacts.lately), end - run.end <= QueueFacts.lately
+        guard let run = points.lastRun(of: .redelivered, pause: QueueFacts.recentSeconds),
+            end - run.end <= QueueFacts.recentSeconds
         else { return nil }
-        let before = run.start - QueueFacts.lately
+        let before = run.start - QueueFacts.recentSeconds
         let levels = points.filter { $0.end > before }.map { $0.readings[.unacknowledged] }
         let held = (levels + points.values(of: .unacknowledged, at: [before])).max() ?? 0
         let acknowledged = points.count(of: .acknowledged, from: run.start, to: end)
@@ -135,8 +139,8 @@ extension QueueFacts {
     private var stuckLetters: Finding? {
         guard deadLetterExchange != nil, deadLetters > 0, let (points, end) = history else { return nil }
         let measures: [Measure] = [.expired, .rejected, .beyondLimit, .failedTooOften]
-        let lately = measures.reduce(0) { $0 + points.count(of: $1, from: end - QueueFacts.lately, to: end) }
-        guard deadLetters > lately,
+        let recent = measures.reduce(0) { $0 + points.count(of: $1, from: end - QueueFacts.recentSeconds, to: end) }
+        guard deadLetters > recent,
             points.contains(where: { point in measures.contains { point.readings[$0] > 0 } })
                 || rates.published == 0
         else { return nil }

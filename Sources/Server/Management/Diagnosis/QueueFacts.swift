@@ -105,7 +105,7 @@ package struct QueueFacts: Sendable {
     /// Its history, and up to when that goes; nil where there is none.
     package var history: (points: [Point], end: Int)?
     /// What left it without an acknowledgement since its node started; looked at where there is no history.
-    package var endings = Readings()
+    package var removals = Readings()
     package var losses: [Loss] = []
 
     package init(now: Int) { self.now = now }

@@ -55,7 +55,7 @@ struct RequestAuthentication: RouterMiddleware {
         }
         context.confirmPrincipal = { [view] in
             guard let record else { return }
-            guard try await view.look({ $0.topology.user(record.name) }) == record else {
+            guard try await view.read({ $0.topology.user(record.name) }) == record else {
                 throw RequestAuthentication.refusal("Login failed", scheme)
             }
         }

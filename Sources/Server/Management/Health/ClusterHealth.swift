@@ -84,7 +84,7 @@ struct ClusterHealth {
         let running = nodes.filter(\.running)
         let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
         let tolerance = FaultTolerance(nodes: try nodes.map { try JSON(of: $0) })
-        var queues = try await view.lookAtQueues { queue, broker -> QueueHealth? in
+        var queues = try await view.mapQueues { queue, broker -> QueueHealth? in
             guard !queue.isTransient, principal.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
             let hasLog = StreamSettings(of: queue, in: broker.topology).role != .formerHistory
             return QueueHealth(
@@ -94,7 +94,7 @@ struct ClusterHealth {
                     amongMembers: queue.members.map { Nodes.name(of: $0, in: broker.topology) }),
                 streamGroup: hasLog ? queue.group : nil)
         }
-        queues += try await view.look { MQTTStoreHealth.all($0, for: principal) ?? [] }.map { store in
+        queues += try await view.read { MQTTStoreHealth.all($0, for: principal) ?? [] }.map { store in
             QueueHealth(
                 name: Name(name: QueueRecord.mqttStoreName, vhost: store.vhost), hasLeader: store.has_leader,
                 tolerance: tolerance.failures(amongMembers: store.members))
@@ -114,8 +114,8 @@ struct ClusterHealth {
             [("memory", node.mem_alarm), ("disk", node.disk_free_alarm)].filter { $0.1 == true }
                 .map { Alarm(node: node.name, resource: $0.0) }
         }
-        let (name, isInMajority) = try await view.look { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
-        let topology = try await view.look { $0.topology }
+        let (name, isInMajority) = try await view.read { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
+        let topology = try await view.read { $0.topology }
         return Answer(
             node: name, nodes: nodes.count, in_majority: isInMajority, foreign_nodes: await view.foreignNodes.names,
             unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unready.map(\.name),

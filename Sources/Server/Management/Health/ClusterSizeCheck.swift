@@ -10,7 +10,7 @@ struct ClusterSizeCheck {
     let target: Int
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("health/checks/reached-target-cluster-size") { _, _ in try await view.look { verdict($0) } }
+        group.get("health/checks/reached-target-cluster-size") { _, _ in try await view.read { verdict($0) } }
     }
 
     /// Members that are down count too. Otherwise no pod could finish starting while another one is broken.

@@ -60,11 +60,11 @@ package struct ConfigurationFaults: Sendable {
     /// These checks need no login, so they reveal no settings.
     static func addChecks(to checks: RouterGroup<ManagementContext>, view: NodeView) {
         checks.get("listeners") { _, _ in
-            let closed = try await view.look { view.faults.reasons(.closedListener, $0) }
+            let closed = try await view.read { view.faults.reasons(.closedListener, $0) }
             return HealthVerdict(closed.isEmpty ? nil : "a configured listener is closed; 'warren status' shows why")
         }
         checks.get("configuration") { _, _ in
-            let faults = try await view.look { view.faults.list($0) }
+            let faults = try await view.read { view.faults.list($0) }
             return HealthVerdict(
                 faults.isEmpty ? nil : "a listener is closed, or a setting is misspelt or ignored; see 'warren status'")
         }

@@ -19,7 +19,7 @@ struct HealthChecks {
     func addOpenRoutes(to group: RouterGroup<ManagementContext>) {
         let checks = group.group("health/checks")
         checks.get("is-in-service") { _, _ in
-            try await view.look { HealthVerdict($0.isDrained ? "the node is out of service for maintenance" : nil) }
+            try await view.read { HealthVerdict($0.isDrained ? "the node is out of service for maintenance" : nil) }
         }
         checks.get("ready-to-serve-clients") { _, _ in
             // This stops a rolling upgrade before it closes the other nodes too.
@@ -28,21 +28,21 @@ struct HealthChecks {
             }
             // Elections are no reason to send clients elsewhere.
             let limit = Instant.now + HealthChecks.electionLimit
-            while Instant.now < limit, try await view.look({ Unreadiness($0)?.obstacle.isTransient ?? false }) {
+            while Instant.now < limit, try await view.read({ NotReadyReason($0)?.obstacle.isTransient ?? false }) {
                 try await Task.sleep(for: .milliseconds(50))
             }
-            return try await view.look { HealthVerdict(readinessOf: $0) }
+            return try await view.read { HealthVerdict(readinessOf: $0) }
         }
         for path in ["metadata-store/initialized", "metadata-store/initialized/with-data"] {
             checks.get(RouterPath(path)) { _, _ in
-                try await view.look { broker in
+                try await view.read { broker in
                     HealthVerdict(
                         broker.topology.isBootstrapped ? nil : "the node has not received the cluster's metadata yet")
                 }
             }
         }
         checks.get("below-node-connection-limit") { _, _ in
-            try await view.look { broker in
+            try await view.read { broker in
                 HealthVerdict(broker.loop?.hasReachedConnectionLimit == true ? "connection limit is reached" : nil)
             }
         }
@@ -57,10 +57,10 @@ struct HealthChecks {
         }
         checks.get("virtual-hosts") { _, _ in HealthVerdict() }
         checks.get("alarms") { _, _ in
-            try await view.look { HealthVerdict(alarms: HealthChecks.alarms($0), in: "cluster") }
+            try await view.read { HealthVerdict(alarms: HealthChecks.alarms($0), in: "cluster") }
         }
         checks.get("local-alarms") { _, _ in
-            try await view.look { broker in
+            try await view.read { broker in
                 let own = Nodes.name(of: broker.nodeID, in: broker.topology)
                 return HealthVerdict(alarms: HealthChecks.alarms(broker).filter { $0.node == own }, in: "node")
             }
@@ -70,11 +70,11 @@ struct HealthChecks {
             guard let port = Int(try context.part("port")) else {
                 throw HTTPError(.badRequest, message: "Invalid port")
             }
-            let ports = try await view.look { $0.loop?.listeners.map { $0.address.port } ?? [] }
+            let ports = try await view.read { $0.loop?.listeners.map { $0.address.port } ?? [] }
             return HealthVerdict(port: port, ports: ports + managementListeners.map(\.address.port))
         }
         checks.get("protocol-listener/:protocol") { _, context in
-            let clients = try await view.look { broker in
+            let clients = try await view.read { broker in
                 (broker.loop?.listeners ?? []).map(\.kind.protocolName)
             }
             let protocols = ["clustering"] + clients + managementListeners.map(\.protocolName)
@@ -85,19 +85,19 @@ struct HealthChecks {
     /// How long an election may take.
     private static let electionLimit = Interval.milliseconds(900)
     /// How long other nodes may take to say whom they are linked with: whoever asks waits for a second.
-    private static let linksPatience = Interval.milliseconds(500)
+    private static let peerLinksTimeout = Interval.milliseconds(500)
 
     /// The check that older tools know, of this node or the one that is named.
     private func addOldRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("healthchecks/node") { _, _ in
-            let own = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+            let own = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
             return try await verdict(on: own)
         }
         group.get("healthchecks/node/:name") { _, context in try await verdict(on: try context.part("name")) }
     }
 
     private func verdict(on name: String) async throws -> HealthVerdict {
-        let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
+        let nodes = try await Nodes(view: view).list(within: HealthChecks.peerLinksTimeout)
         guard let node = nodes.first(where: { $0.name == name }) else { throw HTTPError(.notFound) }
         return HealthVerdict(on: node)
     }
@@ -153,10 +153,10 @@ struct HealthChecks {
     }
 
     private func leaders(
-        matching pattern: PermissionPattern? = nil, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        matching pattern: PermissionPattern? = nil, _ isIncluded: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
     ) async throws -> HealthVerdict {
-        var leaderless = try await view.lookAtQueues { queue, broker -> HealthVerdict.Component? in
-            guard !queue.isTransient, isMeant(queue, broker) else { return nil }
+        var leaderless = try await view.mapQueues { queue, broker -> HealthVerdict.Component? in
+            guard !queue.isTransient, isIncluded(queue, broker) else { return nil }
             let isLed = broker.leader(of: queue.group).node.map { broker.isUp($0) } ?? false
             return isLed ? nil : HealthVerdict.Component(queue)
         }
@@ -172,17 +172,17 @@ struct HealthChecks {
     ///
     /// - Parameter principal: the answer names only the queues that it may see.
     private func quorum(for principal: Principal) async throws -> HealthVerdict {
-        let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
-        let topology = try await view.look { $0.topology }
+        let nodes = try await Nodes(view: view).list(within: HealthChecks.peerLinksTimeout)
+        let topology = try await view.read { $0.topology }
         let members =
-            try await view.look { $0.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
+            try await view.read { $0.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
         if members.count <= 1 {
             var verdict = HealthVerdict()
             verdict.reason = "single node cluster"
             return verdict
         }
-        let apart = nodes.apart
-        let groups = try await view.lookAtReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: apart) }
+        let unlinked = nodes.unlinkedPeers
+        let groups = try await view.mapReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: unlinked) }
             .joined().sorted()
         var endangered: [HealthVerdict.Component] = []
         if groups.contains(.topology) { endangered.append(.metadataStore) }
@@ -193,7 +193,8 @@ struct HealthChecks {
         guard !endangered.isEmpty || !queues.isEmpty else { return HealthVerdict() }
         var verdict = HealthVerdict(
             "There are quorum queues that would lose their quorum if the target node is shut down"
-                + (nodes.missingLinks.isEmpty ? "" : " (not connected: \(nodes.missingLinks.joined(separator: ", ")))")
+                + (nodes.missingPeerLinks.isEmpty
+                    ? "" : " (not connected: \(nodes.missingPeerLinks.joined(separator: ", ")))")
                 + (nodes.lateNodes.isEmpty ? "" : " (not up to date: \(nodes.lateNodes.joined(separator: ", ")))")
                 + (nodes.silentNodes.isEmpty ? "" : " (not responding: \(nodes.silentNodes.joined(separator: ", ")))"))
         verdict.queues = endangered
@@ -287,9 +288,9 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         }
     }
 
-    /// Fails when there are alarms; `place` is where they were looked for.
-    package init(alarms: [Alarm], in place: String) {
-        self.init(alarms.isEmpty ? nil : "There are alarms in effect in the \(place)")
+    /// Fails when there are alarms; `scope` is where they were looked for.
+    package init(alarms: [Alarm], in scope: String) {
+        self.init(alarms.isEmpty ? nil : "There are alarms in effect in the \(scope)")
         if !alarms.isEmpty { self.alarms = alarms }
     }
 

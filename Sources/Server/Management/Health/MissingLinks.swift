@@ -4,10 +4,10 @@ package import Primitives
 // nothing, for a wrong address or a certificate that others do not know.
 extension [NodeStatus] {
     /// Notes for each node that runs which others that run it is not linked with.
-    package mutating func noteMissingLinks() {
+    package mutating func markMissingPeerLinks() {
         let running = indices.filter { self[$0].running }
-        for place in running {
-            self[place].not_linked = running.filter { $0 != place && !isLinked(place, $0) }.map { self[$0].name }
+        for index in running {
+            self[index].not_linked = running.filter { $0 != index && !isLinked(index, $0) }.map { self[$0].name }
         }
     }
 
@@ -22,21 +22,22 @@ extension [NodeStatus] {
     /// The nodes that lack a link, each with those that it lacks. Who has copies without a vote, or without what others
     /// have confirmed, is taken for one that reaches nobody: which groups could do without is not known here. So is who
     /// does not say.
-    package var apart: [NodeID: Set<NodeID>] {
-        var apart: [NodeID: Set<NodeID>] = [:]
+    package var unlinkedPeers: [NodeID: Set<NodeID>] {
+        var unlinkedPeers: [NodeID: Set<NodeID>] = [:]
         for node in self {
             guard let id = node.id, let missing = node.not_linked, !missing.isEmpty else { continue }
-            apart[NodeID(id)] = Set(filter { missing.contains($0.name) }.compactMap { $0.id.map { NodeID($0) } })
+            unlinkedPeers[NodeID(id)] = Set(
+                filter { missing.contains($0.name) }.compactMap { $0.id.map { NodeID($0) } })
         }
         let nodes = compactMap { $0.id.map { NodeID($0) } }
         for doubtful in self where doubtful.isSilent || doubtful.voteless_copies ?? 0 > 0 || doubtful.isLate {
             guard let id = doubtful.id.map({ NodeID($0) }) else { continue }
             for other in nodes where other != id {
-                apart[other, default: []].insert(id)
-                apart[id, default: []].insert(other)
+                unlinkedPeers[other, default: []].insert(id)
+                unlinkedPeers[id, default: []].insert(other)
             }
         }
-        return apart
+        return unlinkedPeers
     }
 
     /// The names of each pair of running nodes that have no connection to each other.
@@ -45,7 +46,7 @@ extension [NodeStatus] {
     }
 
     /// The same pairs as text.
-    var missingLinks: [String] { unlinkedPairs.map { $0.joined(separator: " with ") } }
+    var missingPeerLinks: [String] { unlinkedPairs.map { $0.joined(separator: " with ") } }
 
     /// Nodes with copies that lack what others have confirmed.
     var lateNodes: [String] { filter(\.isLate).map(\.name) }

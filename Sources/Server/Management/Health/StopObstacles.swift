@@ -41,12 +41,12 @@ struct StopObstacles {
     private func answer(for principal: Principal) async throws -> Answer {
         let nodes = try await Nodes(view: view).list(within: StopObstacles.timeout)
         guard nodes.count > 1 else { return Answer() }
-        let apart = nodes.apart
-        let groups = try await view.lookAtReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: apart) }
+        let unlinked = nodes.unlinkedPeers
+        let groups = try await view.mapReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: unlinked) }
         let obstacles = try await view.inSlices(Array(groups.joined())) { group, broker in
             (group, StopObstacles.obstacle(of: group, broker))
         }
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         var answer = Answer(unreachable: nodes.filter { !$0.running }.map(\.name))
         for case (let group, let obstacle?) in obstacles {
             var affected = answer.obstacles[obstacle.rawValue] ?? Affected()

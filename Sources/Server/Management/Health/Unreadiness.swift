@@ -5,18 +5,18 @@ package import Replication
 import Topology
 
 /// Why clients had better go to other nodes than this one, in words.
-package struct Unreadiness: Hashable, Sendable {
+package struct NotReadyReason: Hashable, Sendable {
     /// What is in the way.
     package var obstacle: ServiceObstacle
     /// Nodes that there is no link with.
     package var unlinked: [String]
     /// Nodes that are linked, and that nothing is heard of.
-    package var unheard: [String]
+    package var silent: [String]
 
-    package init(_ obstacle: ServiceObstacle, unlinked: [String] = [], unheard: [String] = []) {
+    package init(_ obstacle: ServiceObstacle, unlinked: [String] = [], silent: [String] = []) {
         self.obstacle = obstacle
         self.unlinked = unlinked
-        self.unheard = unheard
+        self.silent = silent
     }
 
     /// What keeps a node from serving as it should; nil when nothing does. Being out of service on purpose is another
@@ -25,19 +25,19 @@ package struct Unreadiness: Hashable, Sendable {
         let shard = broker.shard
         let isTelling = broker.isReady || shard.histories.obstacle != nil
         guard let obstacle = isTelling ? shard.readiness.serviceObstacle : .metadataBehind else { return nil }
-        func names(_ isMeant: (NodeID) -> Bool) -> [String] {
-            shard.peerNodes.filter(isMeant).map { Nodes.name(of: $0, in: broker.topology) }
+        func names(_ isIncluded: (NodeID) -> Bool) -> [String] {
+            shard.peerNodes.filter(isIncluded).map { Nodes.name(of: $0, in: broker.topology) }
         }
         self.init(
             obstacle, unlinked: names { !shard.isLinked($0) },
-            unheard: names { shard.isLinked($0) && !shard.isUp($0) })
+            silent: names { shard.isLinked($0) && !shard.isUp($0) })
     }
 }
 
-extension Unreadiness: CustomStringConvertible {
+extension NotReadyReason: CustomStringConvertible {
     /// One sentence: the reason, how far the node is or what to do, and the nodes that it misses.
     package var description: String {
-        let missing = [("not connected to ", unlinked), ("no heartbeats from ", unheard)].filter { !$0.1.isEmpty }
+        let missing = [("not connected to ", unlinked), ("no heartbeats from ", silent)].filter { !$0.1.isEmpty }
             .map { $0.0 + $0.1.joined(separator: ", ") }
         return reason + (missing.isEmpty ? "" : " (" + missing.joined(separator: "; ") + ")")
     }
@@ -62,11 +62,11 @@ extension Unreadiness: CustomStringConvertible {
                 + "nodes form a majority without it, so start all of them. Only if their data is lost or restored "
                 + "too, see 'warren recover --help'; recovery can lose confirmed messages"
         case .unverifiedCopy(let nodes):
-            "the node's data directory is a copy, and \(Unreadiness.list(nodes)) must confirm that it is up to date: "
+            "the node's data directory is a copy, and \(NotReadyReason.list(nodes)) must confirm that it is up to date: "
                 + "start all nodes. If the directory was only moved and that is impossible, "
                 + "stop the node and run 'warren recover --moved --unsafe DIRECTORY'"
         case .diverged(let nodes):
-            "the node's history differs from that of \(Unreadiness.list(nodes)), because a node was restored from an "
+            "the node's history differs from that of \(NotReadyReason.list(nodes)), because a node was restored from an "
                 + "older copy: start all nodes, so that the side with a majority can replace the other"
         case .voteless(let copies):
             "\(copies) replicas on this node cannot vote, because the disk lost part of their logs: if this "
@@ -92,9 +92,9 @@ extension HealthVerdict {
             self.init("the node is out of service for maintenance")
             return
         }
-        let unreadiness = Unreadiness(broker)
-        self.init(unreadiness?.description)
-        guard case .refilling(let progress) = unreadiness?.obstacle, !progress.orphans.isEmpty else { return }
+        let notReady = NotReadyReason(broker)
+        self.init(notReady?.description)
+        guard case .refilling(let progress) = notReady?.obstacle, !progress.orphans.isEmpty else { return }
         queues = progress.orphans.prefix(HealthVerdict.namedQueues).compactMap { broker.topology.queue(group: $0) }
             .map { Component($0) }
     }

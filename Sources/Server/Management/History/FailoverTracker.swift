@@ -38,7 +38,7 @@ package struct FailoverTracker: Sendable {
     ///   - microseconds: converts an instant to the history's time.
     ///   - queue: the name and virtual host of a group; nil if the queue was deleted.
     /// - Returns: the failovers that these events complete.
-    package mutating func take(
+    package mutating func process(
         _ records: [EventJournal.Record], microseconds: (Instant) -> Int,
         queue: (GroupID) -> (name: String, vhost: String)?
     ) -> FailoverLog {

@@ -28,7 +28,7 @@ struct Failovers {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/failovers") { _, context in
             try context.principal.checkMonitor()
-            let topology = try await view.look { $0.topology }
+            let topology = try await view.read { $0.topology }
             return await view.keeper.history.failovers.incidents.map { failover in
                 let (stages, isNamed) = (failover.stages, !failover.queue.isEmpty)
                 return FailoverView(

@@ -10,7 +10,7 @@ import Topology
 /// them what happened before it started.
 actor HistoryKeeper {
     /// How long the others' reports are waited for, in milliseconds.
-    private static let reportPatience = 1_500
+    private static let reportTimeout = 1_500
     /// Bytes of the history that are asked for at once: queues share the link.
     private static let partSize = 512 << 10
 
@@ -24,7 +24,7 @@ actor HistoryKeeper {
     private(set) var history: ClusterHistory
     private var reporter = Reporter()
     /// The node whose history goes furthest back, if further than this one's.
-    private var elder: ReportQuestion.Sender?
+    private var oldestPeer: ReportRequest.Sender?
 
     /// This node, from its first report on. It receives its own reports too.
     private var own: NodeID?
@@ -42,7 +42,7 @@ actor HistoryKeeper {
         guard isOn else { return }
         let interval = ClusterHistory.interval * 1_000
         for round in UInt64(0)... {
-            let error = Int(try await view.look { $0.shard.clock.error })
+            let error = Int(try await view.read { $0.shard.clock.error })
             // All nodes report at the same moments, also one whose clock is wrong.
             func now() -> Int { Int(clamping: WallClock().microseconds(at: .now) / 1_000) - error }
             let end = (now() / interval + 1) * interval
@@ -50,16 +50,16 @@ actor HistoryKeeper {
             let reading = try await view.reading(since: reporter.lastReading, after: reporter.lastEvent, round: round)
             let clock = WallClock()
             let (shared, own) = reporter.report(reading) { (Int(clock.microseconds(at: $0) / 1_000) - error) / 1_000 }
-            history.take(own)
-            var question = ReportQuestion(report: Data(shared.encoded), sender: sender(reading.node))
-            if round % HistoryKeeper.failoverRounds == 0 { question.failovers = Data(history.failovers.encoded) }
+            history.record(own)
+            var request = ReportRequest(report: Data(shared.encoded), sender: sender(reading.node))
+            if round % HistoryKeeper.failoverRounds == 0 { request.failovers = Data(history.failovers.encoded) }
             // After this process has stood still, time limits are over: the next round is like any other.
-            _ = try? await view.askAll(question)
-            let patience = HistoryKeeper.reportPatience
-            try await Task.sleep(for: .milliseconds(min(end + patience - now(), patience)))
+            _ = try? await view.askAll(request)
+            let timeout = HistoryKeeper.reportTimeout
+            try await Task.sleep(for: .milliseconds(min(end + timeout - now(), timeout)))
             // First, or a node that has just started would note that the queues at rest hold nothing.
-            await gather(view)
-            forgetWhatIsGone(reading)
+            await backfill(view)
+            pruneDeletedSubjects(reading)
             history.close(at: end / 1_000)
         }
     }
@@ -70,15 +70,15 @@ actor HistoryKeeper {
         try await catchUp(view)
         var (tracker, attemptsLeft) = (FailoverTracker(), 0)
         while true {
-            let (records, topology, error) = try await view.look { [after = tracker.lastEvent] broker in
+            let (records, topology, error) = try await view.read { [after = tracker.lastEvent] broker in
                 let shard = broker.shard
                 return (shard.journal.records(after: after), broker.topology, Int(shard.clock.error))
             }
             let clock = WallClock()
-            let found = tracker.take(
+            let found = tracker.process(
                 records, microseconds: { Int(clamping: clock.microseconds(at: $0)) - error * 1_000 },
                 queue: { topology.queue(group: $0).map { ($0.name, $0.vhost) } })
-            if !found.isEmpty { history.take(found) }
+            if !found.isEmpty { history.record(found) }
             let hasNewPeer = records.contains { if case .nodeUp = $0.event { true } else { false } }
             if !found.isEmpty || (hasNewPeer && !history.failovers.isEmpty) { attemptsLeft = HistoryKeeper.attempts }
             if attemptsLeft > 0 { attemptsLeft = await share(view) ? 0 : attemptsLeft - 1 }
@@ -90,13 +90,13 @@ actor HistoryKeeper {
     /// between two regular reports.
     private func catchUp(_ view: NodeView) async throws {
         var pause = Duration.milliseconds(10)
-        while try await !view.look({ $0.shard.isMetadataCurrent }) {
+        while try await !view.read({ $0.shard.isMetadataCurrent }) {
             try await Task.sleep(for: pause)
             pause = min(pause + .milliseconds(1), HistoryKeeper.journalInterval)
         }
         for _ in 0..<HistoryKeeper.attempts {
             let isComplete = await share(view, isStarting: true)
-            await gather(view)
+            await backfill(view)
             if isComplete { return }
         }
     }
@@ -106,29 +106,29 @@ actor HistoryKeeper {
     /// - Returns: whether all of them answered.
     @discardableResult
     fileprivate func share(_ view: NodeView, isStarting: Bool = false) async -> Bool {
-        let state = try? await view.look { broker in
+        let state = try? await view.read { broker in
             (node: broker.nodeID, reachable: broker.topology.nodes.count { broker.isUp($0.id) })
         }
         guard let state else { return false }
-        let question = ReportQuestion(
+        let request = ReportRequest(
             report: Data(Report().encoded), sender: sender(state.node), failovers: Data(history.failovers.encoded),
             starting: isStarting ? state.node.rawValue : nil)
-        return ((try? await view.askAll(question))?.count ?? 0) >= state.reachable
+        return ((try? await view.askAll(request))?.count ?? 0) >= state.reachable
     }
 
-    private func sender(_ node: NodeID) -> ReportQuestion.Sender? {
+    private func sender(_ node: NodeID) -> ReportRequest.Sender? {
         own = node
-        return history.beginning.map { ReportQuestion.Sender(node: node.rawValue, began: $0, size: history.size) }
+        return history.beginning.map { ReportRequest.Sender(node: node.rawValue, began: $0, size: history.size) }
     }
 
-    fileprivate func take(_ report: Report, _ failovers: FailoverLog?, from sender: ReportQuestion.Sender?) {
-        history.take(report)
-        if let failovers, failovers != history.failovers { history.take(failovers) }
+    fileprivate func receive(_ report: Report, _ failovers: FailoverLog?, from sender: ReportRequest.Sender?) {
+        history.record(report)
+        if let failovers, failovers != history.failovers { history.record(failovers) }
         guard let sender, sender.node != own?.rawValue else { return }
-        if sender.began < min(elder?.began ?? .max, history.times?.lowerBound ?? .max) { elder = sender }
+        if sender.began < min(oldestPeer?.began ?? .max, history.times?.lowerBound ?? .max) { oldestPeer = sender }
     }
 
-    private func forgetWhatIsGone(_ reading: NodeReading) {
+    private func pruneDeletedSubjects(_ reading: NodeReading) {
         let (topology, connections) = (reading.topology, reporter.connections)
         history.forget { subject in
             switch subject {
@@ -146,24 +146,25 @@ actor HistoryKeeper {
     }
 
     /// Where a part does not come, the elder's next report has it tried again.
-    private func gather(_ view: NodeView) async {
-        defer { elder = nil }
-        guard let elder, elder.began < history.times?.lowerBound ?? .max else { return }
-        let parts = min(max(elder.size, 0), history.limit) / HistoryKeeper.partSize + 1
+    private func backfill(_ view: NodeView) async {
+        defer { oldestPeer = nil }
+        guard let oldestPeer, oldestPeer.began < history.times?.lowerBound ?? .max else { return }
+        let parts = min(max(oldestPeer.size, 0), history.limit) / HistoryKeeper.partSize + 1
         for part in 0..<parts {
-            let question = HistoryPartQuestion(part: part, parts: parts)
+            let request = HistoryPartRequest(part: part, parts: parts)
             guard
-                let answer = try? await view.ask(NodeID(rawValue: elder.node), question, within: .milliseconds(1_800)),
+                let answer = try? await view.ask(
+                    NodeID(rawValue: oldestPeer.node), request, within: .milliseconds(1_800)),
                 let extract = try? Extract(decoding: Bytes([UInt8](answer)))
             else { return }
             history.adopt(extract)
         }
-        history.reach(backTo: elder.began)
+        history.reach(backTo: oldestPeer.began)
     }
 }
 
 /// Delivers one node's report to another.
-struct ReportQuestion: PeerQuestion {
+struct ReportRequest: NodeRequest {
     static let name = "history-report"
 
     /// What a node's history is like.
@@ -187,14 +188,14 @@ struct ReportQuestion: PeerQuestion {
         guard view.keeper.isOn else { return false }
         // A log in a later release's format must not cost the report.
         let log = failovers.flatMap { try? FailoverLog(decoding: Bytes([UInt8]($0))) }
-        await view.keeper.take(try Report(decoding: Bytes([UInt8](report))), log, from: sender)
-        if let starting, try await view.look({ $0.nodeID.rawValue }) != starting { await view.keeper.share(view) }
+        await view.keeper.receive(try Report(decoding: Bytes([UInt8](report))), log, from: sender)
+        if let starting, try await view.read({ $0.nodeID.rawValue }) != starting { await view.keeper.share(view) }
         return true
     }
 }
 
 /// Asks a node for a part of its history.
-struct HistoryPartQuestion: PeerQuestion {
+struct HistoryPartRequest: NodeRequest {
     static let name = "history-part"
 
     var part: Int
@@ -206,7 +207,7 @@ struct HistoryPartQuestion: PeerQuestion {
 }
 
 /// Asks a node for the history of those of these connections that it has.
-struct ConnectionHistoryQuestion: PeerQuestion {
+struct ConnectionHistoryRequest: NodeRequest {
     static let name = "history-connections"
 
     struct Answer: Codable, Sendable {
@@ -219,6 +220,6 @@ struct ConnectionHistoryQuestion: PeerQuestion {
     func answer(_ view: NodeView) async throws -> Answer {
         let extract = await view.keeper.history.extract(names.map { .connection($0) })
         return Answer(
-            node: try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }, extract: Data(extract.encoded))
+            node: try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }, extract: Data(extract.encoded))
     }
 }

@@ -23,7 +23,7 @@ struct Latencies {
             guard let range = SampleRange(age: query.get("age") ?? "600", increment: query.get("incr") ?? "5") else {
                 throw HTTPError(.badRequest, message: "'age' and 'incr' must be positive numbers of seconds")
             }
-            let topology = try await view.look { $0.topology }
+            let topology = try await view.read { $0.topology }
             let subject = try query.get("node").map { name in
                 guard let node = topology.nodes.first(where: { $0.name == name }) else { throw HTTPError(.notFound) }
                 return Subject.node(node.id)

@@ -41,7 +41,7 @@ extension NodeView {
     ///   - moment: of the reading before.
     ///   - sequence: of the last event that it had.
     func reading(since moment: Instant, after sequence: UInt64, round: UInt64) async throws -> NodeReading {
-        var reading = try await look(at: { loop in
+        var reading = try await read(at: { loop in
             [
                 NodeReading.Clients(
                     traffic: loop.traffic, virtualHosts: loop.trafficByVirtualHost,
@@ -58,7 +58,7 @@ extension NodeView {
                 bytesWritten: broker.replication.logTotals.bytes, commitTimes: shard.times.commits, loops: loops)
         }
         reading.descriptors = DescriptorCount().open ?? 0
-        reading.queues = try await lookAtReplicas { groups, shard in
+        reading.queues = try await mapReplicas { groups, shard in
             let queues = shard.queues
             return groups.compactMap { group in
                 let isDue = (group.rawValue &+ round) % NodeView.restingRounds == 0

@@ -66,7 +66,7 @@ extension NodeView {
     ) async throws -> [JSON] {
         let history = await keeper.history
         guard isPadded || history.times != nil, !items.isEmpty else { return items }
-        let now = try await look { Int(clamping: $0.commonMilliseconds(at: .now, WallClock()) / 1_000) }
+        let now = try await read { Int(clamping: $0.commonMilliseconds(at: .now, WallClock()) / 1_000) }
         let known = history.times ?? now...now
         let limit = min(max(NodeView.mostSamples / (items.count * wanted.count), 1), SampleRange.mostSamples)
         return zip(items, try await sources(of: items, owner, vhosts: vhosts, in: history)).map { item, source in
@@ -74,8 +74,8 @@ extension NodeView {
             let first = min(max(known.lowerBound, source.began - ClusterHistory.interval), known.upperBound)
             let own = source.series.map(\.points)
             let queues = wanted.contains { $0.0.family == .lengths } ? source.queues?.map(\.points) : nil
-            return wanted.reduce(item) { item, wish in
-                let (figure, range) = wish
+            return wanted.reduce(item) { item, selection in
+                let (figure, range) = selection
                 let isLength = figure.family == .lengths
                 var times =
                     isPadded
@@ -101,10 +101,10 @@ extension NodeView {
     private func sources(
         of items: [JSON], _ owner: SampledFigure.Owner, vhosts: [String]?, in history: ClusterHistory
     ) async throws -> [Source?] {
-        let topology = try await look { $0.topology }
+        let topology = try await read { $0.topology }
         var connections: [String: Extract] = [:]
         if owner == .connection {
-            for answer in try await askAll(ConnectionHistoryQuestion(names: items.compactMap { $0["name"]?.string })) {
+            for answer in try await askAll(ConnectionHistoryRequest(names: items.compactMap { $0["name"]?.string })) {
                 connections[answer.node] = try? Extract(decoding: Bytes([UInt8](answer.extract)))
             }
         }

@@ -10,9 +10,9 @@ struct FailedLinks: Encodable, Sendable {
 
     /// Nil if the virtual hosts that the user sees have none.
     init?(_ view: NodeView, for principal: Principal, within timeout: Interval) async throws {
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         guard topology.parameter(LinkParameter.placementKey) != nil else { return nil }
-        let failed = Set(try await view.askAll(FailedLinksQuestion(), within: timeout).joined()).filter {
+        let failed = Set(try await view.askAll(FailedLinksRequest(), within: timeout).joined()).filter {
             principal.sees(vhost: $0.vhost, in: topology)
         }
         guard !failed.isEmpty else { return nil }
@@ -22,10 +22,10 @@ struct FailedLinks: Encodable, Sendable {
 }
 
 /// Asks a node which of its links have failed.
-struct FailedLinksQuestion: PeerQuestion {
+struct FailedLinksRequest: NodeRequest {
     static let name = "failed-links"
 
     func answer(_ view: NodeView) async throws -> [LinkID] {
-        try await view.look { $0.linkStatuses.filter { $0.state == .failed }.map(\.id) }
+        try await view.read { $0.linkStatuses.filter { $0.state == .failed }.map(\.id) }
     }
 }

@@ -27,8 +27,8 @@ struct FederationRoutes {
         group.delete("federation-links/vhost/:vhost/:id/:node/restart") { _, context in
             let (vhost, id, principal) = (try context.part("vhost"), try context.part("id"), context.principal)
             try principal.checkPolicymaker()
-            try await view.look { try principal.checkPolicies(vhost: vhost, $0) }
-            let plans = FederationRoutes.plans(vhost: vhost, try await view.look { $0.topology })
+            try await view.read { try principal.checkPolicies(vhost: vhost, $0) }
+            let plans = FederationRoutes.plans(vhost: vhost, try await view.read { $0.topology })
             guard let plan = plans.first(where: { $0.id.digest == id }) else { throw HTTPError(.notFound) }
             return try await view.restart(plan.id, isPaused: plan.isPaused)
         }
@@ -39,7 +39,7 @@ struct FederationRoutes {
 
     /// Returns the metadata, and the virtual host that the path names, if any.
     private func scope(_ context: ManagementContext) async throws -> (Topology, vhost: String?) {
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         guard context.parameters.get("vhost") != nil else { return (topology, nil) }
         return (topology, try VirtualHosts.find(try context.part("vhost"), context.principal, topology).name)
     }

@@ -64,7 +64,7 @@ struct LinkChanges {
     ///
     /// - Returns: a note for the import's report, if a valid definition does not take effect or an invalid one is not
     ///   stored.
-    func take(_ link: ImportedLink) async throws -> String? {
+    func importLink(_ link: ImportedLink) async throws -> String? {
         try await apply { topology -> ([TopologyCommand], String?) in
             let (id, stored) = (link.id, StoredLink.find(link.id, in: topology))
             let keep = [KeptDefinitions.parameter(id.parameter(link.value))]
@@ -149,7 +149,7 @@ struct LinkChanges {
         try principal.checkPolicymaker()
         // Outdated metadata could make the change look unnecessary.
         try await view.refresh()
-        try await view.look { try principal.checkPolicies(vhost: id.vhost, $0) }
+        try await view.read { try principal.checkPolicies(vhost: id.vhost, $0) }
         let isNew = try await apply { topology -> ([TopologyCommand], Bool) in
             let (commands, isNew) = try build(topology, StoredLink.find(id, in: topology))
             return (commands, isNew)
@@ -161,9 +161,9 @@ struct LinkChanges {
     private func apply<Value: Sendable>(
         _ build: @escaping @Sendable (Topology) throws -> ([TopologyCommand], Value)
     ) async throws -> Value {
-        try await view.changeOrder.perform { [view] in
+        try await view.changeSerializer.perform { [view] in
             attempt: for _ in 0..<LinkChanges.attempts {
-                let (commands, value) = try build(try await view.look { $0.topology })
+                let (commands, value) = try build(try await view.read { $0.topology })
                 for command in commands {
                     let outcome = try await view.propose { _ in command }
                     if outcome == .stale { continue attempt }

@@ -57,8 +57,8 @@ struct LinkReports: Sendable {
 
     /// - Parameter vhost: nil for all.
     init(_ view: NodeView, vhost: String?, ofShovels: Bool) async throws {
-        now = try await view.look { $0.wallTime.milliseconds }
-        for report in try await view.askAll(LinksQuestion(vhost: vhost, ofShovels: ofShovels)).joined() {
+        now = try await view.read { $0.wallTime.milliseconds }
+        for report in try await view.askAll(LinksRequest(vhost: vhost, ofShovels: ofShovels)).joined() {
             // Two nodes can report a link for a moment while it moves.
             if let other = reports[report.status.id], other.status.since >= report.status.since { continue }
             reports[report.status.id] = report
@@ -75,27 +75,27 @@ struct LinkReports: Sendable {
 }
 
 /// Asks a node for the status of its shovels, or of its federation links.
-struct LinksQuestion: PeerQuestion {
+struct LinksRequest: NodeRequest {
     static let name = "links"
 
     var vhost: String?
     var ofShovels: Bool
 
     func answer(_ view: NodeView) async throws -> [LinkReport] {
-        let (node, statuses) = try await view.look { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.linkStatuses) }
+        let (node, statuses) = try await view.read { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.linkStatuses) }
         return statuses.filter { ($0.id.kind == .shovel) == ofShovels && vhost?.hasSameBytes(as: $0.id.vhost) ?? true }
             .map { LinkReport(node: node, status: $0) }
     }
 }
 
 /// Asks a node to restart a link. The answer says whether the node runs it.
-struct LinkRestartQuestion: PeerQuestion {
+struct LinkRestartRequest: NodeRequest {
     static let name = "restart-link"
 
     var link: LinkID
 
     func answer(_ view: NodeView) async throws -> Bool {
-        try await view.look { [link] in $0.loop?.linkSupervisor?.restart(link) ?? false }
+        try await view.read { [link] in $0.loop?.linkSupervisor?.restart(link) ?? false }
     }
 }
 
@@ -108,7 +108,7 @@ extension NodeView {
     /// Restarts a link on the node that runs it.
     func restart(_ link: LinkID, isPaused: Bool) async throws -> Response {
         guard !isPaused else { throw HTTPError(.badRequest, message: "the link is paused; resume it instead") }
-        guard try await askAll(LinkRestartQuestion(link: link)).contains(true) else {
+        guard try await askAll(LinkRestartRequest(link: link)).contains(true) else {
             throw HTTPError(.serviceUnavailable, message: "no reachable node runs the link at the moment")
         }
         return .changed(isNew: false)

@@ -30,7 +30,7 @@ struct ShovelRoutes {
         group.delete("shovels/vhost/:vhost/:name/restart") { _, context in
             let (id, principal) = (try LinkName(.shovel, context), context.principal)
             try principal.checkPolicymaker()
-            try await view.look { try principal.checkPolicies(vhost: id.vhost, $0) }
+            try await view.read { try principal.checkPolicies(vhost: id.vhost, $0) }
             let isPaused = try await find(id).isPaused
             return try await view.restart(LinkID(.shovel, vhost: id.vhost, name: id.name), isPaused: isPaused)
         }
@@ -40,7 +40,7 @@ struct ShovelRoutes {
     }
 
     private func find(_ id: LinkName) async throws -> StoredLink {
-        guard let stored = StoredLink.find(id, in: try await view.look { $0.topology }) else {
+        guard let stored = StoredLink.find(id, in: try await view.read { $0.topology }) else {
             throw HTTPError(.notFound)
         }
         return stored
@@ -48,7 +48,7 @@ struct ShovelRoutes {
 
     private func list(vhost: String?, _ principal: Principal) async throws -> JSONAnswer {
         try principal.checkMonitor()
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
         let shovels = (StoredLink.staticShovels(in: topology) + StoredLink.all(in: topology)).filter {
             $0.id.component == .shovel && vhost?.hasSameBytes(as: $0.id.vhost) ?? true

@@ -92,7 +92,7 @@ struct MQTTRoutes {
     // MARK: Stores
 
     private func stores() async throws -> [MQTTStoreView] {
-        let hosts = try await view.look { broker in
+        let hosts = try await view.read { broker in
             broker.topology.virtualHosts.map(\.name).filter { broker.topology.mqttStore(vhost: $0) != nil }
         }
         var stores = try await withThrowingTaskGroup(of: MQTTStoreView.self) { group in
@@ -105,7 +105,7 @@ struct MQTTRoutes {
 
     private func describe(_ store: MQTTStorePath) async throws -> MQTTStoreView {
         let answer = try? await store.askAtOnce(.summary, within: MQTTRoutes.summaryLimit)
-        var (described, group) = try await view.look { broker -> (MQTTStoreView, GroupID?) in
+        var (described, group) = try await view.read { broker -> (MQTTStoreView, GroupID?) in
             var described = MQTTStoreView(vhost: store.vhost)
             guard let record = broker.topology.mqttStore(vhost: store.vhost) else { return (described, nil) }
             func name(_ node: NodeID) -> String { Nodes.name(of: node, in: broker.topology) }
@@ -124,7 +124,7 @@ struct MQTTRoutes {
         }
         described.state = "running"
         described.add(summary)
-        let replicas = try await view.askAll(MembersQuestion(group: group.rawValue)).compactMap { $0 }
+        let replicas = try await view.askAll(MembersRequest(group: group.rawValue)).compactMap { $0 }
         if let leader = replicas.filter({ $0.state == "leader" }).max(by: { $0.term ?? 0 < $1.term ?? 0 }) {
             (described.leader, described.term, described.last_index) = (leader.node, leader.term, leader.last)
         }
@@ -149,13 +149,13 @@ struct MQTTRoutes {
 
     private func sessions(in store: MQTTStorePath, _ selection: SessionSelection) async throws -> Page<MQTTSessionView>
     {
-        if selection.order == .mostBytes, try await !view.look({ $0.topology.isEnabled(.mqttStore2) }) {
+        if selection.order == .mostBytes, try await !view.read({ $0.topology.isEnabled(.mqttStore2) }) {
             throw HTTPError(.badRequest, message: "sessions can be sorted by queued_bytes once all nodes are upgraded")
         }
         guard case .sessions(let sessions, let matching) = try await store.ask(.sessions(selection)) else {
             return Page(items: [], matching: 0)
         }
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         let items = sessions.map { session in
             MQTTSessionView(
                 session, node: session.node.map { Nodes.name(of: $0, in: topology) }, isDetailed: selection.isExact)
@@ -167,7 +167,7 @@ struct MQTTRoutes {
 
     /// Returns the number of removed messages. Each command removes only as many as take a few milliseconds.
     private func clearRetained(in store: MQTTStorePath, _ filter: Bytes) async throws -> Int {
-        let hasParts = try await view.look { $0.topology.isEnabled(.mqttStore2) }
+        let hasParts = try await view.read { $0.topology.isEnabled(.mqttStore2) }
         var command: MQTTStoreCommand =
             hasParts ? .clearRetainedPart(filter: filter, below: nil) : .clearRetained(filter: filter)
         var total = 0

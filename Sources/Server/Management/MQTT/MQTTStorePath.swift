@@ -36,9 +36,9 @@ struct MQTTStorePath: Sendable {
 
     /// The store's record in the cluster's current metadata; nil if the virtual host has no store.
     func record() async throws -> QueueRecord? {
-        if let known = try await view.look({ $0.topology.mqttStore(vhost: vhost) }) { return known }
+        if let known = try await view.read({ $0.topology.mqttStore(vhost: vhost) }) { return known }
         try await view.refresh()
-        return try await view.look { $0.topology.mqttStore(vhost: vhost) }
+        return try await view.read { $0.topology.mqttStore(vhost: vhost) }
     }
 
     /// - Parameter start: returns false if the store is congested.

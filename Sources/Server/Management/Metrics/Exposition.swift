@@ -49,10 +49,10 @@ package struct Exposition: Sendable {
 
     private mutating func buckets(_ name: String, _ labels: Labels, _ histogram: BucketHistogram, unit: Double) {
         var count: UInt64 = 0
-        for (place, number) in histogram.counts.enumerated() {
+        for (index, number) in histogram.counts.enumerated() {
             count += number
-            let isLast = place == histogram.bounds.count
-            let bound = isLast ? "+Inf" : Exposition.number(Double(histogram.bounds[place]) / unit)
+            let isLast = index == histogram.bounds.count
+            let bound = isLast ? "+Inf" : Exposition.number(Double(histogram.bounds[index]) / unit)
             line(name + "_bucket", labels + [("le", bound)], Double(count))
         }
         line(name + "_sum", labels, Double(histogram.sum) / unit)

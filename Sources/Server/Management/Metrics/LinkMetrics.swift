@@ -15,7 +15,7 @@ struct LinkMetrics: Sendable {
     private let now: UInt64
 
     init(_ view: NodeView) async throws {
-        (links, now) = try await view.look { ($0.linkStatuses, $0.wallTime.milliseconds) }
+        (links, now) = try await view.read { ($0.linkStatuses, $0.wallTime.milliseconds) }
     }
 
     /// Adds the series whose number does not depend on the number of links. All states are reported, so that an alert

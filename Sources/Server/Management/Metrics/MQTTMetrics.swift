@@ -10,7 +10,7 @@ struct MQTTMetrics: Sendable {
     private let stores: [(vhost: String, summary: MQTTStoreSummary, room: Int)]
 
     init(_ view: NodeView) async throws {
-        stores = try await view.look { broker in
+        stores = try await view.read { broker in
             broker.topology.virtualHosts.compactMap { host in
                 guard let group = broker.topology.mqttStore(vhost: host.name)?.group,
                     broker.leader(of: group).node == broker.nodeID

@@ -41,7 +41,7 @@ struct Metrics {
     }
 
     private func node() async throws -> NodeFigures {
-        try await view.look(at: { [NodeFigures.Part($0)] }) { NodeFigures($0, $1, faults: view.faults.list($0)) }
+        try await view.read(at: { [NodeFigures.Part($0)] }) { NodeFigures($0, $1, faults: view.faults.list($0)) }
     }
 
     private static func answer(_ metrics: Exposition) -> Response {
@@ -70,7 +70,7 @@ struct Metrics {
                 ([("kind", kind.rawValue)], Double(node.faults.count { $0.kind == kind.rawValue }))
             })
         metrics.traffic(node)
-        metrics.endings(node)
+        metrics.removals(node)
         metrics.times(node)
         return metrics
     }
@@ -145,7 +145,7 @@ struct Metrics {
             try await LinkMetrics(view).addEach(to: &metrics) { vhosts.isEmpty || vhosts.contains($0) }
         }
         if families.contains("vhost_status") {
-            let hosts = try await view.look { $0.topology.virtualHosts.map(\.name) }
+            let hosts = try await view.read { $0.topology.virtualHosts.map(\.name) }
             metrics.family(
                 .gauge, "rabbitmq_cluster_vhost_status", "Whether a given vhost is running",
                 hosts.map { ([("vhost", $0)], 1) })

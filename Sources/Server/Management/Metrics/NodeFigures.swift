@@ -27,7 +27,7 @@ struct NodeFigures: Sendable {
     /// Where the log is.
     private var directory: String
     var repairs: RepairTotals
-    var endings: [(queueType: String, counts: RemovalCounts)]
+    var removals: [(queueType: String, counts: RemovalCounts)]
     /// Milliseconds that its clock is ahead of most nodes' clocks.
     var clockError: Int64
     var leaderlessGroups: Int
@@ -81,7 +81,7 @@ struct NodeFigures: Sendable {
             quorum.add(departures.quorum, since: RemovalCounts())
             classic.add(departures.classic, since: RemovalCounts())
         }
-        endings = [
+        removals = [
             (QueueType.quorum.metricLabel, quorum),
             (QueueType.classic.metricLabel, classic),
         ]

@@ -142,7 +142,7 @@ extension Exposition {
     }
 
     /// What became of messages that nobody acknowledged, under RabbitMQ's names as far as it has any.
-    mutating func endings(_ node: NodeFigures) {
+    mutating func removals(_ node: NodeFigures) {
         let deaths: [(DeathReason, String, String)] = [
             (.expired, "expired", "their TTL expired"), (.rejected, "rejected", "a consumer rejected them"),
             (.maxlen, "maxlen", "their queue exceeded its length limit"),
@@ -152,7 +152,7 @@ extension Exposition {
             family(
                 .counter, "rabbitmq_global_messages_dead_lettered_\(name)_total",
                 "Total number of messages that left their queues because \(why)",
-                node.endings.flatMap { kind, counts in
+                node.removals.flatMap { kind, counts in
                     // None goes by the other strategy, which tools ask for as well.
                     [
                         ("disabled", counts.dropped[reason]), ("at_least_once", counts.deadLettered[reason]),
@@ -172,8 +172,8 @@ extension Exposition {
                 )
             ])
         let others: [(String, UInt64)] = [
-            ("purged", node.endings.reduce(0) { $0 + $1.counts.purged }),
-            ("queue_deleted", node.endings.reduce(0) { $0 + $1.counts.deleted }), ("circle", node.deadLetters.circled),
+            ("purged", node.removals.reduce(0) { $0 + $1.counts.purged }),
+            ("queue_deleted", node.removals.reduce(0) { $0 + $1.counts.deleted }), ("circle", node.deadLetters.circled),
         ]
         family(
             .counter, "warren_messages_dropped_total",

@@ -30,7 +30,7 @@ struct QueueFigures: Sendable {
 extension NodeView {
     /// Of the queues with a replica here.
     func queueFigures(_ sizes: QueueFigures.MessageSizes = .summed) async throws -> [QueueFigures] {
-        try await lookAtQueues { queue, broker in
+        try await mapQueues { queue, broker in
             broker.withShard(of: queue.group) { shard in
                 guard let status = shard.queues.status(of: queue.group) else { return nil }
                 let isLeader = status.leader == shard.node

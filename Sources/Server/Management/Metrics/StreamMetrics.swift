@@ -26,7 +26,7 @@ struct StreamMetrics: Sendable {
             guard let summary = queue.stream else { continue }
             replicas.append(([("vhost", queue.vhost), ("queue", queue.name)], queue.isLeader, summary))
         }
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         for (group, consumers) in try await view.streamConsumers().sorted(by: { $0.key < $1.key }) {
             guard let queue = topology.queue(group: group), isWanted(queue.vhost, queue.name) else { continue }
             readers.append(([("vhost", queue.vhost), ("queue", queue.name)], consumers))

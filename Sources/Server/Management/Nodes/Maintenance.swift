@@ -2,7 +2,7 @@ import Gateway
 import Hummingbird
 import NodeRuntime
 
-/// `/api/maintenance`: takes the node that is asked out of service and back, as `rabbitmq-upgrade drain` and `revive`.
+/// `/api/maintenance`: takes the node that is asked out of service and back, as `rabbitmq-upgrade outflow` and `revive`.
 struct Maintenance {
     let view: NodeView
 
@@ -14,7 +14,7 @@ struct Maintenance {
         }
         group.post("maintenance/revive") { _, context in
             try context.principal.checkAdministrator()
-            try await view.look { $0.revive() }
+            try await view.read { $0.revive() }
             return Response(status: .noContent)
         }
         // Its clients stay, and the leaderships that it should have come back to it one day.

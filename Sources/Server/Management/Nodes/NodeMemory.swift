@@ -2,7 +2,7 @@ import CHeap
 import ManagementFormat
 
 /// Asks a node what its allocator has; the answer is nil where that does not say.
-struct HeapQuestion: PeerQuestion {
+struct HeapRequest: NodeRequest {
     static let name = "heap"
 
     func answer(_ view: NodeView) -> HeapUse? {

@@ -34,8 +34,8 @@ struct Nodes {
     /// Nil for a node that is down, silent or of a release that does not know the question.
     private func heap(of node: NodeStatus) async throws -> HeapUse? {
         guard node.running, let id = node.id.map({ NodeID(rawValue: $0) }) else { return nil }
-        if try await view.look({ $0.nodeID }) == id { return HeapQuestion().answer(view) }
-        return try await view.ask(id, HeapQuestion(), within: NodeView.patience) ?? nil
+        if try await view.read({ $0.nodeID }) == id { return HeapRequest().answer(view) }
+        return try await view.ask(id, HeapRequest(), within: NodeView.peerTimeout) ?? nil
     }
 
     /// The node that a path names.
@@ -53,25 +53,25 @@ struct Nodes {
 
     /// What this node knows of all, with what the others say of themselves.
     ///
-    /// - Parameter patience: how long they may take for that.
-    func list(within patience: Interval = NodeView.patience) async throws -> [NodeStatus] {
-        try await survey(within: patience).nodes
+    /// - Parameter timeout: how long they may take for that.
+    func list(within timeout: Interval = NodeView.peerTimeout) async throws -> [NodeStatus] {
+        try await survey(within: timeout).nodes
     }
 
     /// The same, with the configuration faults of the nodes that answer.
-    func survey(within patience: Interval) async throws -> (nodes: [NodeStatus], faults: [ConfigurationFault]) {
-        var nodes = try await view.look { Nodes.list($0) }
-        let answers = try await view.askAll(NodeQuestion(), within: patience)
+    func survey(within timeout: Interval) async throws -> (nodes: [NodeStatus], faults: [ConfigurationFault]) {
+        var nodes = try await view.read { Nodes.list($0) }
+        let answers = try await view.askAll(NodeStatsRequest(), within: timeout)
         for figures in answers {
-            if let place = nodes.firstIndex(where: { $0.isMeant(by: figures) }) { nodes[place].show(figures) }
+            if let index = nodes.firstIndex(where: { $0.isDescribed(by: figures) }) { nodes[index].show(figures) }
         }
-        nodes.noteMissingLinks()
+        nodes.markMissingPeerLinks()
         return (nodes, answers.flatMap { $0.configuration_faults ?? [] })
     }
 
-    fileprivate static func links(_ broker: NodeBroker) -> [NodeLink] {
+    fileprivate static func peerLinks(_ broker: NodeBroker) -> [PeerLinkView] {
         broker.replication.peerStatus.filter { $0.linked != nil }.map { peer in
-            NodeLink(
+            PeerLinkView(
                 name: name(of: peer.endpoint.node, in: broker.topology), recv_bytes: peer.traffic.received,
                 send_bytes: peer.traffic.sent, pending_bytes: peer.traffic.buffered,
                 silence_microseconds: peer.silence.nanoseconds / 1_000,
@@ -96,7 +96,7 @@ struct Nodes {
 }
 
 /// The link to another node in RabbitMQ's JSON.
-package struct NodeLink: Codable, Hashable, Sendable {
+package struct PeerLinkView: Codable, Hashable, Sendable {
     /// The other node.
     package var name: String
     /// Bytes since it was opened.
@@ -130,7 +130,7 @@ package struct NodeOwnFigures: Codable, Hashable, Sendable {
     package var run_queue: Int?
     package var proc_total: Int?
     /// The links that are open.
-    package var cluster_links: [NodeLink]
+    package var cluster_links: [PeerLinkView]
     /// Why it does not serve clients as it should, in a sentence; nil when it does, or would but for `being_drained`.
     package var not_ready: String?
     /// How far it is, when it lost its data directory.
@@ -160,17 +160,17 @@ package struct RejoinView: Codable, Hashable, Sendable {
 }
 
 /// Asks a node for its own figures.
-struct NodeQuestion: PeerQuestion {
+struct NodeStatsRequest: NodeRequest {
     static let name = "node"
 
     func answer(_ view: NodeView) async throws -> NodeOwnFigures {
         let descriptors = DescriptorCount()
         let threads = ThreadCount()
         let setAside = SetAsideData.directories(
-            in: try await view.look { $0.replication.configuration.directory })
-        let lateReplicas = try await view.lookAtReplicas { $1.readiness.lateReplicas(among: $0) }.reduce(0, +)
-        return try await view.look(at: { [$0.clientTotals.connections] }) { broker, connections in
-            let unreadiness = Unreadiness(broker)
+            in: try await view.read { $0.replication.configuration.directory })
+        let lateReplicas = try await view.mapReplicas { $1.readiness.lateReplicas(among: $0) }.reduce(0, +)
+        return try await view.read(at: { [$0.clientTotals.connections] }) { broker, connections in
+            let notReady = NotReadyReason(broker)
             return NodeOwnFigures(
                 name: Nodes.name(of: broker.nodeID, in: broker.topology), id: broker.nodeID.rawValue,
                 os_pid: "\(ProcessInfo.processInfo.processIdentifier)",
@@ -178,9 +178,9 @@ struct NodeQuestion: PeerQuestion {
                 processors: ProcessInfo.processInfo.activeProcessorCount, fd_used: descriptors.open,
                 fd_total: descriptors.limit, sockets_used: connections.reduce(0, +), being_drained: broker.isDrained,
                 product_version: Release.version, proc_used: threads.all, run_queue: threads.running,
-                proc_total: threads.limit, cluster_links: Nodes.links(broker),
-                not_ready: unreadiness?.description,
-                rejoining: RejoinView(unreadiness?.obstacle), set_aside: setAside,
+                proc_total: threads.limit, cluster_links: Nodes.peerLinks(broker),
+                not_ready: notReady?.description,
+                rejoining: RejoinView(notReady?.obstacle), set_aside: setAside,
                 voteless_copies: broker.shard.readiness.votelessReplicas,
                 late_copies: lateReplicas,
                 clock_error: broker.shard.clock.error, configuration_faults: view.faults.list(broker))
@@ -230,7 +230,7 @@ package struct NodeStatus: ResponseEncodable, Sendable {
     package var proc_total: Int?
     package var being_drained: Bool?
     package var product_version: String?
-    package var cluster_links: [NodeLink]?
+    package var cluster_links: [PeerLinkView]?
     package var not_ready: String?
     package var rejoining: RejoinView?
     package var set_aside: [String]?
@@ -256,7 +256,7 @@ package struct NodeStatus: ResponseEncodable, Sendable {
     }
 
     /// Whether the node speaks of itself. One that has no metadata yet does not know its name.
-    func isMeant(by own: NodeOwnFigures) -> Bool { own.id.map { $0 == id } ?? (own.name == name) }
+    func isDescribed(by own: NodeOwnFigures) -> Bool { own.id.map { $0 == id } ?? (own.name == name) }
 
     /// Fills in what the node itself says.
     package mutating func show(_ own: NodeOwnFigures) {

@@ -15,7 +15,7 @@ struct Recovery {
         group.get("nodes/:name/recovery") { _, context in
             let name = try context.part("name")
             try context.principal.checkMonitor()
-            let source = try await view.look { broker in
+            let source = try await view.read { broker in
                 let own = Nodes.name(of: broker.shard.node, in: broker.topology)
                 guard name == own else {
                     throw HTTPError(.notFound, message: "this node is \(own); send the request to \(name) directly")

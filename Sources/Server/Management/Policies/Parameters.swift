@@ -53,7 +53,7 @@ struct Parameters {
             switch try component(context) {
             case .operatorPolicy:
                 return try await Policies(view: view, kind: .operator).put(
-                    try Policies.Place(context, .operator), value, context)
+                    try Policies.PolicyPath(context, .operator), value, context)
             case .limits:
                 return try await Limits(view: view).replace(
                     .virtualHost(try context.part("vhost")), by: value, context.principal)
@@ -73,7 +73,7 @@ struct Parameters {
             switch try component(context) {
             case .operatorPolicy:
                 return try await Policies(view: view, kind: .operator).delete(
-                    try Policies.Place(context, .operator), context.principal)
+                    try Policies.PolicyPath(context, .operator), context.principal)
             case .limits:
                 return try await Limits(view: view).replace(
                     .virtualHost(try context.part("vhost")), by: .object([:]), context.principal)
@@ -109,7 +109,7 @@ struct Parameters {
 
     /// Those of a component, or of all.
     private func list(_ component: String?, vhost: String?, _ principal: Principal) async throws -> [ParameterView] {
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
         let hosts = vhost.map { [$0] } ?? topology.virtualHosts.map(\.name)
         let listing = ParameterListing(topology)
@@ -153,7 +153,7 @@ struct Parameters {
         guard !LinkParameter.isReserved(name) else { throw Refusals.validationFailed("the name is reserved") }
         let parameter = GlobalParameter(name: name, value: value.topologyValue)
         if let problem = parameter.problem { throw Refusals.validationFailed(problem) }
-        let isNew = try await view.look { $0.topology.parameter(name) == nil }
+        let isNew = try await view.read { $0.topology.parameter(name) == nil }
         try await view.propose { _ in .setParameter(name: name, parameter.value) }.check()
         return Response.changed(isNew: isNew)
     }
@@ -161,14 +161,14 @@ struct Parameters {
     private func addGlobalRoutes(to group: RouterGroup<ManagementContext>) {
         group.get { _, context in
             try context.principal.checkPolicymaker()
-            return try await view.look { broker in
+            return try await view.read { broker in
                 broker.topology.parameters.filter { !Parameters.isHidden($0.name) }.map { Global($0) }
             }
         }
         group.get(":name") { _, context in
             let name = try context.part("name")
             try context.principal.checkPolicymaker()
-            return try await view.look { broker in
+            return try await view.read { broker in
                 guard let parameter = broker.topology.parameter(name), !Parameters.isHidden(name) else {
                     throw HTTPError(.notFound)
                 }

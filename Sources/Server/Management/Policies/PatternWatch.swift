@@ -14,7 +14,7 @@ struct PatternWatch {
         var generation: UInt64?
         var reported: Set<String> = []
         while true {
-            if let topology = try? await view.look({ $0.topology }), topology.generation != generation {
+            if let topology = try? await view.read({ $0.topology }), topology.generation != generation {
                 generation = topology.generation
                 let broken = topology.brokenPatterns
                 for pattern in broken where !reported.contains(pattern) {

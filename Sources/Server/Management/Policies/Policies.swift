@@ -14,7 +14,7 @@ struct Policies {
         let kind = self.kind
         policies.get { _, context in
             let principal = context.principal
-            return try await view.look { broker in
+            return try await view.read { broker in
                 broker.topology.virtualHosts.filter { principal.sees(vhost: $0.name, in: broker.topology) }
                     .flatMap { broker.topology.policies(kind, vhost: $0.name) }.map { PolicyView($0) }
             }
@@ -24,21 +24,23 @@ struct Policies {
             return topology.policies(kind, vhost: vhost).map { PolicyView($0) }
         }
         policies.get(":vhost/:name") { _, context in
-            let place = try Place(context, kind)
+            let target = try PolicyPath(context, kind)
             let topology = try await view.virtualHost(context).topology
-            return PolicyView(try place.find(topology))
+            return PolicyView(try target.find(topology))
         }
         policies.put(":vhost/:name") { request, context in
-            let place = try Place(context, kind)
+            let target = try PolicyPath(context, kind)
             let principal = context.principal
-            try await view.look { try place.check(principal, $0) }
-            return try await put(place, try await request.json(context), context)
+            try await view.read { try target.check(principal, $0) }
+            return try await put(target, try await request.json(context), context)
         }
-        policies.delete(":vhost/:name") { _, context in try await delete(try Place(context, kind), context.principal) }
+        policies.delete(":vhost/:name") { _, context in
+            try await delete(try PolicyPath(context, kind), context.principal)
+        }
     }
 
     /// The policy that a path names.
-    struct Place: Sendable {
+    struct PolicyPath: Sendable {
         var kind: PolicyKind
         var vhost: String
         var name: String
@@ -55,29 +57,29 @@ struct Policies {
         }
     }
 
-    func put(_ place: Place, _ body: JSON, _ context: ManagementContext) async throws -> Response {
+    func put(_ target: PolicyPath, _ body: JSON, _ context: ManagementContext) async throws -> Response {
         let principal = context.principal
-        let record = try PolicyRecord(place, body)
-        let isNew = try await view.look { broker in
-            try place.check(principal, broker)
-            return broker.topology.policy(place.kind, place.name, vhost: place.vhost) == nil
+        let record = try PolicyRecord(target, body)
+        let isNew = try await view.read { broker in
+            try target.check(principal, broker)
+            return broker.topology.policy(target.kind, target.name, vhost: target.vhost) == nil
         }
         if let problem = record.problem { throw Refusals.validationFailed(problem) }
         try await view.propose { _ in .putPolicy(record) }.check()
         return .changed(isNew: isNew, warnings: record.warnings.map { "policy '\(record.name)': \($0)" }, context)
     }
 
-    func delete(_ place: Place, _ principal: Principal) async throws -> Response {
+    func delete(_ target: PolicyPath, _ principal: Principal) async throws -> Response {
         try await view.propose { broker in
-            try place.check(principal, broker)
-            _ = try place.find(broker.topology)
-            return .deletePolicy(place.kind, vhost: place.vhost, name: place.name)
+            try target.check(principal, broker)
+            _ = try target.find(broker.topology)
+            return .deletePolicy(target.kind, vhost: target.vhost, name: target.name)
         }.check()
         return .changed(isNew: false)
     }
 }
 
-extension Policies.Place {
+extension Policies.PolicyPath {
     init(_ context: ManagementContext, _ kind: PolicyKind) throws {
         self.init(kind: kind, vhost: try context.part("vhost"), name: try context.part("name"))
     }
@@ -85,7 +87,7 @@ extension Policies.Place {
 
 extension PolicyRecord {
     /// Reads what RabbitMQ's tools send.
-    init(_ place: Policies.Place, _ body: JSON) throws {
+    init(_ target: Policies.PolicyPath, _ body: JSON) throws {
         guard let definition = body["definition"]?.fieldTable else {
             throw HTTPError(.badRequest, message: "'definition' must be an object")
         }
@@ -100,7 +102,7 @@ extension PolicyRecord {
             throw Refusals.validationFailed("priority should be a number, actually was \(priority)")
         }
         self.init(
-            kind: place.kind, vhost: place.vhost, name: place.name, pattern: try body.text(of: "pattern"),
+            kind: target.kind, vhost: target.vhost, name: target.name, pattern: try body.text(of: "pattern"),
             scope: scope, definition: TopologyArguments(definition), priority: number)
     }
 }

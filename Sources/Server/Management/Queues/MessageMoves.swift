@@ -38,7 +38,7 @@ struct MessageMoves {
         let principal = context.principal
         try await view.decide(for: principal, in: vhost) { access, _ in _ = access.allows(.write, exchange: "") }
         return try await view.withChannel(to: vhost, context) { channel in
-            let queue = try await view.look { broker in
+            let queue = try await view.read { broker in
                 guard let queue = broker.topology.queue(destination, vhost: vhost) else {
                     throw HTTPError(.badRequest, message: "there is no queue '\(destination)'")
                 }

@@ -31,25 +31,25 @@ struct MessageRoutes {
         }
     }
 
-    private func get(_ queue: String, _ wish: MessageRequest, _ context: ManagementContext) async throws
+    private func get(_ queue: String, _ options: MessageRequest, _ context: ManagementContext) async throws
         -> [ShownMessage]
     {
-        if wish.mode.isLook,
+        if options.mode.isPeek,
             let shown = try await QueuePeek(view: view).messages(
-                of: queue, wish, limit: MessageRoutes.answerLimit, context)
+                of: queue, options, limit: MessageRoutes.answerLimit, context)
         {
             return shown
         }
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
             var messages: [ShownMessage] = []
             var size = 0
-            while messages.count < wish.count && size < MessageRoutes.answerLimit {
+            while messages.count < options.count && size < MessageRoutes.answerLimit {
                 guard let taken = try await channel.ask({ $0.take(from: queue, $1) }) else { break }
-                let message = ShownMessage(taken, wish)
+                let message = ShownMessage(taken, options)
                 size += message.payload.utf8.count + taken.properties.count + MessageRoutes.messageOverhead
                 messages.append(message)
             }
-            try await channel.settle(wish.mode.settlement)
+            try await channel.settle(options.mode.settlement)
             return messages
         }
     }
@@ -59,7 +59,7 @@ struct MessageRoutes {
         let payload = try MessageRoutes.payload(body)
         let properties = try BasicProperties(body["properties"] ?? .null).encoded()
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
-            let isAlarmed = try await view.look { !($0.loop?.alarmedNodes.isEmpty ?? true) }
+            let isAlarmed = try await view.read { !($0.loop?.alarmedNodes.isEmpty ?? true) }
             if isAlarmed {
                 throw HTTPError(
                     .serviceUnavailable, message: "publishers are blocked: a memory or disk alarm is in effect")
@@ -107,7 +107,7 @@ package struct MessageRequest: Hashable, Sendable {
         case ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false
 
         /// The queue keeps the messages.
-        var isLook: Bool { self == .ack_requeue_true || self == .reject_requeue_true }
+        var isPeek: Bool { self == .ack_requeue_true || self == .reject_requeue_true }
 
         var settlement: Settlement {
             switch self {
@@ -173,7 +173,7 @@ package struct ShownMessage: ResponseEncodable, Sendable {
     /// `string` or `base64`.
     package var payload_encoding: String
 
-    fileprivate init(_ taken: TakenMessage, _ wish: MessageRequest) {
+    fileprivate init(_ taken: TakenMessage, _ options: MessageRequest) {
         payload_bytes = taken.body.count
         redelivered = taken.redelivered
         exchange = String(decoding: taken.exchange)
@@ -181,18 +181,18 @@ package struct ShownMessage: ResponseEncodable, Sendable {
         message_count = Int(clamping: taken.remaining)
         let decoded = taken.properties.withUnsafeBytes { try? BasicProperties(decoding: $0) }
         properties = JSON(decoded ?? BasicProperties())
-        (payload, payload_encoding) = ShownMessage.show(taken.body.toArray(), wish)
+        (payload, payload_encoding) = ShownMessage.show(taken.body.toArray(), options)
     }
 
     /// Nil for a message that cannot be read.
-    init?(_ seen: PeekedMessage, _ wish: MessageRequest) {
-        self.init(envelope: seen.message, wish)
+    init?(_ seen: PeekedMessage, _ options: MessageRequest) {
+        self.init(envelope: seen.message, options)
         redelivered = seen.history.redelivered
         message_count = Int(clamping: seen.remaining)
     }
 
     /// Nil for a stored message that cannot be read.
-    init?(envelope message: Bytes, _ wish: MessageRequest) {
+    init?(envelope message: Bytes, _ options: MessageRequest) {
         let parts = message.withUnsafeBytes { buffer in
             (try? MessageView(buffer))?.withAMQP091 { envelope in
                 (
@@ -209,13 +209,13 @@ package struct ShownMessage: ResponseEncodable, Sendable {
         routing_key = parts.key
         message_count = 0
         properties = JSON(parts.properties ?? BasicProperties())
-        (payload, payload_encoding) = ShownMessage.show(parts.body, wish)
+        (payload, payload_encoding) = ShownMessage.show(parts.body, options)
     }
 
     /// A body as it is shown, and how that is written.
-    package static func show(_ body: [UInt8], _ wish: MessageRequest) -> (payload: String, encoding: String) {
-        let shown = body.prefix(wish.truncate ?? .max)
-        if wish.showsText, let text = String(validating: shown, as: UTF8.self) { return (text, "string") }
+    package static func show(_ body: [UInt8], _ options: MessageRequest) -> (payload: String, encoding: String) {
+        let shown = body.prefix(options.truncate ?? .max)
+        if options.showsText, let text = String(validating: shown, as: UTF8.self) { return (text, "string") }
         return (Data(shown).base64EncodedString(), "base64")
     }
 }

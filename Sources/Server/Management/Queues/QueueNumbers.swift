@@ -101,21 +101,21 @@ extension ConsumerID {
 extension JSON {
     /// What left a queue other than by an acknowledgement: how many expired, were rejected, were beyond the limit or
     /// failed too often, how many of these are gone for good as nobody takes dead letters, and how many were purged.
-    fileprivate init(_ endings: RemovalCounts) {
+    fileprivate init(_ removals: RemovalCounts) {
         func count(_ reason: DeathReason) -> JSON {
-            .integer(Int64(clamping: endings.dropped[reason] + endings.deadLettered[reason]))
+            .integer(Int64(clamping: removals.dropped[reason] + removals.deadLettered[reason]))
         }
-        let dropped = DeathReason.allCases.reduce(0) { $0 + endings.dropped[$1] }
+        let dropped = DeathReason.allCases.reduce(0) { $0 + removals.dropped[$1] }
         self = [
             "expired": count(.expired), "rejected": count(.rejected), "maxlen": count(.maxlen),
             "delivery_limit": count(.deliveryLimit), "dropped": .integer(Int64(clamping: dropped)),
-            "purged": .integer(Int64(clamping: endings.purged)),
+            "purged": .integer(Int64(clamping: removals.purged)),
         ]
     }
 }
 
 /// Asks a node for the queues that it leads of these.
-struct QueuesQuestion: PeerQuestion {
+struct QueuesRequest: NodeRequest {
     static let name = "queues"
 
     var groups: [UInt64]

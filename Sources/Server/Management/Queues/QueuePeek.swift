@@ -10,17 +10,17 @@ struct QueuePeek {
     let view: NodeView
 
     /// Messages that are asked for at once: two as long as nobody knows how large they are.
-    private static let portions = 2...32
+    private static let batchSizes = 2...32
 
     /// - Returns: nil for a queue whose messages can be taken out and put back.
     /// - Throws: 400 for a wish to reject the messages of a queue that is declared as `quorum`.
     func messages(
-        of name: String, _ wish: MessageRequest, limit: Int, _ context: ManagementContext
+        of name: String, _ options: MessageRequest, limit: Int, _ context: ManagementContext
     ) async throws -> [ShownMessage]? {
         let vhost = try context.part("vhost")
         let principal = context.principal
         try await view.decide(for: principal, in: vhost) { access, _ in _ = access.allows(.read, queue: name) }
-        let found = try await view.look { broker in
+        let found = try await view.read { broker in
             guard let queue = broker.topology.queue(name, vhost: vhost), broker.loop?.isOrdered(queue) ?? false else {
                 return nil as QueueRecord?
             }
@@ -28,7 +28,7 @@ struct QueuePeek {
             guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.read, queue: name) else {
                 throw Refusals.accessRefused
             }
-            guard wish.mode == .ack_requeue_true else {
+            guard options.mode == .ack_requeue_true else {
                 guard queue.declaredType == .quorum else { return nil }
                 // A rejection counts as a delivery: the message would have to be taken out.
                 throw HTTPError(
@@ -42,10 +42,10 @@ struct QueuePeek {
         var shown: [ShownMessage] = []
         // Unreadable messages are seen but not shown.
         var (seen, size) = (0, 0)
-        var largest = limit / QueuePeek.portions.lowerBound
-        while shown.count < wish.count && size < limit {
-            let fitting = min(max((limit - size) / max(largest, 1), 1), QueuePeek.portions.upperBound)
-            let count = min(wish.count - shown.count, fitting)
+        var largest = limit / QueuePeek.batchSizes.lowerBound
+        while shown.count < options.count && size < limit {
+            let fitting = min(max((limit - size) / max(largest, 1), 1), QueuePeek.batchSizes.upperBound)
+            let count = min(options.count - shown.count, fitting)
             let skipped = seen
             let part: [PeekedMessage]? = try await view.ask(within: NodeView.changeLimit) { broker, done in
                 guard let loop = broker.loop else { return done(.success(nil)) }
@@ -56,7 +56,7 @@ struct QueuePeek {
             largest = part.map(\.message.count).max() ?? 0
             for message in part {
                 size += message.message.count
-                if let view = ShownMessage(message, wish) { shown.append(view) }
+                if let view = ShownMessage(message, options) { shown.append(view) }
             }
             guard part.count == count else { break }
         }

@@ -178,7 +178,7 @@ extension NodeView {
     func describeWithConsumers(_ record: QueueRecord) async throws -> QueueView {
         var queue = try await describe([record])[0]
         let own = ConsumerView.Queue(name: record.name, vhost: record.vhost)
-        queue.summary.consumer_details = try await askAll(ConsumersQuestion(queue: own)).joined().filter {
+        queue.summary.consumer_details = try await askAll(ConsumersRequest(queue: own)).joined().filter {
             $0.queue == own
         }
         .map { $0.marked(active: queue.usage.single_active_consumer_id) }
@@ -188,13 +188,13 @@ extension NodeView {
     /// Describes queues. The figures of those without a replica here come from their leaders.
     func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
         var views = try await inSlices(queues) { QueueView($0, $1) }
-        var distant: [UInt64: Int] = [:]
-        for (place, view) in views.enumerated() where view.message_stats == nil {
-            distant[queues[place].group.rawValue] = place
+        var remote: [UInt64: Int] = [:]
+        for (index, view) in views.enumerated() where view.message_stats == nil {
+            remote[queues[index].group.rawValue] = index
         }
-        if !distant.isEmpty {
-            for numbers in try await askAll(QueuesQuestion(groups: distant.keys.sorted())).joined() {
-                if let place = distant[numbers.group] { views[place].show(numbers) }
+        if !remote.isEmpty {
+            for numbers in try await askAll(QueuesRequest(groups: remote.keys.sorted())).joined() {
+                if let index = remote[numbers.group] { views[index].show(numbers) }
             }
         }
         let logs = queues.indices.filter { queues[$0].type == .stream || views[$0].stream.history != nil }

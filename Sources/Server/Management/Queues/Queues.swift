@@ -32,26 +32,26 @@ struct Queues {
             }
         }
         group.put("queues/:vhost/:name") { request, context in
-            try await declare(try Place(context), try await request.json(context), context.principal)
+            try await declare(try QueuePath(context), try await request.json(context), context.principal)
         }
         group.delete("queues/:vhost/:name") { request, context in
             let conditions = SealConditions(
                 ifEmpty: request.query["if-empty"] == "true", ifUnused: request.query["if-unused"] == "true")
-            return try await delete(try Place(context), conditions, context.principal)
+            return try await delete(try QueuePath(context), conditions, context.principal)
         }
         group.delete("queues/:vhost/:name/contents") { _, context in
-            try await perform(.purge, on: try Place(context), context.principal)
+            try await perform(.purge, on: try QueuePath(context), context.principal)
         }
         group.delete("queues/:vhost/:name/dead-letters") { _, context in
-            try await perform(.purgeDeadLetters, on: try Place(context), context.principal)
+            try await perform(.purgeDeadLetters, on: try QueuePath(context), context.principal)
         }
         group.post("queues/:vhost/:name/dead-letters/requeue") { _, context in
-            try await perform(.reviveDeadLetters, on: try Place(context), context.principal)
+            try await perform(.reviveDeadLetters, on: try QueuePath(context), context.principal)
         }
     }
 
     /// The queue that a path names.
-    private struct Place: Sendable {
+    private struct QueuePath: Sendable {
         var vhost: String
         var name: String
 
@@ -62,10 +62,10 @@ struct Queues {
     }
 
     private func list(
-        _ request: Request, _ principal: Principal, _ isMeant: (QueueRecord, Topology) -> Bool
+        _ request: Request, _ principal: Principal, _ isIncluded: (QueueRecord, Topology) -> Bool
     ) async throws -> SampledAnswer<QueueList> {
         try await view.sampled(.queue, for: request) { query in
-            guard request.query["diagnosis"] == "true" else { return try await list(by: query, isMeant) }
+            guard request.query["diagnosis"] == "true" else { return try await list(by: query, isIncluded) }
             guard let size = query.page?.size, size <= QueueDiagnoses.largestPage else {
                 throw HTTPError(
                     .badRequest,
@@ -74,7 +74,7 @@ struct Queues {
             // The diagnosis needs the names, so the columns are selected afterwards.
             var whole = query
             whole.columns = []
-            let page = try JSON(of: try await list(by: whole, isMeant))
+            let page = try JSON(of: try await list(by: whole, isIncluded))
             let items = try await QueueDiagnoses(view: view).add(to: page["items"]?.array ?? [], for: principal)
             return .chosen(page.setting("items", to: .array(items.map { $0.narrowed(to: query.columns) })))
         }
@@ -82,9 +82,9 @@ struct Queues {
 
     /// A page is made of its queues alone, however many there are; in the order of names nobody looks at the others.
     private func list(
-        by query: ListQuery, _ isMeant: (QueueRecord, Topology) -> Bool
+        by query: ListQuery, _ isIncluded: (QueueRecord, Topology) -> Bool
     ) async throws -> QueueList {
-        let records = try await view.queueRecords(where: isMeant)
+        let records = try await view.queueRecords(where: isIncluded)
         guard let page = query.page else { return .all(try await view.describe(records)) }
         guard query.isInOrderOfNames else {
             return .chosen(
@@ -123,16 +123,16 @@ struct Queues {
 
     // MARK: Changes
 
-    private func declare(_ place: Place, _ body: JSON, _ principal: Principal) async throws -> Response {
+    private func declare(_ target: QueuePath, _ body: JSON, _ principal: Principal) async throws -> Response {
         let durable = try body.flag("durable") ?? true
         let autoDelete = try body.flag("auto_delete") ?? false
         guard let arguments = (body["arguments"] ?? .null).fieldTable else {
             throw HTTPError(.badRequest, message: "arguments must be an object")
         }
-        let isNew = try await view.operate(in: place.vhost, for: principal) { operations, broker, answer in
-            let name = operations.access.plain(queue: place.name)
+        let isNew = try await view.operate(in: target.vhost, for: principal) { operations, broker, answer in
+            let name = operations.access.plain(queue: target.name)
             try operations.access.check(.configure, queue: name)
-            try QueueRequest.check(name: name, vhost: place.vhost)
+            try QueueRequest.check(name: name, vhost: target.vhost)
             operations.declare(QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments)) {
                 result in
                 guard case .success(let queue) = result, queue.isNew, let loop = broker.loop else {
@@ -147,20 +147,22 @@ struct Queues {
 
     // A path names a queue byte for byte: what it does not find is not looked for without line ends.
 
-    private func delete(_ place: Place, _ conditions: SealConditions, _ principal: Principal) async throws -> Response {
+    private func delete(_ target: QueuePath, _ conditions: SealConditions, _ principal: Principal) async throws
+        -> Response
+    {
         try await view.refresh()
-        let ready = try await view.operate(in: place.vhost, for: principal) { operations, _, answer in
-            _ = try operations.access.queue(named: place.name, .configure)
-            operations.deleteQueue(place.name, conditions, isCounted: false, answer)
+        let ready = try await view.operate(in: target.vhost, for: principal) { operations, _, answer in
+            _ = try operations.access.queue(named: target.name, .configure)
+            operations.deleteQueue(target.name, conditions, isCounted: false, answer)
         }
         guard ready != nil else { throw HTTPError(.notFound) }
         return Response(status: .noContent)
     }
 
-    private func perform(_ action: BulkAction, on place: Place, _ principal: Principal) async throws -> Response {
-        _ = try await view.operate(in: place.vhost, for: principal) { operations, _, answer in
-            _ = try operations.access.queue(named: place.name, .read)
-            operations.perform(action, on: place.name, answer)
+    private func perform(_ action: BulkAction, on target: QueuePath, _ principal: Principal) async throws -> Response {
+        _ = try await view.operate(in: target.vhost, for: principal) { operations, _, answer in
+            _ = try operations.access.queue(named: target.name, .read)
+            operations.perform(action, on: target.name, answer)
         }
         return Response(status: .noContent)
     }

@@ -21,8 +21,8 @@ struct BindingChanges {
             let key = try context.part("key")
             let topology = try await view.virtualHost(context).topology
             let bindings = ends.bindings(topology)
-            guard let place = bindings.place(ofKey: key) else { throw HTTPError(.notFound) }
-            return bindings[place]
+            guard let index = bindings.index(ofKey: key) else { throw HTTPError(.notFound) }
+            return bindings[index]
         }
         pair.post { request, context in
             try await bind(try Ends(context), try await request.exactJSON(context), context)
@@ -82,8 +82,8 @@ struct BindingChanges {
         try await view.operate(in: ends.vhost, for: principal) {
             (operations, broker, answer: @escaping Operations.Answer<Void>) in
             let bindings = ends.explicit(broker.topology)
-            guard let place = bindings.map({ BindingView($0) }).place(ofKey: key) else { throw HTTPError(.notFound) }
-            operations.unbind(bindings[place]) { result in
+            guard let index = bindings.map({ BindingView($0) }).index(ofKey: key) else { throw HTTPError(.notFound) }
+            operations.unbind(bindings[index]) { result in
                 // Nobody has a right to what is another connection's.
                 if case .failure(.locked(let text)) = result {
                     answer(.failure(.forbidden(text)))

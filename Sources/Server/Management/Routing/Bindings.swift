@@ -12,7 +12,7 @@ struct Bindings {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("bindings") { _, context in
             let principal = context.principal
-            let topology = try await view.look { $0.topology }
+            let topology = try await view.read { $0.topology }
             return topology.virtualHosts.filter { principal.sees(vhost: $0.name, in: topology) }
                 .flatMap { Bindings.all(in: $0.name, topology) }
         }
@@ -100,8 +100,8 @@ package struct BindingView: ResponseEncodable, Sendable {
 extension [BindingView] {
     /// The index of the binding that a `properties_key` names. Tools escape the key or put it into the path as it is,
     /// or send the routing key itself.
-    func place(ofKey key: String) -> Int? {
-        if let place = firstIndex(where: { $0.properties_key.hasSameBytes(as: key) }) { return place }
+    func index(ofKey key: String) -> Int? {
+        if let exact = firstIndex(where: { $0.properties_key.hasSameBytes(as: key) }) { return exact }
         func parts(_ key: String) -> [Bytes] {
             key.split(separator: "~", omittingEmptySubsequences: false).map {
                 Bytes(String($0.replacing("+", with: " ")).unescaped)

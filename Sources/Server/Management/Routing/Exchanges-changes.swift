@@ -25,7 +25,7 @@ struct ExchangeChanges {
     }
 
     private func exists(_ name: String, _ vhost: String) async throws -> Bool {
-        try await view.look { $0.topology.exchange(name, vhost: vhost) != nil }
+        try await view.read { $0.topology.exchange(name, vhost: vhost) != nil }
     }
 
     private func declare(_ name: String, _ body: JSON, _ context: ManagementContext) async throws -> Response {
@@ -35,7 +35,7 @@ struct ExchangeChanges {
         guard let arguments = (body["arguments"] ?? .null).fieldTable else {
             throw HTTPError(.badRequest, message: "'arguments' must be an object")
         }
-        let wish = ExchangeRequest(
+        let declaration = ExchangeRequest(
             name, type: body["type"] == nil ? ExchangeType.direct.rawValue : try body.name(of: "type"),
             durable: try body.flag("durable") ?? true,
             autoDelete: try body.flag("auto_delete") ?? false, isInternal: try body.flag("internal") ?? false,
@@ -43,7 +43,7 @@ struct ExchangeChanges {
         let vhost = try context.part("vhost")
         return try await view.withChannel(to: vhost, context) { channel in
             let isNew = try await !exists(name, vhost)
-            try await channel.ask { $0.declare(wish, $1) }
+            try await channel.ask { $0.declare(declaration, $1) }
             return Response.changed(isNew: isNew)
         }
     }

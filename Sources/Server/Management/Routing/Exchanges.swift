@@ -12,7 +12,7 @@ struct Exchanges {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("exchanges") { request, context in
             let principal = context.principal
-            let topology = try await view.look { $0.topology }
+            let topology = try await view.read { $0.topology }
             let records = topology.virtualHosts.filter { principal.sees(vhost: $0.name, in: topology) }
                 .flatMap { topology.exchanges(vhost: $0.name) }
             return try await view.sampled(.exchange, for: request) { _ in await describe(records, topology) }

@@ -10,12 +10,12 @@ extension NodeView {
     private static let sliceTime = Interval.milliseconds(3)
     /// The loops have at least this long to themselves between two slices, however many scans are under way.
     private static let slicePause = Interval.milliseconds(1)
-    /// The replicas that `lookAtReplicas` passes in one call.
+    /// The replicas that `mapReplicas` passes in one call.
     private static let replicaBatch = 128
 
     /// Runs a request that visits all queues; in a lane if there are many.
     func scan<Value>(in lane: ScanLane, _ body: () async throws -> Value) async throws -> Value {
-        guard try await look({ $0.topology.groupCount }) >= ScanLanes.leastQueues else { return try await body() }
+        guard try await read({ $0.topology.groupCount }) >= ScanLanes.leastQueues else { return try await body() }
         return try await lane.run(body)
     }
 
@@ -39,7 +39,7 @@ extension NodeView {
     private func slice<Item: Sendable, Value: Sendable>(
         of items: ArraySlice<Item>, _ transform: @escaping @Sendable (Item, NodeBroker) throws -> Value
     ) async throws -> [Value] {
-        try await look { broker in
+        try await read { broker in
             try broker.shard.workers.whileStopped {
                 var values: [Value] = []
                 var deadline: Instant?
@@ -56,24 +56,26 @@ extension NodeView {
     }
 
     /// Returns the records of the selected queues. They are collected from a copy of the metadata, off the loop.
-    func queueRecords(where isMeant: (QueueRecord, Topology) -> Bool = { _, _ in true }) async throws -> [QueueRecord] {
-        let topology = try await look { $0.topology }
-        return topology.queues.filter { isMeant($0, topology) }
+    func queueRecords(where isIncluded: (QueueRecord, Topology) -> Bool = { _, _ in true }) async throws
+        -> [QueueRecord]
+    {
+        let topology = try await read { $0.topology }
+        return topology.queues.filter { isIncluded($0, topology) }
     }
 
     /// Maps all queues, and leaves out those for which `transform` returns nil.
-    func lookAtQueues<Value: Sendable>(
+    func mapQueues<Value: Sendable>(
         _ transform: @escaping @Sendable (QueueRecord, NodeBroker) throws -> Value?
     ) async throws -> [Value] {
         try await inSlices(try await queueRecords(), transform).compactMap { $0 }
     }
 
-    /// Maps batches of this node's replicas, each with its shard. This is much cheaper than `lookAtQueues`. A replica
+    /// Maps batches of this node's replicas, each with its shard. This is much cheaper than `mapQueues`. A replica
     /// may be gone when its turn comes.
-    func lookAtReplicas<Value: Sendable>(
+    func mapReplicas<Value: Sendable>(
         _ transform: @escaping @Sendable (ArraySlice<GroupID>, Shard) -> Value
     ) async throws -> [Value] {
-        let batches = try await look { $0.shard.workers.fromAll(\.replicaGroups) }.flatMap { groups in
+        let batches = try await read { $0.shard.workers.fromAll(\.replicaGroups) }.flatMap { groups in
             stride(from: 0, to: groups.count, by: NodeView.replicaBatch).map {
                 groups[$0..<min($0 + NodeView.replicaBatch, groups.count)]
             }

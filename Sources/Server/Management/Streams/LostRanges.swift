@@ -29,7 +29,7 @@ struct LostRanges {
         let record: QueueRecord = try await stream.operate { operations, name, answer in
             operations.withQueue(name, .configure, answer) { record, _ in answer(.success(record)) }
         }
-        let topology = try await view.look { $0.topology }
+        let topology = try await view.read { $0.topology }
         guard record.type == .stream || StreamSettings(of: record, in: topology).role == .history else {
             throw HTTPError(.badRequest, message: "queue '\(record.name)' is not a stream and has no history")
         }

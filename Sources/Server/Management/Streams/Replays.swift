@@ -119,14 +119,14 @@ struct Replays {
         let deadline = Instant.now + Replays.timeLimit
         while progress.next_offset < progress.end_offset {
             let limit = Int(min(progress.end_offset - progress.next_offset, Replays.readLimit))
-            let portion = try await source.read(from: .offset(progress.next_offset), limit: limit)
-            guard let first = portion.records.first else { return progress.skip(to: progress.end_offset) }
+            let page = try await source.read(from: .offset(progress.next_offset), limit: limit)
+            guard let first = page.records.first else { return progress.skip(to: progress.end_offset) }
             if first.offset > progress.next_offset {
                 // Retention removes only the oldest messages. Any other jump is a gap, which held none.
                 progress.skip(to: min(first.offset, try await source.resolve(.first).offset))
                 progress.next_offset = min(first.offset, progress.end_offset)
             }
-            var records = portion.records.prefix { [end = progress.end_offset] in $0.offset < end }
+            var records = page.records.prefix { [end = progress.end_offset] in $0.offset < end }
             while let last = records.prefix(Replays.batchSize).last {
                 let batch = records.prefix(Replays.batchSize)
                 let messages = batch.compactMap { [id = progress.id] record in

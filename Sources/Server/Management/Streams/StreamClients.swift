@@ -67,7 +67,7 @@ struct StreamClients {
 
     private func publishers(_ principal: Principal, _ filter: ClientFilter) async throws -> [StreamPublisherView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        return try await view.askAll(StreamPublishersQuestion(filter: filter)).flatMap { $0 }
+        return try await view.askAll(StreamPublishersRequest(filter: filter)).flatMap { $0 }
     }
 }
 
@@ -130,13 +130,13 @@ struct StreamPublisherView: ResponseCodable, Sendable {
 }
 
 /// Asks a node for its publishers of the stream protocol.
-struct StreamPublishersQuestion: PeerQuestion {
+struct StreamPublishersRequest: NodeRequest {
     static let name = "stream-publishers"
 
     var filter: ClientFilter
 
     func answer(_ view: NodeView) async throws -> [StreamPublisherView] {
-        try await view.look(at: { $0.streamPublisherSnapshots(filter) }) { broker, publishers in
+        try await view.read(at: { $0.streamPublisherSnapshots(filter) }) { broker, publishers in
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
             return publishers.map { StreamPublisherView($0, node: node) }
         }

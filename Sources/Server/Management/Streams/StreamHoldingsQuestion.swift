@@ -7,7 +7,7 @@ import StreamLog
 import Topology
 
 /// Asks a node which records its replicas of some streams or histories hold.
-struct StreamHoldingsQuestion: PeerQuestion {
+struct StreamHoldingsRequest: NodeRequest {
     static let name = "stream-holdings"
 
     struct Part: Codable, Sendable {
@@ -42,16 +42,16 @@ struct StreamHoldingsQuestion: PeerQuestion {
     }
 }
 
-extension [StreamHoldingsQuestion.Part] {
+extension [StreamHoldingsRequest.Part] {
     /// The records that some of these replicas have lost, and that none of them has.
     var lost: OffsetRanges { reduce(OffsetRanges(flatMap(\.lacking))) { $0.subtracting($1.covered) } }
 }
 
 extension NodeView {
     /// Asks all nodes about some streams or histories. No node is asked if there are none.
-    func streamHoldings(of groups: [GroupID]) async throws -> [GroupID: [StreamHoldingsQuestion.Part]] {
+    func streamHoldings(of groups: [GroupID]) async throws -> [GroupID: [StreamHoldingsRequest.Part]] {
         guard !groups.isEmpty else { return [:] }
-        let parts = try await askAll(StreamHoldingsQuestion(groups: groups.map(\.rawValue))).joined()
+        let parts = try await askAll(StreamHoldingsRequest(groups: groups.map(\.rawValue))).joined()
         return Dictionary(grouping: parts) { GroupID($0.group) }
     }
 }

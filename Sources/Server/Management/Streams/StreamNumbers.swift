@@ -51,7 +51,7 @@ struct StreamUsage: Encodable, Sendable {
 
 /// Asks a node about its consumers and its replicas of some streams. The leader cannot answer for the other nodes,
 /// because a stream's consumers are not part of its replicated state.
-struct StreamsQuestion: PeerQuestion {
+struct StreamsRequest: NodeRequest {
     static let name = "streams"
 
     struct Part: Codable, Sendable {
@@ -92,7 +92,7 @@ extension NodeView {
     /// The consumers of streams and histories that are connected to this node.
     func streamConsumers() async throws -> [GroupID: [StreamConsumerSnapshot]] {
         let consumers = try await collect { $0.streamConsumerSnapshots() }
-        let topology = try await look { $0.topology }
+        let topology = try await read { $0.topology }
         var found: [GroupID: [StreamConsumerSnapshot]] = [:]
         for consumer in consumers {
             guard let queue = topology.queue(consumer.queue, vhost: consumer.client.vhost),
@@ -104,17 +104,17 @@ extension NodeView {
     }
 
     /// Asks all nodes about some streams or histories. No node is asked if there are none.
-    func streamParts(of groups: [GroupID], within timeout: Interval = NodeView.patience) async throws -> [GroupID:
-        [StreamsQuestion.Part]]
+    func streamParts(of groups: [GroupID], within timeout: Interval = NodeView.peerTimeout) async throws -> [GroupID:
+        [StreamsRequest.Part]]
     {
         guard !groups.isEmpty else { return [:] }
-        let parts = try await askAll(StreamsQuestion(groups: groups.map(\.rawValue)), within: timeout).joined()
+        let parts = try await askAll(StreamsRequest(groups: groups.map(\.rawValue)), within: timeout).joined()
         return Dictionary(grouping: parts) { GroupID($0.group) }
     }
 }
 
 extension QueueView {
-    mutating func show(_ parts: [StreamsQuestion.Part], isStream: Bool) {
+    mutating func show(_ parts: [StreamsRequest.Part], isStream: Bool) {
         let missing = parts.filter { $0.missing > 0 }.map { ($0.node, $0.missing) }
         if !missing.isEmpty { stream.missing_messages = Dictionary(missing) { first, _ in first } }
         guard isStream else { return }

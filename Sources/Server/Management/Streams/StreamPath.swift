@@ -8,7 +8,7 @@ import Topology
 /// The stream, or the queue with a history, that a request's path names. Every call checks the user's permissions.
 struct StreamPath: Sendable {
     /// The result of one read.
-    struct Portion: Sendable {
+    struct ReadBatch: Sendable {
         /// The offset that the requested position stands for.
         var startOffset: UInt64
         /// The offset after the stream's last message.
@@ -44,7 +44,7 @@ struct StreamPath: Sendable {
     }
 
     /// Reads at most `limit` records, and at most about 1 MiB.
-    func read(from position: StreamPosition, limit: Int) async throws -> Portion {
+    func read(from position: StreamPosition, limit: Int) async throws -> ReadBatch {
         let (start, end, chunks) = try await operate {
             $0.readOnce($1, from: position, timeout: StreamPath.readTimeout, $2)
         }
@@ -53,6 +53,6 @@ struct StreamPath: Sendable {
         for chunk in chunks where records.count < limit {
             records += StreamRecord.all(in: chunk, of: name, from: start, limit: limit - records.count)
         }
-        return Portion(startOffset: start, endOffset: end, records: records)
+        return ReadBatch(startOffset: start, endOffset: end, records: records)
     }
 }
