@@ -113,8 +113,8 @@ extension AMQPChannel {
 extension AMQPConnection {
     /// Reserves `count` octets of output once and lets `write` fill all of them.
     func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
-        output.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { room in
-            guard let base = room.baseAddress else { return 0 }
+        output.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { space in
+            guard let base = space.baseAddress else { return 0 }
             write(base)
             return count
         }

@@ -41,15 +41,15 @@ extension AMQPChannel {
         if confirms != nil { restore(.confirmSelect(ConfirmSelect())) }
         if sharedPrefetch > 0 { restore(.basicQos(BasicQos(prefetchCount: sharedPrefetch, global: true))) }
         var told: UInt16 = 0
-        func tell(_ prefetch: UInt16) {
+        func sendPrefetch(_ prefetch: UInt16) {
             if prefetch != told { restore(.basicQos(BasicQos(prefetchCount: prefetch))) }
             told = prefetch
         }
         for consumer in consumers {
-            tell(consumer.prefetch)
+            sendPrefetch(consumer.prefetch)
             restore(.basicConsume(consumer.request))
         }
-        tell(prefetch)
+        sendPrefetch(prefetch)
     }
 
     /// For methods whose answer has the next number, as all have that make something.

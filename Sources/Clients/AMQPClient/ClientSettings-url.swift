@@ -100,10 +100,10 @@ extension ClientSettings {
         let authority = first[scheme.endIndex...].dropFirst(3)
         guard !authority.contains(where: { "@/".contains($0) }) else { return 1 }
         let isHostAndPort = Int(authority.drop { $0 != ":" }.dropFirst()) != nil
-        for (place, piece) in pieces.dropFirst().enumerated() {
+        for (index, piece) in pieces.dropFirst().enumerated() {
             let login = piece.prefix { $0 != "@" }
             guard !login.contains("/"), !(isHostAndPort && login.contains(":")) else { break }
-            if login.count < piece.count { return place + 2 }
+            if login.count < piece.count { return index + 2 }
         }
         return 1
     }

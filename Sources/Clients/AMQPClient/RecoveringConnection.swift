@@ -26,7 +26,7 @@ public final class RecoveringConnection: @unchecked Sendable {
     }
 
     /// How long a server may take to notice that the last connection is dead, and to free its exclusive queues.
-    private static let lockPatience = TimeAmount.seconds(30)
+    private static let lockTimeout = TimeAmount.seconds(30)
 
     /// Where it lives, with its channels.
     public let eventLoop: any EventLoop
@@ -170,7 +170,7 @@ public final class RecoveringConnection: @unchecked Sendable {
                 if reason.code == ReplyCode.resourceLocked.rawValue {
                     let since = self.lockedSince ?? self.eventLoop.now
                     self.lockedSince = since
-                    if self.eventLoop.now < since + Self.lockPatience { return self.drop(.channelClosed(reason)) }
+                    if self.eventLoop.now < since + Self.lockTimeout { return self.drop(.channelClosed(reason)) }
                 }
                 self.onEvent(.notRestored(reason))
                 self.declare(methods.dropFirst(), on: channel.connection)

@@ -31,13 +31,13 @@ final class ConsumerSide: @unchecked Sendable {
 
     func fail(consumer: Int, _ reason: String) { failure = failure ?? "consumer \(consumer): \(reason)" }
 
-    func take(_ message: UnsafeRawBufferPointer, redelivered: Bool, subscription: Int) {
+    func receive(_ message: UnsafeRawBufferPointer, redelivered: Bool, subscription: Int) {
         delivered += 1
         account(body.read(message), redelivered: redelivered, subscription: subscription)
     }
 
     /// Takes a message of a stream. Only the first reader of an offset counts towards losses, duplicates and order.
-    func take(_ message: UnsafeRawBufferPointer, offset: UInt64, stream: Int, reader: Int) {
+    func receive(_ message: UnsafeRawBufferPointer, offset: UInt64, stream: Int, reader: Int) {
         delivered += 1
         let stamp = body.read(message)
         if streams[stream].record(stamp, offset: offset, reader: reader, now: .now()) {
@@ -129,9 +129,9 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
     private func delivered(_ delivery: Delivery, queue: Int, subscription: Int) {
         if readsStreams {
             guard let offset = delivery.streamOffset else { return fail("a delivery has no x-stream-offset header") }
-            side.take(delivery.body, offset: offset, stream: queue, reader: number)
+            side.receive(delivery.body, offset: offset, stream: queue, reader: number)
         } else {
-            side.take(delivery.body, redelivered: delivery.redelivered, subscription: subscription)
+            side.receive(delivery.body, redelivered: delivery.redelivered, subscription: subscription)
         }
         guard !noAck else { return }
         lastTag = delivery.deliveryTag

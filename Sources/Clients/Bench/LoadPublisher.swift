@@ -87,7 +87,7 @@ final class LoadPublisher: @unchecked Sendable {
         var now = Instant.now()
         var gathered = 0
         var turn = 0
-        while !side.isStopped && log.count < limit && hasRoom && connection.isWritable(route: nextRoute) {
+        while !side.isStopped && log.count < limit && hasCapacity && connection.isWritable(route: nextRoute) {
             var time = now
             if interval > 0 {
                 time = due(log.count)
@@ -115,7 +115,9 @@ final class LoadPublisher: @unchecked Sendable {
         }
     }
 
-    private var hasRoom: Bool { window == 0 || outstanding < window && log.count + 1 - oldest < UInt64(sentAt.count) }
+    private var hasCapacity: Bool {
+        window == 0 || outstanding < window && log.count + 1 - oldest < UInt64(sentAt.count)
+    }
 
     private func due(_ sequence: UInt64) -> Instant {
         side.start + Interval(nanoseconds: UInt64(phase + interval * Double(sequence)))

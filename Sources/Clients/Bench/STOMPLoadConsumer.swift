@@ -45,7 +45,7 @@ final class STOMPLoadConsumer: LoadConsumer, @unchecked Sendable {
         guard let subscription = frame["subscription"]?.decimal else {
             return side.fail(consumer: number, "a MESSAGE frame names no subscription")
         }
-        side.take(
+        side.receive(
             frame.body, redelivered: frame["redelivered"]?.equals("true") == true, subscription: Int(subscription))
         guard !noAck else { return }
         guard let id = frame["ack"] else { return side.fail(consumer: number, "a MESSAGE frame has no ack header") }

@@ -4,7 +4,7 @@ import NIOCore
 
 /// A measuring client's way into the cluster: a new channel on each connection, since the ledgers tell connections
 /// apart. Whatever goes wrong with the channel makes it go to the next address. It lives on its event loop.
-final class ClientLink: ProbeLink, @unchecked Sendable {
+final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     static let tickInterval = TimeAmount.milliseconds(20)
 
     private let connection: RecoveringConnection

@@ -4,7 +4,7 @@ import MQTT
 import NIOCore
 
 /// A persistent QoS 2 session that moves to the next address when its connection fails. It lives on its event loop.
-final class MQTTLink: RotatingLink, ProbeLink, @unchecked Sendable {
+final class MQTTProbeClient: RotatingClient, ProbeClient, @unchecked Sendable {
     let client: MQTTClient
     var violation: String? { client.violation }
 

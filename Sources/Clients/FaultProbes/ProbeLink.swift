@@ -1,5 +1,5 @@
 /// A connection of either protocol that moves to the next address when it fails. It is used on its event loop.
-protocol ProbeLink: AnyObject, Sendable {
+protocol ProbeClient: AnyObject, Sendable {
     /// Called when a connection that was open has ended.
     var onLoss: () -> Void { get set }
     /// Called every 20 milliseconds, if it is set before `start`.

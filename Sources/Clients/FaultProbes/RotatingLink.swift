@@ -4,7 +4,7 @@ import NIOCore
 /// The part of a stream or MQTT link that tries its addresses in turn. It lives on its event loop.
 ///
 /// A subclass opens a connection in `connect(to:)`, and reports what becomes of it with `opened` and `ended`.
-class RotatingLink: @unchecked Sendable {
+class RotatingClient: @unchecked Sendable {
     let eventLoop: any EventLoop
     private let addresses: [ClientSettings]
     private let retryDelay: TimeAmount
@@ -46,7 +46,7 @@ class RotatingLink: @unchecked Sendable {
     private func tick() {
         guard !isClosed, let onTick else { return }
         onTick()
-        eventLoop.scheduleTask(in: ClientLink.tickInterval) { self.tick() }
+        eventLoop.scheduleTask(in: AMQPProbeClient.tickInterval) { self.tick() }
     }
 
     private func connectToNext() {

@@ -2,7 +2,7 @@ import AMQPClient
 import Bench
 
 /// A stream protocol connection that moves to the next address when it fails. It lives on its event loop.
-final class StreamLink: RotatingLink, ProbeLink, @unchecked Sendable {
+final class StreamProbeClient: RotatingClient, ProbeClient, @unchecked Sendable {
     private var client: StreamClient?
     private(set) var violation: String?
 

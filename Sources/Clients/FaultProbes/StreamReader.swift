@@ -7,7 +7,7 @@ import NIOCore
 final class StreamReader: @unchecked Sendable {
     /// Nil until the first message has arrived.
     private var nextOffset: UInt64?
-    let link: any ProbeLink
+    let probeClient: any ProbeClient
 
     /// Called whenever a subscription has started.
     var onStart: () -> Void = {}
@@ -15,12 +15,12 @@ final class StreamReader: @unchecked Sendable {
     var onMessage: (UInt64, UnsafeRawBufferPointer) -> Void = { _, _ in }
 
     /// Creates a reader that uses AMQP 0-9-1.
-    init(stream: String, link: ClientLink, prefetch: UInt16) {
-        self.link = link
-        link.onOpen = { channel in
-            link.consume(stream, options: .stream(from: self.nextOffset), prefetch: prefetch) { delivery in
+    init(stream: String, probeClient: AMQPProbeClient, prefetch: UInt16) {
+        self.probeClient = probeClient
+        probeClient.onOpen = { channel in
+            probeClient.consume(stream, options: .stream(from: self.nextOffset), prefetch: prefetch) { delivery in
                 guard let offset = delivery.streamOffset else {
-                    return link.fail("a delivery from \(stream) has no x-stream-offset header")
+                    return probeClient.fail("a delivery from \(stream) has no x-stream-offset header")
                 }
                 self.received(delivery.body, at: offset)
                 channel.ack(delivery.deliveryTag)
@@ -31,9 +31,9 @@ final class StreamReader: @unchecked Sendable {
     }
 
     /// Creates a reader that uses the stream protocol.
-    init(stream: String, link: StreamLink) {
-        self.link = link
-        link.onOpen = { client in
+    init(stream: String, probeClient: StreamProbeClient) {
+        self.probeClient = probeClient
+        probeClient.onOpen = { client in
             client.onMessage = { self.received($2, at: $1) }
             client.subscribe(0, to: stream, from: self.nextOffset) { self.onStart() }
         }

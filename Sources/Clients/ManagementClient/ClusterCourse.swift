@@ -1,7 +1,7 @@
 import ManagementFormat
 
 /// The last minutes of a whole cluster, as `warren status` and `warren top` show them.
-enum ClusterCourse {
+enum ClusterTrends {
     private static let step = 15
 
     /// What `/api/overview` is asked with for it.

@@ -14,12 +14,12 @@ extension ClusterReport {
             failedLinkNotes, incompleteReplicaNotes,
         ].joined()
         sections += notes.map { $0.printable.wrapped(to: Self.width) }
-        if let course = ClusterCourse.table(overview) { sections.append(course.text) }
+        if let course = ClusterTrends.table(overview) { sections.append(course.text) }
         if !page.queues.isEmpty {
             sections.append(QueueListing.table(page.queues, names: view.names, width: Self.width))
         }
-        if let place = page.place, case let pages = place.pages(for: leaders.count), pages > 1 {
-            sections.append("page \(place.number) of \(pages), of \(leaders.count) queues; --page shows another")
+        if let paging = page.paging, case let pages = paging.pages(for: leaders.count), pages > 1 {
+            sections.append("page \(paging.number) of \(pages), of \(leaders.count) queues; --page shows another")
         }
         let label = !isHealthy ? "Unhealthy" : warnings.isEmpty ? "Healthy" : "Warning"
         sections.append("\(toleranceLine)\n\(label): \(verdict).")

@@ -16,7 +16,7 @@ package struct ClusterReport: Sendable {
     /// Which queues a report lists. The health verdict always covers all of them.
     package enum Extent: Sendable {
         case allQueues, noQueues
-        case page(QueuePage.Wish)
+        case page(QueuePage.Paging)
     }
 
     /// - Parameters: the API's answers at these paths, and the queues to show (all by default).
@@ -30,13 +30,13 @@ package struct ClusterReport: Sendable {
     /// Queries the API.
     package init(_ client: ManagementClient, showing extent: Extent) async throws(ManagementFailure) {
         // The history is only shown together with queues.
-        let query = if case .noQueues = extent { "" } else { ClusterCourse.query }
-        var (overview, view) = try await ClusterReport.look(client, query: query)
+        let query = if case .noQueues = extent { "" } else { ClusterTrends.query }
+        var (overview, view) = try await ClusterReport.fetch(client, query: query)
         // A fault may have begun since the node was chosen.
         let hasAlternatives = await client.addresses.count > 1
         if view.hasSilentPeers || (view.isIsolated && hasAlternatives) {
             if hasAlternatives { await client.preferBestConnected() }
-            (overview, view) = try await ClusterReport.look(client, query: query)
+            (overview, view) = try await ClusterReport.fetch(client, query: query)
         }
         switch extent {
         case .allQueues:
@@ -67,7 +67,7 @@ package struct ClusterReport: Sendable {
         }
     }
 
-    private static func look(
+    private static func fetch(
         _ client: ManagementClient, query: String
     ) async throws(ManagementFailure) -> (JSON, ClusterView) {
         let overview = try await client.get(["overview"], query: query)
@@ -89,7 +89,7 @@ package struct ClusterReport: Sendable {
     private var unreadyNodes: [String] { nodes.filter { $0["not_ready"]?.string != nil }.map(\.nodeName) }
 
     /// Pairs of running nodes that are not connected to each other, each pair once.
-    private var missingLinks: [[String]] {
+    private var missingPeerLinks: [[String]] {
         nodes.flatMap { node in
             (node["not_linked"]?.array ?? []).map(\.text).filter { node.nodeName < $0 }.map { [node.nodeName, $0] }
         }
@@ -104,7 +104,7 @@ package struct ClusterReport: Sendable {
     /// and MQTT store has a leader. No listener is closed, no restriction is misspelt, and no replica of a stream lacks
     /// messages. Alarms do not count, because they only block publishers.
     package var isHealthy: Bool {
-        reachesAllNodes && nodes(.drained).count < nodes.count && missingLinks.isEmpty && unreadyNodes.isEmpty
+        reachesAllNodes && nodes(.drained).count < nodes.count && missingPeerLinks.isEmpty && unreadyNodes.isEmpty
             && leaders.leaderless.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
             && foreignNodes.isEmpty && incompleteReplicas.isEmpty
     }
@@ -134,9 +134,9 @@ package struct ClusterReport: Sendable {
     package var faultTolerance: Int? { view.faultTolerance(of: page.queues.filter(\.isReplicatedQueue) + mqttStores) }
 
     /// A summary in one line.
-    package var verdict: String { ((isHealthy ? [goodNews] : problems) + warnings).joined(separator: "; ") }
+    package var verdict: String { ((isHealthy ? [healthySummary] : problems) + warnings).joined(separator: "; ") }
 
-    private var goodNews: String {
+    private var healthySummary: String {
         let drained = nodes(.drained)
         return (nodes.count == 1 ? "1 node is up" : "\(nodes.count) nodes are up")
             + (drained.isEmpty ? "" : " (\(clause(drained, "drained")))")
@@ -154,7 +154,7 @@ package struct ClusterReport: Sendable {
             let witnesses = names.list(view.witnesses(of: node))
             parts.append("\(names[node]) is reachable from \(witnesses) but not from \(names[view.observer])")
         }
-        parts += missingLinks.map { "\(names.list($0)) are not connected" }
+        parts += missingPeerLinks.map { "\(names.list($0)) are not connected" }
         if !unreadyNodes.isEmpty { parts.append(clause(unreadyNodes, "not ready")) }
         if case let leaderless = leaders.leaderless, !leaderless.isEmpty {
             let named = leaderless.prefix(10).joined(separator: ", ").printable
@@ -205,9 +205,9 @@ package struct ClusterReport: Sendable {
             "federation_links": .integer(Int64(failedLinks.federation)),
         ]
         members["configuration_faults"] = overview["configuration_faults"]
-        if let place = page.place {
-            members["page"] = .integer(Int64(place.number))
-            members["page_count"] = .integer(Int64(place.pages(for: leaders.count)))
+        if let paging = page.paging {
+            members["page"] = .integer(Int64(paging.number))
+            members["page_count"] = .integer(Int64(paging.pages(for: leaders.count)))
         }
         return .object(members)
     }

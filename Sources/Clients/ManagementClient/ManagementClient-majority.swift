@@ -9,7 +9,7 @@ extension ManagementClient {
     private static let surveyTimeout = Duration.seconds(2)
 
     /// What one node revealed about its place in the cluster.
-    private struct Standing: Sendable {
+    private struct NodeReachability: Sendable {
         var address: NodeAddress
         var isInMajority = false
         /// The number of nodes that it is in contact with; 0 if it does not say.
@@ -42,13 +42,13 @@ extension ManagementClient {
     @discardableResult
     func preferBestConnected() async -> String? {
         let addresses = addresses
-        let standings = await withTaskGroup(of: Standing?.self) { group -> [Standing] in
+        let standings = await withTaskGroup(of: NodeReachability?.self) { group -> [NodeReachability] in
             defer { group.cancelAll() }
-            for address in addresses { group.addTask { await self.standing(of: address) } }
-            var standings: [Standing] = []
-            for await case let standing? in group {
-                if standing.isInMajority { return [standing] }
-                standings.append(standing)
+            for address in addresses { group.addTask { await self.reachability(of: address) } }
+            var standings: [NodeReachability] = []
+            for await case let reachability? in group {
+                if reachability.isInMajority { return [reachability] }
+                standings.append(reachability)
             }
             return addresses.compactMap { address in standings.first { $0.address == address } }
         }
@@ -58,7 +58,7 @@ extension ManagementClient {
     }
 
     /// Nil if the node does not answer.
-    private func standing(of address: NodeAddress) async -> Standing? {
+    private func reachability(of address: NodeAddress) async -> NodeReachability? {
         do throws(ManagementFailure) {
             let nodes = try await get(["nodes"], at: address, within: Self.surveyTimeout).array ?? []
             // The overview is expensive, and the node's name only matters if it has lost peers.
@@ -67,7 +67,7 @@ extension ManagementClient {
                 observer = try await get(["overview"], at: address, within: Self.surveyTimeout)["node"]?.string ?? ""
             }
             let view = ClusterView(observer: observer, nodes: nodes)
-            return Standing(
+            return NodeReachability(
                 address: address, isInMajority: view.isInMajority, reach: view.answeringCount,
                 caveat: view.caveat.map { $0 + "." })
         } catch .refused(let status, _) {
@@ -78,10 +78,10 @@ extension ManagementClient {
         }
     }
 
-    private func readiness(of address: NodeAddress, lacksMetadata: Bool) async -> Standing? {
+    private func readiness(of address: NodeAddress, lacksMetadata: Bool) async -> NodeReachability? {
         do throws(ManagementFailure) {
             _ = try await get(ManagementClient.readinessPath, at: address, within: Self.surveyTimeout)
-            return Standing(address: address, isInMajority: true)
+            return NodeReachability(address: address, isInMajority: true)
         } catch .refused(status: 503, let reason) {
             let caveat =
                 lacksMetadata
@@ -90,7 +90,7 @@ extension ManagementClient {
                     + "The node reports: \(reason.printable)."
                 : "The node at \(address) is not ready; other nodes may still be serving. "
                     + "It reports: \(reason.printable)."
-            return Standing(address: address, caveat: caveat)
+            return NodeReachability(address: address, caveat: caveat)
         } catch {
             return nil
         }

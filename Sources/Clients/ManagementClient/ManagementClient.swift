@@ -59,7 +59,7 @@ package actor ManagementClient {
         case once
 
         /// How long a node is silent before the next is asked as well. A change may have to wait for an election.
-        var patience: Duration? {
+        var hedgeDelay: Duration? {
             switch self {
             case .none: .seconds(1)
             case .change: .seconds(10)
@@ -201,7 +201,7 @@ package actor ManagementClient {
 
     /// Asks this node first from now on. Those before it come last, as they may be back when the others fail.
     func prefer(_ node: NodeAddress) {
-        if let place = nodes.firstIndex(of: node) { nodes = Array(nodes[place...] + nodes[..<place]) }
+        if let index = nodes.firstIndex(of: node) { nodes = Array(nodes[index...] + nodes[..<index]) }
     }
 
     /// Reads a path from one particular node, without changing which node is asked first.
@@ -209,7 +209,7 @@ package actor ManagementClient {
         let exchange = HTTPExchange(
             method: .GET, path: try ManagementClient.path(path), headers: ["authorization": authorization],
             body: ByteBuffer())
-        switch await inquiry(exchange, silenceLimit: min(limit, silenceLimit)).run([node]) {
+        switch await hedgedRequest(exchange, silenceLimit: min(limit, silenceLimit)).run([node]) {
         case .failed(let reasons): throw .unreachable(reasons)
         case .answered(_, let answer, _):
             return try ManagementClient.decode(ManagementClient.content(of: answer, from: node, to: exchange))
@@ -261,8 +261,8 @@ package actor ManagementClient {
     }
 
     /// A part of an image of a queue; see `Backups`.
-    func image(_ path: [String], from place: UInt64) async throws(ManagementFailure) -> [UInt8] {
-        try await ask(.GET, path, query: "from=\(place)", .change)
+    func image(_ path: [String], from position: UInt64) async throws(ManagementFailure) -> [UInt8] {
+        try await ask(.GET, path, query: "from=\(position)", .change)
     }
 
     /// Reads a part of a stream; see `StreamBackupRoutes`.
@@ -344,10 +344,10 @@ package actor ManagementClient {
         return "/api/" + path.map(\.escaped).joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
     }
 
-    private func inquiry(_ exchange: HTTPExchange, silenceLimit: Duration) -> NodeInquiry {
+    private func hedgedRequest(_ exchange: HTTPExchange, silenceLimit: Duration) -> HedgedRequest {
         let tls = Result { nodes.contains(where: \.isEncrypted) ? try context() : nil }
         let limit = TimeAmount(silenceLimit)
-        return NodeInquiry(
+        return HedgedRequest(
             ask: { node async throws(HTTPExchangeFailure) in
                 var context: TLSClient?
                 if node.isEncrypted {
@@ -358,10 +358,10 @@ package actor ManagementClient {
     }
 
     private func run(_ exchange: HTTPExchange, _ effect: Effect) async throws(ManagementFailure) -> [UInt8] {
-        var inquiry = inquiry(exchange, silenceLimit: silenceLimit)
-        inquiry.patience = effect.patience
-        inquiry.onSilence = onSilence
-        switch await inquiry.run(nodes) {
+        var hedged = hedgedRequest(exchange, silenceLimit: silenceLimit)
+        hedged.hedgeDelay = effect.hedgeDelay
+        hedged.onSilence = onSilence
+        switch await hedged.run(nodes) {
         case .failed(let reasons): throw .unreachable(reasons)
         case .answered(let node, let answer, let mayBeRepeated):
             prefer(node)

@@ -4,12 +4,12 @@ import Networking
 ///
 /// A node that does not accept is passed over. While one that has accepted is silent, the next is asked as well: the
 /// first may be slow or stand still, and only an answer tells.
-struct NodeInquiry: Sendable {
+struct HedgedRequest: Sendable {
     /// Asks one node.
     var ask: @Sendable (NodeAddress) async throws(HTTPExchangeFailure) -> HTTPResponse
     /// How long one node is waited for before the next is asked as well. Nil for what must not be done twice: a node
     /// that has accepted is the only one then.
-    var patience: Duration?
+    var hedgeDelay: Duration?
     /// Told of the nodes that have not answered after a while.
     var onSilence: (@Sendable ([NodeAddress]) -> Void)?
 
@@ -36,7 +36,7 @@ struct NodeInquiry: Sendable {
     func run(_ nodes: [NodeAddress]) async -> Outcome {
         await withTaskGroup(of: Turn.self) { group in
             defer { group.cancelAll() }
-            if onSilence != nil { group.addTask { await NodeInquiry.pause(NodeInquiry.silence, .silent) } }
+            if onSilence != nil { group.addTask { await HedgedRequest.pause(HedgedRequest.silence, .silent) } }
             var asked = 0
             var waiting: [NodeAddress] = []
             var reasons: [String] = []
@@ -48,7 +48,9 @@ struct NodeInquiry: Sendable {
                     asked += 1
                     waiting.append(node)
                     group.addTask { await turn(of: node) }
-                    if let patience { group.addTask { [asked] in await NodeInquiry.pause(patience, .late(asked)) } }
+                    if let hedgeDelay {
+                        group.addTask { [asked] in await HedgedRequest.pause(hedgeDelay, .late(asked)) }
+                    }
                 }
                 isNextDue = false
                 guard !waiting.isEmpty, let turn = await group.next() else { return .failed(reasons) }
@@ -59,11 +61,11 @@ struct NodeInquiry: Sendable {
                     waiting.removeAll { $0 == node }
                     reasons.append("\(node) \(failure)")
                     if failure.mayBeDone {
-                        guard patience != nil else { return .failed(reasons) }
+                        guard hedgeDelay != nil else { return .failed(reasons) }
                         mayBeDone = true
                     }
                     isNextDue = true
-                case .late(let place): isNextDue = place == asked
+                case .late(let index): isNextDue = index == asked
                 case .silent: onSilence?(waiting)
                 }
             }

@@ -19,7 +19,7 @@ package enum QueueListing {
                 queue["consumers"]?.text ?? "", queue["state"]?.text ?? "",
             ])
         }
-        return QueuePage.addingCourses(of: queues, to: table, width: width).joined(separator: "\n")
+        return QueuePage.addingTrends(of: queues, to: table, width: width).joined(separator: "\n")
     }
 
     /// A row for each member of one object.

@@ -3,7 +3,7 @@ package import ManagementFormat
 /// Some of a cluster's queues, each with the course of its length.
 package struct QueuePage: Sendable {
     /// Which page is asked for.
-    package struct Wish: Hashable, Sendable {
+    package struct Paging: Hashable, Sendable {
         /// The most that the API puts on a page.
         package static let largestSize = 500
 
@@ -16,7 +16,7 @@ package struct QueuePage: Sendable {
         /// - Parameter size: is brought within what the API takes.
         package init(number: Int, size: Int, order: TopView.Order? = nil) {
             self.number = max(1, number)
-            self.size = min(max(1, size), Wish.largestSize)
+            self.size = min(max(1, size), Paging.largestSize)
             self.order = order
         }
 
@@ -43,18 +43,18 @@ package struct QueuePage: Sendable {
 
     let queues: [JSON]
     /// Which page it is; nil for all queues at once.
-    let place: Wish?
+    let paging: Paging?
 
-    /// - Parameter place: which page it is; nil for all queues at once.
-    package init(_ queues: [JSON], place: Wish? = nil) {
+    /// - Parameter paging: which page it is; nil for all queues at once.
+    package init(_ queues: [JSON], paging: Paging? = nil) {
         self.queues = queues
-        self.place = place
+        self.paging = paging
     }
 
     /// Asks the API.
     ///
     /// - Parameter total: how many queues there were a moment ago.
-    static func ask(_ client: ManagementClient, _ wish: Wish, of total: Int) async throws(ManagementFailure) -> Self {
+    static func ask(_ client: ManagementClient, _ wish: Paging, of total: Int) async throws(ManagementFailure) -> Self {
         var wish = wish
         wish.number = min(wish.number, wish.pages(for: total))
         let answer: JSON
@@ -66,20 +66,20 @@ package struct QueuePage: Sendable {
             answer = try await client.get(["queues"], query: wish.query)
         }
         if let all = answer.array { return QueuePage(all) }
-        return QueuePage(answer["items"]?.array ?? [], place: wish)
+        return QueuePage(answer["items"]?.array ?? [], paging: wish)
     }
 
     /// The lines of a table of `queues`, each followed by a sparkline of the queue's length. The sparklines cover as
     /// many whole minutes as fit in `width`, and are left out if the node keeps no history.
-    static func addingCourses(of queues: [JSON], to table: TextTable, width: Int) -> [String] {
+    static func addingTrends(of queues: [JSON], to table: TextTable, width: Int) -> [String] {
         let lines = table.text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
         let courses = queues.map { Sparkline($0["messages_details"], step: step) }
         let start = (lines.map(\.count).max() ?? 0) + 2
         let minute = 60 / step
-        let room = min(Sparkline.age / step, (width - start) / minute * minute)
-        let heading = "last \(room / minute) min"
-        guard room >= heading.count, courses.contains(where: { $0 != nil }) else { return lines }
-        let cells: [String] = [heading] + courses.map { $0?.text(width: room) ?? "" }
+        let columns = min(Sparkline.age / step, (width - start) / minute * minute)
+        let heading = "last \(columns / minute) min"
+        guard columns >= heading.count, courses.contains(where: { $0 != nil }) else { return lines }
+        let cells: [String] = [heading] + courses.map { $0?.text(width: columns) ?? "" }
         return zip(lines, cells).map { (line: String, cell: String) -> String in
             cell.allSatisfy { $0 == " " } ? line : line + String(repeating: " ", count: start - line.count) + cell
         }

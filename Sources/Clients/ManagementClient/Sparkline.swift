@@ -23,16 +23,16 @@ package struct Sparkline: Sendable {
         samples.sort { $0.time < $1.time }
         var values = [Double?](repeating: nil, count: Sparkline.age / step)
         let newest = samples.last?.time ?? 0
-        for (place, sample) in samples.enumerated() {
+        for (index, sample) in samples.enumerated() {
             let back = ((newest - sample.time) / Double(step)).rounded()
             guard back < Double(values.count) else { continue }
             var value = sample.value
             if isCounter {
                 // One that began anew says nothing of that step.
-                guard place > 0, samples[place - 1].value <= value, samples[place - 1].time < sample.time else {
+                guard index > 0, samples[index - 1].value <= value, samples[index - 1].time < sample.time else {
                     continue
                 }
-                value = (value - samples[place - 1].value) / (sample.time - samples[place - 1].time)
+                value = (value - samples[index - 1].value) / (sample.time - samples[index - 1].time)
             }
             values[values.count - 1 - Int(back)] = value
         }

@@ -19,7 +19,7 @@ package struct TopKeys: Sendable {
     ]
 
     /// - Returns: nil for a key that means nothing, and for one that is not complete.
-    package mutating func take(_ byte: UInt8) -> Command? {
+    package mutating func handle(_ byte: UInt8) -> Command? {
         let letter = String(Unicode.Scalar(byte))
         let before = sequence
         sequence = nil

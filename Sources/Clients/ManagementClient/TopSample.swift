@@ -24,7 +24,7 @@ package struct TopSample: Sendable {
     ///
     /// - Parameter wish: nil for all queues, without their history.
     package init(
-        _ client: ManagementClient, _ wish: QueuePage.Wish?, clock: ContinuousClock.Instant
+        _ client: ManagementClient, _ wish: QueuePage.Paging?, clock: ContinuousClock.Instant
     ) async throws(ManagementFailure) {
         let extent = wish.map { ClusterReport.Extent.page($0) } ?? .allQueues
         let report = try await ClusterReport(client, showing: extent)
@@ -52,7 +52,7 @@ struct TopRates {
     private var node: JSON?
 
     /// Notes the counters of a sample.
-    mutating func take(_ sample: TopSample) {
+    mutating func record(_ sample: TopSample) {
         earlier = sample.node == node ? counters : [:]
         seconds = sample.time - time
         time = sample.time

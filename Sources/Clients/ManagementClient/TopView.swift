@@ -25,7 +25,7 @@ package struct TopView: Sendable {
     /// By what the queues are sorted.
     package var order: Order
     /// Why the newest sample is missing; nil when it is there.
-    package var trouble: String?
+    package var lastError: String?
     /// The page that the user wants, from 1; there may be fewer.
     private var page: Int
     private var sample: TopSample?
@@ -38,35 +38,35 @@ package struct TopView: Sendable {
     }
 
     /// Takes a new sample.
-    package mutating func take(_ sample: TopSample) {
-        rates.take(sample)
+    package mutating func update(_ sample: TopSample) {
+        rates.record(sample)
         self.sample = sample
-        trouble = nil
+        lastError = nil
     }
 
     /// The screen, at most `height` lines of at most `width` characters.
     ///
     /// - Parameter keys: what can be typed; the last line, nil for none.
     package func lines(width: Int, height: Int, keys: String? = nil) -> [Line] {
-        let last = [trouble ?? keys].compactMap { $0 }.map { Line(text: $0) }
+        let last = [lastError ?? keys].compactMap { $0 }.map { Line(text: $0) }
         guard let sample else { return fit(last.isEmpty ? [Line(text: "")] : last, width, height) }
         let top = head(sample, height: height)
-        let room = max(0, height - top.count - last.count)
-        let rows = fit(queues(sample, width: width, height: room), width, room)
+        let freeRows = max(0, height - top.count - last.count)
+        let rows = fit(queues(sample, width: width, height: freeRows), width, freeRows)
         return fit(top, width, height - last.count) + rows + fit(last, width, height)
     }
 
     /// The cluster's last minutes give way where they would leave fewer lines than these to the queues.
-    private static let leastRoom = 8
+    private static let minimumRows = 8
 
     /// What stands above the queues.
     private func head(_ sample: TopSample, height: Int) -> [Line] {
         let blank = [Line(text: "")]
         let caveat: [Line] = sample.view.caveat.map { [Line(text: $0 + ".")] } ?? []
         let lines: [Line] = [Line(text: title(sample))] + caveat + blank + nodes(sample) + blank
-        guard let table = ClusterCourse.table(sample.overview) else { return lines }
+        guard let table = ClusterTrends.table(sample.overview) else { return lines }
         let longer: [Line] = lines + TopView.lines(table) + blank
-        return height - longer.count >= TopView.leastRoom ? longer : lines
+        return height - longer.count >= TopView.minimumRows ? longer : lines
     }
 
     private func fit(_ lines: [Line], _ width: Int, _ height: Int) -> [Line] {
@@ -88,18 +88,18 @@ package struct TopView: Sendable {
     // MARK: Pages
 
     /// What the node is asked for: the queues that fit a screen of this height, between their heading and the keys.
-    package func wish(height: Int) -> QueuePage.Wish {
+    package func pageRequest(height: Int) -> QueuePage.Paging {
         let above = sample.map { head($0, height: height).count } ?? 0
-        var wish = QueuePage.Wish(number: page, size: height - above - 2, order: order)
-        if let sample { wish.number = min(wish.number, wish.pages(for: sample.leaders.count)) }
-        return wish
+        var pageRequest = QueuePage.Paging(number: page, size: height - above - 2, order: order)
+        if let sample { pageRequest.number = min(pageRequest.number, pageRequest.pages(for: sample.leaders.count)) }
+        return pageRequest
     }
 
-    private func pages(height: Int) -> Int { wish(height: height).pages(for: sample?.leaders.count ?? 0) }
+    private func pages(height: Int) -> Int { pageRequest(height: height).pages(for: sample?.leaders.count ?? 0) }
 
     /// Does what a key asks for, on a screen of this height.
-    package mutating func obey(_ command: TopKeys.Command, height: Int) {
-        let (number, last) = (wish(height: height).number, pages(height: height))
+    package mutating func handle(_ command: TopKeys.Command, height: Int) {
+        let (number, last) = (pageRequest(height: height).number, pages(height: height))
         switch command {
         case .sort:
             order = order.next
@@ -115,7 +115,7 @@ package struct TopView: Sendable {
     /// What can be typed, and which page it is.
     package func keys(height: Int) -> String {
         let last = pages(height: height)
-        let turning = last > 1 ? "   n p page \(wish(height: height).number) of \(last)   g G first, last" : ""
+        let turning = last > 1 ? "   n p page \(pageRequest(height: height).number) of \(last)   g G first, last" : ""
         return "q quit   s sort (by \(order.rawValue))" + turning
     }
 
@@ -182,7 +182,7 @@ package struct TopView: Sendable {
             "ready".right(9), "unacked".right(9), "in/s".right(8), "out/s".right(8), "leader", "queue",
         ])
         // A page needs short names to fit in 80 columns.
-        let names = NodeNames(sample.page.place == nil ? [] : sample.nodes)
+        let names = NodeNames(sample.page.paging == nil ? [] : sample.nodes)
         for row in shown {
             let leader = row.queue["leader"]?.string.map { names[$0] }
             let vhost = row.queue["vhost"]?.text ?? "/"
@@ -193,7 +193,7 @@ package struct TopView: Sendable {
                 leader ?? "none", row.name + (vhost == "/" ? "" : "  in \(vhost)"),
             ])
         }
-        return QueuePage.addingCourses(of: shown.map(\.queue), to: table, width: width).enumerated().map {
+        return QueuePage.addingTrends(of: shown.map(\.queue), to: table, width: width).enumerated().map {
             Line(text: $0.element, isHeading: $0.offset == 0)
         }
     }

@@ -17,7 +17,7 @@ extension Simulation {
             disk(of: node).recover()
             start(node)
         }
-        trace.tell("the faults are over")
+        trace.log("the faults are over")
         // What faults have delayed until now is not over yet.
         let busy = processes.map { max($0.busyUntil, $0.diskBusyUntil) }
         advance(to: busy.reduce(max(now, network.busyUntil), max))
@@ -29,9 +29,9 @@ extension Simulation {
         // two or three seconds later.
         reach("queues of one node alone are served or gone", within: .seconds(5)) { unserved }
         // The metadata's group waits for the queues before it goes on without a disk that may come back.
-        let patience = Interval.seconds(plan.disks.away == nil ? 10 : 20)
-        reach("every member votes in time", within: patience) { voteless }
-        endureCutLink()
+        let timeout = Interval.seconds(plan.disks.away == nil ? 10 : 20)
+        reach("every member votes in time", within: timeout) { voteless }
+        endureCutPeerLink()
         reach("blocked dead letters delay no others", within: .seconds(30)) { FailingServices.delayedLetter(self) }
         isDraining = true
         reach("all queues drain, and every request is answered", within: .seconds(30)) { undrained }
@@ -59,7 +59,7 @@ extension Simulation {
         guard failure == nil else { return }
         checker.compareStates()
         checker.account()
-        trace.tell("all is well after \(Trace.seconds(Instant(nanoseconds: (now - healed).nanoseconds)))")
+        trace.log("all is well after \(Trace.seconds(Instant(nanoseconds: (now - healed).nanoseconds)))")
     }
 
     /// Lets time pass until `problem` finds none.
@@ -183,7 +183,7 @@ extension Simulation {
 
     private var rotten: String? {
         for process in processes {
-            if let place = process.rottenEntry { return "\(process.node) has a damaged entry at \(place)" }
+            if let location = process.rottenEntry { return "\(process.node) has a damaged entry at \(location)" }
         }
         return nil
     }

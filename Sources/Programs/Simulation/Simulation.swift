@@ -175,14 +175,14 @@ package final class Simulation {
         return processes.count == size
             && processes.allSatisfy { process in
                 isCalm(process, since: since)
-                    && process.peers.allSatisfy { process.shard.isUp($0) && process.links[$0] != nil }
+                    && process.peers.allSatisfy { process.shard.isUp($0) && process.peerLinks[$0] != nil }
             }
     }
 
     func fail(_ invariant: String, _ detail: String) {
         guard failure == nil else { return }
         failure = SimulationFailure(invariant: invariant, detail: detail, time: now)
-        trace.tell("FAILED \(invariant): \(detail)")
+        trace.log("FAILED \(invariant): \(detail)")
     }
 
     // MARK: Processes
@@ -198,7 +198,7 @@ package final class Simulation {
         guard failure == nil else { return log.close() }
         var recovered = store
         if plant == .lostRecordsVote { recovered.forgetLoss() }
-        if plant == .transferTakenForLoss { recovered.takeTransfersForLosses() }
+        if plant == .transferTakenForLoss { recovered.treatTransfersAsLosses() }
         let process = SimulatedProcess(
             self, node: node, peers: nodes.filter { $0 != node }, disk: disk(of: node), log: log, recovered: recovered,
             random: entropy)
@@ -326,7 +326,7 @@ package final class Simulation {
         for node in nodes {
             scheduler.after(Interval(nanoseconds: random.next(below: 300_000_000))) { [unowned self] in start(node) }
         }
-        trace.tell("\(plan)")
+        trace.log("\(plan)")
         dial()
         for client in reconnectingClients { client.start() }
         streams?.start()

@@ -21,7 +21,7 @@ struct Trace {
     }
 
     /// A line for people, not part of the digest.
-    func tell(_ text: @autoclosure () -> String) {
+    func log(_ text: @autoclosure () -> String) {
         guard let listener else { return }
         listener("\(Trace.seconds(clock())) \(text())")
     }

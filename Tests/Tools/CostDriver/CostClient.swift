@@ -11,7 +11,7 @@ class CostClient: ConnectionTransport {
     private var connection: ClientConnection!
     /// Methods other than deliveries and confirms, by name.
     private var answers: [String] = []
-    private(set) var trouble: String?
+    private(set) var lastError: String?
     var isWritable: Bool { true }
 
     init(of cluster: CostCluster, at node: CostNode) throws {
@@ -37,7 +37,7 @@ class CostClient: ConnectionTransport {
     func ask(_ method: Method, channel: UInt16 = 1, _ answer: String) throws {
         try send(method, channel: channel)
         try cluster.run(answer) {
-            if let trouble { throw CostFailure(trouble) }
+            if let lastError { throw CostFailure(lastError) }
             return answers.contains(answer)
         }
         answers = []
@@ -58,7 +58,7 @@ class CostClient: ConnectionTransport {
 
     func write(_ bytes: UnsafeRawBufferPointer) {
         guard !bytes.starts(with: ProtocolHeader.octets) else { return }
-        if bytes.forEachMethod(heard) < bytes.count { trouble = "the broker wrote half a frame" }
+        if bytes.forEachMethod(heard) < bytes.count { lastError = "the broker wrote half a frame" }
     }
 
     private func heard(_ payload: UnsafeRawBufferPointer) {
@@ -68,9 +68,9 @@ class CostClient: ConnectionTransport {
             let tag = payload.loadUnaligned(fromByteOffset: 4, as: UInt64.self).bigEndian
             confirmed(tag, isMultiple: payload[12] & 1 == 1)
         default:
-            guard let method = try? Method(payload: payload) else { return trouble = "the broker wrote no method" }
-            if case .channelClose(let close) = method { trouble = close.replyText }
-            if case .connectionClose(let close) = method { trouble = close.replyText }
+            guard let method = try? Method(payload: payload) else { return lastError = "the broker wrote no method" }
+            if case .channelClose(let close) = method { lastError = close.replyText }
+            if case .connectionClose(let close) = method { lastError = close.replyText }
             answers.append(method.name)
         }
     }
@@ -78,7 +78,7 @@ class CostClient: ConnectionTransport {
     func delivered() {}
     func confirmed(_ tag: UInt64, isMultiple: Bool) {}
     func setReading(_ isOn: Bool) {}
-    func close() { trouble = trouble ?? "the broker closed the connection" }
+    func close() { lastError = lastError ?? "the broker closed the connection" }
 }
 
 /// Publishes with a window of unconfirmed messages.

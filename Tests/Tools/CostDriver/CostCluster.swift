@@ -24,7 +24,7 @@ final class CostCluster {
     static let turn = Interval.microseconds(200)
     static let tick = Interval.milliseconds(20)
     /// Whatever is waited for comes within so many turns.
-    private static let patience = 100_000
+    private static let turnLimit = 100_000
 
     init(
         directory: String, size: UInt16 = 3, configuration: BrokerConfiguration = BrokerConfiguration(),
@@ -46,7 +46,7 @@ final class CostCluster {
 
     /// Turns until the condition holds.
     func run(_ what: String, until isMet: () throws -> Bool) throws {
-        for _ in 0..<CostCluster.patience {
+        for _ in 0..<CostCluster.turnLimit {
             if try isMet() { return }
             try step(after: CostCluster.turn)
         }
@@ -73,12 +73,12 @@ final class CostCluster {
     }
 
     /// Who leads a queue, or the first or second node after the leader.
-    func node(_ place: Int, of group: GroupID) throws -> CostNode {
+    func node(_ index: Int, of group: GroupID) throws -> CostNode {
         var leader: NodeID?
         try run("a leader of \(group)") {
             leader = nodes[0].leader(of: group).node
             return leader != nil
         }
-        return nodes[((leader.map { Int($0.rawValue) - 1 } ?? 0) + place) % nodes.count]
+        return nodes[((leader.map { Int($0.rawValue) - 1 } ?? 0) + index) % nodes.count]
     }
 }

@@ -146,9 +146,9 @@ final class CostNode {
             default: break
             }
         }
-        output.forEachEvent(with: shard.queues.takeOutput()) { news in
-            broker.receive(news)
-            guard case .topologyApplied(let applied) = news else { return }
+        output.forEachEvent(with: shard.queues.takeOutput()) { event in
+            broker.receive(event)
+            guard case .topologyApplied(let applied) = event else { return }
             for one in applied where one.request.node == nodeID {
                 completions.removeValue(forKey: one.request.counter)?(.success(one.outcome))
             }

@@ -29,7 +29,7 @@ final class GrowthBench {
     private var tasks: [() -> Void] = []
     private var lastTurn = Interval.zero
     /// The first thing that a client did not expect.
-    var trouble: String?
+    var lastError: String?
 
     init(directory: String, meter: TurnMeter) throws {
         var configuration = BrokerConfiguration()
@@ -85,7 +85,7 @@ final class GrowthBench {
             try cluster.step(after: max(time, lastTurn))
         }
         heap.noteTurn(lastTurn)
-        if let trouble { throw CostFailure(trouble) }
+        if let lastError { throw CostFailure(lastError) }
     }
 
     /// Turns the loop until the condition holds.

@@ -119,7 +119,7 @@ final class GrowthClient: ConnectionTransport {
         guard start < rest.count else { return }
         // A large body is written in slices.
         guard rest.count - start >= FrameFormat.headerLength, rest[start] == FrameType.body.rawValue else {
-            return bench.trouble = "the broker wrote half a frame"
+            return bench.lastError = "the broker wrote half a frame"
         }
         let size = Int(rest.loadUnaligned(fromByteOffset: start + 3, as: UInt32.self).bigEndian)
         missingBytes = start + size + FrameFormat.overhead - rest.count
@@ -129,10 +129,10 @@ final class GrowthClient: ConnectionTransport {
         if payload.isDelivery { return deliveries += 1 }
         switch try? Method(payload: payload) {
         case .basicAck(let ack)?: confirmed = max(confirmed, Int(ack.deliveryTag))
-        case .channelClose(let close)?: bench.trouble = close.replyText
-        case .connectionClose(let close)?: bench.trouble = close.replyText
-        case .basicNack?: bench.trouble = "the broker refused a message"
-        case nil: bench.trouble = "the broker wrote no method"
+        case .channelClose(let close)?: bench.lastError = close.replyText
+        case .connectionClose(let close)?: bench.lastError = close.replyText
+        case .basicNack?: bench.lastError = "the broker refused a message"
+        case nil: bench.lastError = "the broker wrote no method"
         default: unanswered -= 1
         }
     }
@@ -140,6 +140,6 @@ final class GrowthClient: ConnectionTransport {
     func setReading(_ isOn: Bool) { isReading = isOn }
 
     func close() {
-        if connection != nil { bench.trouble = bench.trouble ?? "the broker closed a connection" }
+        if connection != nil { bench.lastError = bench.lastError ?? "the broker closed a connection" }
     }
 }

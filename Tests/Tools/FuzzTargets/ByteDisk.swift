@@ -62,10 +62,12 @@ final class ByteDisk: Disk, @unchecked Sendable {
             file.bytes.append(contentsOf: repeatElement(0, count: end - file.bytes.count))
         }
         file.bytes.withUnsafeMutableBytes { target in
-            var place = offset
+            var position = offset
             for part in parts {
-                part.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: target[place...]).copyMemory(from: $0) }
-                place += part.count
+                part.withUnsafeBytes {
+                    UnsafeMutableRawBufferPointer(rebasing: target[position...]).copyMemory(from: $0)
+                }
+                position += part.count
             }
         }
     }

@@ -41,9 +41,10 @@ struct LogSeals: OptionSet {
         }
     }
 
-    private func seal(_ file: UnsafeMutableRawBufferPointer, _ place: Int, over range: Range<Int>, seed: UInt32 = 0) {
-        guard place + 4 <= file.count, let checksum = file.checksum(range, seed: seed) else { return }
-        file.put(checksum, at: place)
+    private func seal(_ file: UnsafeMutableRawBufferPointer, _ position: Int, over range: Range<Int>, seed: UInt32 = 0)
+    {
+        guard position + 4 <= file.count, let checksum = file.checksum(range, seed: seed) else { return }
+        file.put(checksum, at: position)
     }
 
     private func sealIdentity(_ file: UnsafeMutableRawBufferPointer) {

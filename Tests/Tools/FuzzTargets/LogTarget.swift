@@ -78,7 +78,7 @@ enum LogInput {
         case 2:
             let start = min(reader.word(), bytes.count)
             let end = min(start + reader.word(), bytes.count)
-            for place in start..<end { bytes[place] = 0 }
+            for index in start..<end { bytes[index] = 0 }
         case 3: bytes.removeLast(min(bytes.count, reader.word()))
         case 4: bytes.append(contentsOf: repeatElement(reader.byte(), count: Int(reader.byte()) * 64))
         case 5:
@@ -99,7 +99,7 @@ enum LogInput {
     }
 
     private static func put(_ new: Bytes, in bytes: inout [UInt8], at offset: Int) {
-        for (place, byte) in zip(offset..., new.toArray()) where place < bytes.count { bytes[place] = byte }
+        for (index, byte) in zip(offset..., new.toArray()) where index < bytes.count { bytes[index] = byte }
     }
 
     @Sendable static func seeds() -> [[UInt8]] {

@@ -119,18 +119,18 @@ enum MachineSeeds {
     ]
 
     /// The command at a place, in a request of its own.
-    static func request(_ place: Int) -> Bytes {
+    static func request(_ position: Int) -> Bytes {
         encoded { writer in
-            let id = TopologyRequestID(node: NodeID(1), incarnation: Incarnation(1), counter: UInt64(place) + 1)
-            TopologyRequest(id: id, command: topologyCommands[place]).encode(into: &writer)
+            let id = TopologyRequestID(node: NodeID(1), incarnation: Incarnation(1), counter: UInt64(position) + 1)
+            TopologyRequest(id: id, command: topologyCommands[position]).encode(into: &writer)
         }
     }
 
     static func topology(_ count: Int) -> Topology {
         var topology = Topology()
-        for place in 0..<count {
+        for position in 0..<count {
             _ = topology.apply(
-                Machines.entry(request(place), Bytes(), group: .topology, index: topology.lastApplied.next))
+                Machines.entry(request(position), Bytes(), group: .topology, index: topology.lastApplied.next))
         }
         return topology
     }

@@ -33,8 +33,8 @@ enum PeerMessages {
             promise(entries?.allSatisfy { $0.group == group } ?? true, "entries are the group's")
         case .logEndsRequest, .mark: break
         case .metadataRequest, .metadataAnswer:
-            let question = try? MetadataQueries.decodeQuery(content)
-            promise(question == nil || content.count >= 16, "two numbers have their bytes")
+            let request = try? MetadataQueries.decodeQuery(content)
+            promise(request == nil || content.count >= 16, "two numbers have their bytes")
         case .absenceRequest, .absenceAnswer:
             let word = try? AbsenceDetector.decodeAbsence(content)
             promise(word == nil || content.count >= 3, "a node and a word have their bytes")

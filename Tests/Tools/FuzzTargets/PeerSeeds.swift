@@ -30,8 +30,8 @@ enum PeerSeeds {
             PeerFrame(kind: .farewell, payload: Bytes([1])).encode(into: &$0)
         }
         seeds.append([0, 3] + stream.toArray())
-        for place in 0..<8 as Range<UInt8> { seeds.append([2, place, min(place + 1, 6)] + hello) }
-        for place in 1..<6 as Range<UInt8> { seeds.append([2, place, PeerFrameKind.refusal.rawValue] + refusal) }
+        for position in 0..<8 as Range<UInt8> { seeds.append([2, position, min(position + 1, 6)] + hello) }
+        for position in 1..<6 as Range<UInt8> { seeds.append([2, position, PeerFrameKind.refusal.rawValue] + refusal) }
         let heartbeat = encoded {
             Heartbeat(
                 node: NodeID(1), incarnation: Incarnation(2), sequence: 3, sentAt: Instant(nanoseconds: 4),
@@ -39,13 +39,13 @@ enum PeerSeeds {
             ).encode(into: &$0)
         }.toArray()
         seeds.append([3] + [25] + heartbeat + [30] + heartbeat + [255] + heartbeat)
-        var note = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(9)))
-        seeds.append([4] + note.encoded().toArray())
-        note.configurations = [.init(index: LogIndex(3), term: Term(1), descriptor: descriptor)]
-        note.installation = .init(snapshot: LogIndex(5), index: LogIndex(3), descriptor: descriptor)
-        seeds.append([4] + note.encoded().toArray())
-        note.losses = descriptor.members
-        return seeds + [[4] + note.encoded().toArray(), [4] + descriptor.encoded().toArray()]
+        var metadata = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(9)))
+        seeds.append([4] + metadata.encoded().toArray())
+        metadata.configurations = [.init(index: LogIndex(3), term: Term(1), descriptor: descriptor)]
+        metadata.installation = .init(snapshot: LogIndex(5), index: LogIndex(3), descriptor: descriptor)
+        seeds.append([4] + metadata.encoded().toArray())
+        metadata.losses = descriptor.members
+        return seeds + [[4] + metadata.encoded().toArray(), [4] + descriptor.encoded().toArray()]
     }
 
     private static func frame(_ kind: UInt8, _ flags: UInt8, _ payload: [UInt8]) -> [UInt8] {

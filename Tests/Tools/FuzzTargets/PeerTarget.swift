@@ -103,7 +103,7 @@ enum PeerInput {
     /// Two nodes open a connection; the input's bytes take the place of the payload of one of the frames.
     static func handshake(_ reader: inout InputReader) {
         guard let mine = parameters(1), let theirs = parameters(2) else { return }
-        var place = Int(reader.byte() & 7)
+        var index = Int(reader.byte() & 7)
         let kind = PeerFrameKind(rawValue: reader.byte())
         let forged = reader.rest()
         var sides = [PeerHandshake(dialling: NodeID(2), mine), PeerHandshake(accepting: theirs)]
@@ -117,8 +117,8 @@ enum PeerInput {
             sent.withUnsafeBytes { buffer in
                 var offset = 0
                 while var frame = try? frames.next(buffer, at: &offset) {
-                    if place == 0 { frame = PeerFrame(kind: kind ?? frame.kind, payload: forged) }
-                    place -= 1
+                    if index == 0 { frame = PeerFrame(kind: kind ?? frame.kind, payload: forged) }
+                    index -= 1
                     promise(sides[to].frameLimit > 0, "there is a limit")
                     var step = sides[to].receive(frame)
                     if case .authenticated = step.outcome { step = sides[to].accept(bootstrap: Bytes("hello")) }
@@ -133,7 +133,7 @@ enum PeerInput {
                 }
             }
         }
-        promise(place < 0 || established == 2, "an undisturbed handshake succeeds")
+        promise(index < 0 || established == 2, "an undisturbed handshake succeeds")
     }
 
     // MARK: Small records
@@ -164,9 +164,9 @@ enum PeerInput {
         if let descriptor = try? GroupDescriptor(decoding: bytes) {
             promiseRoundTrip(descriptor, "a descriptor", encode: { $0.encoded() }, decode: GroupDescriptor.init)
         }
-        if let note = try? ReplicaMetadata(decoding: bytes) {
-            promiseRoundTrip(note, "a note", encode: { $0.encoded() }, decode: ReplicaMetadata.init)
-            _ = note.configurations(base: LogIndex(5)) { _ in Term(1) }
+        if let metadata = try? ReplicaMetadata(decoding: bytes) {
+            promiseRoundTrip(metadata, "a note", encode: { $0.encoded() }, decode: ReplicaMetadata.init)
+            _ = metadata.configurations(base: LogIndex(5)) { _ in Term(1) }
         }
         _ = try? StoreReport(decoding: bytes)
         _ = bytes.withUnsafeBytes { PeerPreamble.parse($0) }

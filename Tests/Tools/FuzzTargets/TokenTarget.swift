@@ -58,12 +58,12 @@ private enum TokenTarget {
             }
             guard let policy = try? options.principal(ofVerified: token, for: client, now: .zero).authorization?.policy
             else { continue }
-            let questions: [PermissionRequest] = [
+            let requests: [PermissionRequest] = [
                 .topic(vhost: "/", exchange: "aaa", key: "/", .read),
                 .resource(vhost: "/", .exchange, name: "aaa", .read),
                 .virtualHost("/"),
             ]
-            let answers = questions.map { policy.decision(on: $0, for: client) == true }
+            let answers = requests.map { policy.decision(on: $0, for: client) == true }
             promise(
                 zip(answers, answers.dropFirst()).allSatisfy { !$0 || $1 },
                 "access to a routing key implies access to its exchange and its virtual host")

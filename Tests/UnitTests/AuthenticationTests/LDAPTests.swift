@@ -123,12 +123,12 @@ private final class FakeDirectory: LDAPDirectory {
     @Test func aPermissionWithoutAGroupIsDeniedOnceAnotherHasOne() throws {
         let options = options(["user_dn_pattern": "uid=${username},dc=x", "groups.read": "cn=${name},dc=x"])
         let login = try logIn("ann", "right", options)
-        let questions: [PermissionRequest] = [
+        let requests: [PermissionRequest] = [
             .virtualHost("/"), .resource(vhost: "/", .queue, name: "inner", .read),
             .resource(vhost: "/", .queue, name: "outer", .read), .resource(vhost: "/", .queue, name: "inner", .write),
         ]
         #expect(
-            try questions.map { try login.allows($0, client: client, options, directory) } == [
+            try requests.map { try login.allows($0, client: client, options, directory) } == [
                 true, true, false, false,
             ])
     }

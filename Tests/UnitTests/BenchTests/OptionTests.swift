@@ -19,9 +19,9 @@ import Testing
             }
             try options.validate()
         }
-        options.patience = 0
+        options.silenceTimeout = 0
         #expect(throws: BenchError.self) { try options.validate() }
-        options.patience = 1
+        options.silenceTimeout = 1
         options.fault = .kill
         options.addresses.removeLast()
         #expect(throws: BenchError.self) { try options.validate() }

@@ -30,7 +30,7 @@ import Testing
         }
         var report = FailoverTrialReport(number: number, queue: "q")
         report.server = ServerIdentity(name: "Warren 0.2.0")
-        report.take(ledger)
+        report.record(ledger)
         return report
     }
 
@@ -98,7 +98,7 @@ import Testing
         var report = FailoverTrialReport(number: 1, queue: "q")
         report.stages = FailoverStages()
         report.stages?.committed = .milliseconds(31)
-        report.take(ledger)
+        report.record(ledger)
         #expect(report.unavailability == .milliseconds(35) && report.clients == .milliseconds(4))
     }
 

@@ -164,7 +164,7 @@ private struct Story {
             for _ in 0..<100 { queue.append(story.send(connection, confirmed: !random.oneIn(9))) }
         }
         // What was given back comes again, flagged, at once or later.
-        func tell(_ order: [StormLedger.Send]) -> StormLedger {
+        func replay(_ order: [StormLedger.Send]) -> StormLedger {
             var story = story
             var random = random
             var returned: [StormLedger.Send] = []
@@ -177,19 +177,19 @@ private struct Story {
             while let back = returned.popLast() { story.deliver(back, redelivered: true) }
             return story.ledger
         }
-        #expect(tell(queue).integrity.isClean)
-        let place = Int(random.next(below: 99)) + 100 * Int(random.next(below: 5))
+        #expect(replay(queue).integrity.isClean)
+        let index = Int(random.next(below: 99)) + 100 * Int(random.next(below: 5))
         var lie = queue
-        lie.swapAt(place, place + 1)
-        #expect(tell(lie).integrity.reordered == 1)
+        lie.swapAt(index, index + 1)
+        #expect(replay(lie).integrity.reordered == 1)
         lie = queue
-        lie.insert(queue[place], at: place + Int(random.next(below: 20)) + 1 < queue.count ? place + 1 : queue.count)
-        #expect(tell(lie).integrity.duplicatesUnexplained == 1)
+        lie.insert(queue[index], at: index + Int(random.next(below: 20)) + 1 < queue.count ? index + 1 : queue.count)
+        #expect(replay(lie).integrity.duplicatesUnexplained == 1)
         lie = queue
         let confirmed = story.ledger.integrity.confirmed
-        lie.remove(at: place)
-        let isOwed = tell(lie).integrity.lost == 1
-        story.ledger.confirm(queue[place], at: .zero)
+        lie.remove(at: index)
+        let isOwed = replay(lie).integrity.lost == 1
+        story.ledger.confirm(queue[index], at: .zero)
         #expect(isOwed == (story.ledger.integrity.confirmed == confirmed))
     }
 }

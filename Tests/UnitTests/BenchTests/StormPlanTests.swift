@@ -39,11 +39,11 @@ import Testing
 
     @Test func scriptsAreToldWhatWasDrawn() {
         var fault = StormFault(kind: .cutOneWay, node: 2, milliseconds: 1_050)
-        fault.way = .in
+        fault.direction = .in
         #expect(fault.steps(nodes: 3) == [.run([["Chaos/partition", "2", "--one-way", "in", "--for", "1.050"]])])
         #expect(fault.text == "drop packets to node 2 from its peers for 1.05 s")
         fault.peer = 3
-        fault.way = .both
+        fault.direction = .both
         #expect(fault.steps(nodes: 3) == [.run([["Chaos/partition", "2", "--from", "3", "--for", "1.050"]])])
         fault = StormFault(kind: .killAll, node: 1, milliseconds: 7)
         #expect(

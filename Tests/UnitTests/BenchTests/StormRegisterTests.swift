@@ -9,7 +9,7 @@ extension StormRegister {
         if answered { answer() } else { giveUp() }
     }
 
-    fileprivate mutating func see(_ state: String, messages: UInt64 = 0) -> Sight {
+    fileprivate mutating func see(_ state: String, messages: UInt64 = 0) -> Observation {
         see(state, messages: messages, at: .zero + .seconds(2))
     }
 }

@@ -171,12 +171,12 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         var (ledger, stamps) = ledger(PriorityRule())
         let connection = ledger.open(publisher: 0, queue: 1, at: .zero)
         stamps += (0..<6).map { _ in ledger.send(on: connection, at: .zero) }
-        for place in [5, 8, 4, 7, 3, 6] {
-            _ = ledger.deliver(stamps[place], queue: 1, consumer: 0, redelivered: false, at: .zero)
+        for index in [5, 8, 4, 7, 3, 6] {
+            _ = ledger.deliver(stamps[index], queue: 1, consumer: 0, redelivered: false, at: .zero)
         }
         #expect(ledger.integrity.reordered == 0)
         let late = (0..<6).map { _ in ledger.send(on: connection, at: .zero) }
-        for place in [3, 0] { _ = ledger.deliver(late[place], queue: 1, consumer: 0, redelivered: false, at: .zero) }
+        for index in [3, 0] { _ = ledger.deliver(late[index], queue: 1, consumer: 0, redelivered: false, at: .zero) }
         #expect(ledger.integrity.reordered == 1)
     }
 }

@@ -60,11 +60,11 @@ import Topology
     }
 
     @Test func theyKeepTheirOrderWhateverTheOrderOfAnswersAboutTheMetadata() {
-        cluster[1].heldQuestions = []
+        cluster[1].heldRequests = []
         reject(1...3)
         bind()
-        while let answer = cluster[1].heldQuestions?.popLast() { answer(true) }
-        cluster[1].heldQuestions = nil
+        while let answer = cluster[1].heldRequests?.popLast() { answer(true) }
+        cluster[1].heldRequests = nil
         cluster.tick(1_100)
         #expect(arrived() == ["1", "2", "3"])
     }

@@ -64,8 +64,8 @@ import Topology
         caller.send(.queueDeclare(QueueDeclare(queue: "replies", exclusive: true)))
         consume(caller, "replies", "c", noAck: true)
         #expect(caller.hear() == ["declare-ok replies 0 0", "consume-ok c"])
-        for (number, place) in [(1, 0), (1, 1), (1, 2), (2, 2)].enumerated() {
-            let server = TestClient.open(cluster, node: place.0, loop: place.1)
+        for (number, location) in [(1, 0), (1, 1), (1, 2), (2, 2)].enumerated() {
+            let server = TestClient.open(cluster, node: location.0, loop: location.1)
             server.send(.confirmSelect(ConfirmSelect()))
             server.publish("answer", key: "replies")
             #expect(server.hear() == ["confirm.select-ok", "ack 1"])
@@ -127,11 +127,11 @@ import Topology
         client.publish("before", key: "q")
         cluster.elect(NodeID(2), try #require(cluster.group("q")))
         cluster.run()
-        cluster[1].linkRoom = nil
+        cluster[1].peerBudget = nil
         let body = String(repeating: "x", count: 700_000)
         for _ in 0..<9 { client.publish(body, key: "q", frameMax: 131_072) }
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
-        cluster[1].linkRoom = 1_000_000
+        cluster[1].peerBudget = 1_000_000
         cluster[1].wantsFlush = true
         cluster.run()
         #expect(cluster.queue("q")?.machine.messagesReady == 10)
@@ -156,11 +156,11 @@ import Topology
 }
 
 /// Which event loop the next connection is given to.
-@Suite struct ConnectionDealerTests {
+@Suite struct ConnectionBalancerTests {
     @Test func theLoopWithTheFewestIsNext() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 3)
         let loops = Array(group.makeIterator())
-        let dealer = ConnectionBalancer(group)
+        let balancer = ConnectionBalancer(group)
         func next() -> Int? {
             let next = group.next()
             return loops.firstIndex { $0 === next }
@@ -168,13 +168,13 @@ import Topology
         let ends = loops.map { $0.makePromise(of: Void.self) }
         // Without a word in between they are dealt in turn.
         #expect((next(), next(), next()) == (2, 0, 1))
-        for loop in [2, 1] { dealer.assigned(to: loops[loop], until: ends[loop].futureResult) }
+        for loop in [2, 1] { balancer.assigned(to: loops[loop], until: ends[loop].futureResult) }
         #expect(next() == 0)
-        dealer.assigned(to: loops[0], until: ends[0].futureResult)
+        balancer.assigned(to: loops[0], until: ends[0].futureResult)
         #expect(next() == 2)
         ends[1].succeed()
         try await ends[1].futureResult.get()
-        dealer.assigned(to: loops[2], until: ends[2].futureResult)
+        balancer.assigned(to: loops[2], until: ends[2].futureResult)
         #expect(next() == 1)
         for end in [ends[0], ends[2]] { end.succeed() }
         try await group.shutdownGracefully()

@@ -284,8 +284,8 @@ final class FakeCluster {
         if !encoder.isEmpty { append(.commands, encoder.take(), group, queue) }
         var source = Bodies(log: queue.log, isCold: queue.isCold)
         queue.port.flush(from: &source, isBackedUp: { _ in false }, byteLimit: queue.byteLimit, into: &out)
-        for case (_, .events(let stretch)) in out {
-            for case .deliver(_, _, _, _, let bodies) in stretch.events { queue.sentBytes += bodies.bytes.count }
+        for case (_, .events(let batch)) in out {
+            for case .deliver(_, _, _, _, let bodies) in batch.events { queue.sentBytes += bodies.bytes.count }
         }
         if queue.losesAnswers { return !inbox.isEmpty }
         for (gateway, message) in out {

@@ -25,7 +25,7 @@ final class FakeNode: BrokerNode {
     private var clientLoops: [EmbeddedEventLoop] = []
     var wantsFlush = false
     /// Bytes of commands that each other node takes in a tick; nil for links that are backed up.
-    var linkRoom: Int? = Int.max
+    var peerBudget: Int? = Int.max
     /// Bytes of commands that went to other nodes in this tick.
     private var forwarded = 0
     /// The most that went in any tick.
@@ -72,7 +72,7 @@ final class FakeNode: BrokerNode {
     }
 
     func commandBudget(to node: NodeID) -> Int? {
-        node == nodeID ? Int.max : linkRoom.map { max(0, $0 - forwarded) }
+        node == nodeID ? Int.max : peerBudget.map { max(0, $0 - forwarded) }
     }
 
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
@@ -108,9 +108,9 @@ final class FakeNode: BrokerNode {
     /// Answers whether the copy of the topology is as new as any.
     var isCurrent: () -> Bool = { true }
     /// Unless nil, those who ask wait here for the test's answer.
-    var heldQuestions: [(Bool) -> Void]?
+    var heldRequests: [(Bool) -> Void]?
     func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
-        if heldQuestions == nil { completion(isCurrent()) } else { heldQuestions?.append(completion) }
+        if heldRequests == nil { completion(isCurrent()) } else { heldRequests?.append(completion) }
     }
 
     func setNeedsFlush() { wantsFlush = true }

@@ -94,9 +94,9 @@ import Topology
         let (cluster, client, old) = startWithSuccessor()
         let current = cluster[2].isCurrent
         cluster[2].isCurrent = {
-            let isSo = current()
+            let isConfirmed = current()
             cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
-            return isSo
+            return isConfirmed
         }
         client.send(.basicGet(BasicGet(queue: "q")))
         cluster[2].brokers.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))

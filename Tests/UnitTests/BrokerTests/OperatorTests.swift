@@ -16,8 +16,8 @@ import Topology
         return (client, try #require(cluster[1].topology.queue("q", vhost: "/")))
     }
 
-    private func operations(_ node: FakeNode, within patience: Interval = .seconds(8)) -> Operations {
-        Operations(Access(node.broker, Principal(name: "guest", tags: []), vhost: "/"), within: patience)
+    private func operations(_ node: FakeNode, within timeout: Interval = .seconds(8)) -> Operations {
+        Operations(Access(node.broker, Principal(name: "guest", tags: []), vhost: "/"), within: timeout)
     }
 
     @Test func purgesFromAnyNode() throws {

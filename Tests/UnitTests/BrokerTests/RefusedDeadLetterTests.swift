@@ -172,10 +172,10 @@ import Topology
         declare("a", key: "dead") { $0.messageTTL = 0 }
         for number in 1...3 { client.publish("\(number)", key: "a") }
         cluster.tick(2_000)
-        cluster[1].heldQuestions = []
+        cluster[1].heldRequests = []
         cluster.tick(3_000)
-        #expect(cluster[1].heldQuestions?.count == 0)
-        cluster[1].heldQuestions = nil
+        #expect(cluster[1].heldRequests?.count == 0)
+        cluster[1].heldRequests = nil
         _ = try declareTarget("dead")
         #expect(consume("dead") == ["1", "2", "3"])
     }

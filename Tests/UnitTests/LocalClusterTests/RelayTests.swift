@@ -35,24 +35,24 @@ import Testing
 
     @Test func rulesForOneDirectionAddUp() {
         let (out, back) = (Direction(from: 1, to: 2), Direction(from: 2, to: 1))
-        let slow = LinkCondition(delay: 10, jitter: 2, loss: 0.5)
+        let slow = NetworkCondition(delay: 10, jitter: 2, loss: 0.5)
         let text = slow.line(for: out) + "1 2 open -1 0 0\n1 2 open 1 0 7\nx\n" + slow.line(for: out)
-        let conditions = LinkCondition.parse(text + LinkCondition.cut.line(for: back))
-        #expect(conditions == [out: LinkCondition(delay: 20, jitter: 4, loss: 0.75), back: .cut])
+        let conditions = NetworkCondition.parse(text + NetworkCondition.cut.line(for: back))
+        #expect(conditions == [out: NetworkCondition(delay: 20, jitter: 4, loss: 0.75), back: .cut])
     }
 
     @Test func jitterStaysWithinItsBoundsAndIsNeverNegative() throws {
         var random = SeededRandom(seed: 1)
-        let delays = (0..<2_000).map { _ in LinkCondition(delay: 10, jitter: 4).drawDelay(using: &random) }
+        let delays = (0..<2_000).map { _ in NetworkCondition(delay: 10, jitter: 4).drawDelay(using: &random) }
         #expect((.milliseconds(6) ..< .milliseconds(7)).contains(try #require(delays.min())))
         #expect((.milliseconds(13) ... .milliseconds(14)).contains(try #require(delays.max())))
-        let clipped = (0..<100).map { _ in LinkCondition(delay: 1, jitter: 50).drawDelay(using: &random) }
+        let clipped = (0..<100).map { _ in NetworkCondition(delay: 1, jitter: 50).drawDelay(using: &random) }
         #expect(clipped.contains(.zero) && clipped.allSatisfy { $0 <= .milliseconds(51) })
     }
 
     @Test func aLossIsADelayThatDoubles() {
         var random = SeededRandom(seed: 2)
-        let delays = (0..<10_000).map { _ in LinkCondition(loss: 0.1).drawDelay(using: &random) }
+        let delays = (0..<10_000).map { _ in NetworkCondition(loss: 0.1).drawDelay(using: &random) }
         #expect((800...1_000).contains(delays.count { $0 == .milliseconds(200) }))
         #expect((60...120).contains(delays.count { $0 == .milliseconds(600) }))
     }

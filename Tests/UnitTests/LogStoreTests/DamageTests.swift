@@ -103,8 +103,8 @@ import Testing
         ])
         try log.attest()
         var bytes = log.disk.contents(firstSegment)
-        let place = try #require(bytes.indices.first { bytes[$0...].starts(with: text.utf8) })
-        bytes[place] ^= 1
+        let position = try #require(bytes.indices.first { bytes[$0...].starts(with: text.utf8) })
+        bytes[position] ^= 1
         log.disk.replace(firstSegment, with: bytes)
         let group = try #require(try open(log.disk).group(7))
         #expect(group.created == nil && group.mayVote && group.mayLead && group.lostThrough == .zero)
@@ -182,8 +182,8 @@ import Testing
         var log = try LogFixture(disk: disk)
         #expect(log.store.report.tornBytes == bounds[3] - bounds[2])
         #expect(disk.contents(firstSegment)[bounds[2]...].allSatisfy { $0 == 0 })
-        let place = try log.append([.entry(entry(7, term: 9))])
-        #expect(try open(disk).group(7)?.entries == Array(locations[0..<2].joined()) + place)
+        let location = try log.append([.entry(entry(7, term: 9))])
+        #expect(try open(disk).group(7)?.entries == Array(locations[0..<2].joined()) + location)
     }
 
     /// For one start the footer of a recycled segment could not be read: what was written behind it stays.
@@ -238,13 +238,13 @@ import Testing
         let disk = log.disk
         disk.lose("segment-0000000002")
         var bytes = disk.contents("segment-0000000003")
-        for place in 8_192 + 64..<bytes.count { bytes[place] = 0 }
+        for position in 8_192 + 64..<bytes.count { bytes[position] = 0 }
         disk.replace("segment-0000000003", with: bytes)
 
         var next = try LogFixture(disk: disk)
         #expect(!next.store.mayVote && next.store.report.tornBytes > 0)
-        let place = try next.append([.groupCreated(group: GroupID(77), Bytes("p")), .entry(entry(1, group: 77))])
-        #expect(try open(disk).group(77)?.entries == place)
+        let location = try next.append([.groupCreated(group: GroupID(77), Bytes("p")), .entry(entry(1, group: 77))])
+        #expect(try open(disk).group(77)?.entries == location)
     }
 
     @Test func theRecoveredTailIsWrittenAndSyncedAgain() throws {

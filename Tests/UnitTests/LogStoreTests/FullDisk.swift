@@ -30,7 +30,7 @@ final class FullDisk: Disk {
     }
 
     /// There is space again.
-    func makeRoom() {
+    func freeUpSpace() {
         state.withLock {
             $0.capacity = .max
             $0.writesInPlaceFail = false
@@ -44,7 +44,7 @@ final class FullDisk: Disk {
     func failNextSync() { state.withLock { $0.nextSyncFails = true } }
 
     /// How many of `count` further bytes fit.
-    private func room(for count: Int) throws(DiskFailure) -> Int {
+    private func space(for count: Int) throws(DiskFailure) -> Int {
         let used = try used()
         return state.withLock { max(0, min(count, $0.capacity - used)) }
     }
@@ -59,7 +59,7 @@ final class FullDisk: Disk {
 
     func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
         let growth = max(0, count - (try memory.length(of: file)))
-        if try room(for: growth) < growth { throw .noSpace }
+        if try space(for: growth) < growth { throw .noSpace }
         return false
     }
 
@@ -68,9 +68,9 @@ final class FullDisk: Disk {
         let bytes = Bytes(parts.flatMap { $0.toArray() })
         let length = try memory.length(of: file)
         let growth = max(0, offset + bytes.count - length)
-        let room = try room(for: growth)
-        guard room < growth else { return try memory.write(file, at: offset, parts) }
-        try memory.write(file, at: offset, [bytes[0..<max(0, bytes.count - growth + room)]])
+        let space = try space(for: growth)
+        guard space < growth else { return try memory.write(file, at: offset, parts) }
+        try memory.write(file, at: offset, [bytes[0..<max(0, bytes.count - growth + space)]])
         throw .noSpace
     }
 

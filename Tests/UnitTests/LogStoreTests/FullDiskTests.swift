@@ -42,7 +42,7 @@ import Testing
             // More may be staged meanwhile.
             hosted.stage { $0.append(1, size: 100) }
         }
-        hosted.disk.makeRoom()
+        hosted.disk.freeUpSpace()
         try hosted.flush()
         try expectReopens(hosted)
     }
@@ -57,7 +57,7 @@ import Testing
         for _ in 0..<3 {
             #expect(throws: DiskFailure.noSpace) { try hosted.disk.write(write.file, at: write.offset, write.parts) }
         }
-        hosted.disk.makeRoom()
+        hosted.disk.freeUpSpace()
         try hosted.disk.write(write.file, at: write.offset, write.parts)
         try hosted.disk.sync(write.file)
         hosted.host.completed(hosted.log.frameDurable(write))
@@ -110,7 +110,7 @@ import Testing
             #expect(hosted.log.readySegmentCount == 0 && !hosted.log.isWaitingForSegment)
             hosted.stage { $0.append(1, size: 900) }
         }
-        hosted.disk.makeRoom()
+        hosted.disk.freeUpSpace()
         try hosted.flush()
         #expect(hosted.log.activeSegment == 2)
         try expectReopens(hosted)
@@ -184,7 +184,7 @@ import Testing
             #expect(try hosted.disk.list().filter { $0 != "store.new" } == before)
             try expectReopens(hosted)
         }
-        hosted.disk.makeRoom()
+        hosted.disk.freeUpSpace()
         #expect(try !hosted.reclaim().isEmpty)
         try expectReopens(hosted)
     }
@@ -239,7 +239,7 @@ import Testing
             #expect(try hosted.disk.list() == before && before.contains(spare))
             try expectReopens(hosted)
         }
-        hosted.disk.makeRoom()
+        hosted.disk.freeUpSpace()
         try hosted.disk.fill()
         try hosted.log.prepareSegments()
         #expect(try !hosted.disk.list().contains(spare))

@@ -123,10 +123,10 @@ final class MemoryDisk: Disk {
 
     func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure) {
         state.withLock { state in
-            var place = offset
+            var position = offset
             for part in parts {
-                part.withUnsafeBytes { state.nodes[file.node].write($0, at: place) }
-                place += part.count
+                part.withUnsafeBytes { state.nodes[file.node].write($0, at: position) }
+                position += part.count
             }
         }
     }

@@ -91,10 +91,10 @@ import Testing
             let write = try #require(prepared)
             try disk.write(write.file, at: write.offset, write.parts)
             try disk.sync(write.file)
-            let place = try #require(log.frameDurable(write).first?.locations.first)
+            let location = try #require(log.frameDurable(write).first?.locations.first)
             log.close()
             var reader = EntryReader(disk: disk)
-            #expect(try reader.read(place).index == LogIndex(10))
+            #expect(try reader.read(location).index == LogIndex(10))
             _ = try open(disk)
         }
     }

@@ -277,8 +277,8 @@ import Testing
         let name = name(of: segment)
         var retired: [UInt32] = []
         var bytes = hosted.disk.contents(name)
-        let place = try #require(bytes.indices.dropLast(199).first { Array(bytes[$0..<$0 + 200]) == pattern })
-        bytes[place] ^= 1
+        let index = try #require(bytes.indices.dropLast(199).first { Array(bytes[$0..<$0 + 200]) == pattern })
+        bytes[index] ^= 1
         hosted.disk.replace(name, with: bytes)
         for life in 100..<104 as Range<UInt64> {
             var again = try HostedLog(disk: hosted.disk, nextGroup: 2)
@@ -379,13 +379,13 @@ import Testing
         #expect(image.count > 12_288)
         let isListed = image.indices.filter { $0 >= 8_192 && image[$0] != 0 }
         #expect(isListed.count >= 16)
-        for place in isListed {
+        for index in isListed {
             let copy = hosted.disk.clone()
             var bytes = image
-            bytes[place] ^= 4
+            bytes[index] ^= 4
             copy.replace("store", with: bytes)
             #expect(try HostedLog(disk: copy).store.mayVote)
-            bytes[place < 12_288 ? place + 4_096 : place - 4_096] ^= 4
+            bytes[index < 12_288 ? index + 4_096 : index - 4_096] ^= 4
             copy.replace("store", with: bytes)
             #expect(throws: LogStoreFailure.identityDamaged) { try HostedLog(disk: copy) }
         }

@@ -113,8 +113,8 @@ import Testing
     /// A start tells a damaged configuration from none at all.
     @Test func aDamagedConfigurationIsNotTakenForNone() throws {
         let hosted = try filled()
-        let (segment, place) = try #require(find(Array("three nodes".utf8), hosted))
-        flip(hosted.disk, segment, place)
+        let (segment, index) = try #require(find(Array("three nodes".utf8), hosted))
+        flip(hosted.disk, segment, index)
         var random = SeededRandom(seed: 2)
         let (_, store) = try NodeLog.open(disk: hosted.disk, configuration: LogFixture.small, randomness: &random)
         let group = try #require(store.group(1))
@@ -135,12 +135,12 @@ import Testing
             (Array("group 1".utf8), .groupCreated), (Array("three nodes".utf8), .configuration), (state, .snapshot),
         ]
         for (text, kind) in texts {
-            let (segment, place) = try #require(find(text, hosted))
-            flip(hosted.disk, segment, place)
+            let (segment, index) = try #require(find(text, hosted))
+            flip(hosted.disk, segment, index)
             let reports = pass(&hosted)
             let record = try #require(reports.flatMap(\.records).first { $0.kind == kind })
             #expect(record.group == GroupID(1) && record.segment == segment)
-            #expect(record.offset <= place && record.offset > place - 20)
+            #expect(record.offset <= index && record.offset > index - 20)
         }
         // Once another has taken its place nobody needs it.
         try hosted.write { $0.configure(1, "five nodes") + [.groupCreated(group: GroupID(1), Bytes("group 1"))] }
@@ -152,10 +152,10 @@ import Testing
         for account in hosted.log.segmentAccounts where account.isSealed {
             let bytes = hosted.disk.contents(ScrubTests.name(of: account.segment))
             let starts = bytes.indices.dropLast(text.count)
-            if let place = starts.first(where: {
+            if let index = starts.first(where: {
                 bytes[$0] == text[0] && bytes[$0..<$0 + text.count].elementsEqual(text)
             }) {
-                return (account.segment, place)
+                return (account.segment, index)
             }
         }
         return nil

@@ -203,7 +203,7 @@ private final class SharedHost: Sendable {
         _ = await spaces.wait { $0.contains(.exhausted) }
         #expect(completions.all.count < Int(count))
         #expect(writer.oldestUnfinishedSync(at: .distantFuture) > .zero)
-        disk.makeRoom()
+        disk.freeUpSpace()
         let done = await completions.wait(for: Int(count))
         #expect(done.map(\.ticket) == Array(1...count))
         _ = await spaces.wait { $0.last == .sufficient }
@@ -225,7 +225,7 @@ private final class SharedHost: Sendable {
             _ = await completions.wait(for: Int(index))
         }
         #expect(await spaces.wait(for: 1) == [.short])
-        disk.makeRoom()
+        disk.freeUpSpace()
         #expect(await spaces.wait(for: 2) == [.short, .sufficient])
         writer.shutdown()
     }
@@ -241,7 +241,7 @@ private final class SharedHost: Sendable {
         _ = await spaces.wait { $0.contains(.exhausted) }
         writer.shutdown()
         #expect(completions.all.map(\.ticket) == [1])
-        disk.makeRoom()
+        disk.freeUpSpace()
         var random = SeededRandom(seed: 2)
         let (_, store) = try NodeLog.open(disk: disk.memory, configuration: LogFixture.small, randomness: &random)
         #expect(store.mayVote && !store.report.cleanStop && store.group(7)?.entries.count == 1)

@@ -29,9 +29,9 @@ import Testing
         var count = 0
         for name in try log.disk.list() where name.hasPrefix("segment-") {
             var bytes = log.disk.contents(name)
-            let place = bytes.indices.dropLast(19).last { Array(bytes[$0..<$0 + 19]) == pattern }
-            guard let place else { continue }
-            bytes[place] ^= 1
+            let index = bytes.indices.dropLast(19).last { Array(bytes[$0..<$0 + 19]) == pattern }
+            guard let index else { continue }
+            bytes[index] ^= 1
             log.disk.replace(name, with: bytes)
             count += 1
         }

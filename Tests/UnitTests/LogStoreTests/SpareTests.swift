@@ -50,7 +50,7 @@ import Testing
     func aFileInWhichTheScrubMetDamageGoes(isDamaged: Bool) throws {
         var hosted = try drained()
         var bytes = hosted.disk.memory.contents(firstSegment)
-        if isDamaged { for place in page { bytes[place] ^= 1 } }
+        if isDamaged { for index in page { bytes[index] ^= 1 } }
         hosted.disk.memory.replace(firstSegment, with: bytes)
         while let job = hosted.log.nextScrub() { _ = hosted.log.scrubbed(job.run(on: hosted.disk)) }
         #expect(try keepsFirstFile(&hosted) == !isDamaged)

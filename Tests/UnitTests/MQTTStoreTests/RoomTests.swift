@@ -4,7 +4,7 @@ import Primitives
 import Testing
 
 /// What a store still takes when it is full, and what subscribing may add to it.
-@Suite struct RoomTests {
+@Suite struct CapacityTests {
     enum Filling: CaseIterable {
         case retained, queued, connectedQueues, sessions, subscriptions, packetIDs
     }

@@ -78,8 +78,8 @@ import Testing
         func report(drained: [Bool]) -> ClusterReport {
             ClusterReport(
                 overview: [:],
-                nodes: drained.enumerated().map { place, isDrained in
-                    ["name": .string("\(place)"), "running": true, "being_drained": .bool(isDrained)]
+                nodes: drained.enumerated().map { index, isDrained in
+                    ["name": .string("\(index)"), "running": true, "being_drained": .bool(isDrained)]
                 }, queues: [])
         }
         let one = report(drained: [false, true])

@@ -41,7 +41,7 @@ import Testing
 
     @Test func topSaysWhoseViewItShows() {
         var view = TopView()
-        view.take(TopSample(overview: ["node": name(1)], nodes: isolated, queues: [], time: 1))
+        view.update(TopSample(overview: ["node": name(1)], nodes: isolated, queues: [], time: 1))
         let lines = view.lines(width: 100, height: 50).map(\.text)
         #expect(lines[1].hasPrefix("warren-1 cannot reach") && lines.count { $0.hasPrefix("unreachable") } == 2)
     }

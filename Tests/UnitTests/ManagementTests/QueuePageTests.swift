@@ -8,9 +8,9 @@ import Testing
     /// - Parameter values: oldest first; nil for a time without a sample.
     private func details(_ values: [Int64?], step: Int64 = 30) -> JSON {
         var samples: [JSON] = []
-        for (place, value) in values.enumerated() {
+        for (index, value) in values.enumerated() {
             guard let value else { continue }
-            samples.insert(["sample": .integer(value), "timestamp": .integer(Int64(place) * step * 1_000)], at: 0)
+            samples.insert(["sample": .integer(value), "timestamp": .integer(Int64(index) * step * 1_000)], at: 0)
         }
         return ["samples": .array(samples)]
     }
@@ -26,10 +26,10 @@ import Testing
     private func view(height: Int) -> TopView {
         var view = TopView(order: .name)
         let all = (0..<100).map(queue)
-        view.take(TopSample(overview: overview, nodes: nodes, queues: all, time: 1))
-        let wish = view.wish(height: height)
-        let page = QueuePage(Array(all.prefix(wish.size)), place: wish)
-        view.take(TopSample(overview: overview, nodes: nodes, queues: all, page: page, time: 2))
+        view.update(TopSample(overview: overview, nodes: nodes, queues: all, time: 1))
+        let wish = view.pageRequest(height: height)
+        let page = QueuePage(Array(all.prefix(wish.size)), paging: wish)
+        view.update(TopSample(overview: overview, nodes: nodes, queues: all, page: page, time: 2))
         return view
     }
 
@@ -50,7 +50,8 @@ import Testing
         let view = view(height: height)
         let lines = view.lines(width: 80, height: height, keys: "keys").map(\.text)
         #expect(
-            lines.count == height && lines.count(where: { $0.contains(" q") }) == view.wish(height: height).size + 2)
+            lines.count == height
+                && lines.count(where: { $0.contains(" q") }) == view.pageRequest(height: height).size + 2)
         #expect(lines[0].contains("100 queues") && lines[3].contains(" 100 "))
         #expect(lines.contains { $0.hasPrefix("messages") && $0.hasSuffix("▁█  70") } == (height >= 18))
     }
@@ -66,9 +67,9 @@ import Testing
     @Test func aPageNamesLeadersWithoutTheirHostWhereThatTellsThemApart() {
         func leader(among names: [String]) -> Substring? {
             let queues: [JSON] = [["name": "q", "leader": .string(names[0])]]
-            let page = QueuePage(queues, place: QueuePage.Wish(number: 1, size: 1))
+            let page = QueuePage(queues, paging: QueuePage.Paging(number: 1, size: 1))
             var view = TopView()
-            view.take(
+            view.update(
                 TopSample(
                     overview: [:], nodes: names.map { ["name": .string($0)] }, queues: queues, page: page, time: 1))
             return view.lines(width: 80, height: 24).last?.text.split(separator: " ").first
@@ -81,8 +82,8 @@ import Testing
         var keys = TopKeys()
         var numbers: [Int] = []
         for typed in ["p", "n", "\u{1b}[C", "\u{1b}[6~", "\u{1b}OD", "G", " ", "\u{1b}[1;5G", "\u{1b}g", "nns"] {
-            for byte in typed.utf8 { if let command = keys.take(byte) { view.obey(command, height: 17) } }
-            numbers.append(view.wish(height: 17).number)
+            for byte in typed.utf8 { if let command = keys.handle(byte) { view.handle(command, height: 17) } }
+            numbers.append(view.pageRequest(height: 17).number)
         }
         #expect(numbers == [1, 2, 3, 4, 3, 10, 10, 10, 1, 1])
         #expect(view.keys(height: 17) == "q quit   s sort (by rate)   n p page 1 of 10   g G first, last")
@@ -91,7 +92,7 @@ import Testing
 
     @Test func statusShowsAPageAndJudgesAll() {
         let all: [JSON] = (0..<4).map(queue) + [["name": "orphan"]]
-        let page = QueuePage(Array(all[2..<4]), place: QueuePage.Wish(number: 2, size: 2))
+        let page = QueuePage(Array(all[2..<4]), paging: QueuePage.Paging(number: 2, size: 2))
         let report = ClusterReport(overview: overview, nodes: nodes, queues: all, page: page)
         #expect(!report.isHealthy && report.verdict == "1 without a leader: orphan")
         let lines = report.text.split(separator: "\n")
@@ -105,7 +106,7 @@ import Testing
         let node = try await ScriptedNode(bodies: ["{}", "[]", leaders, #"{"items":[]}"#])
         let addresses = try #require(NodeAddress.list("127.0.0.1:\(node.port)"))
         let client = ManagementClient(nodes: addresses, user: "guest", password: "guest")
-        let sample = try? await TopSample(client, QueuePage.Wish(number: 999, size: 40, order: .ready), clock: .now)
+        let sample = try? await TopSample(client, QueuePage.Paging(number: 999, size: 40, order: .ready), clock: .now)
         let requests = try await node.requests
         try await node.stop()
         #expect(sample != nil && requests.count == 4)

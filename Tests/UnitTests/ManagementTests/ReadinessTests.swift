@@ -65,7 +65,7 @@ import Testing
 
     @Test func whoDoesNotAnswerIsNotCountedOn() throws {
         var nodes = [try node("a", linkedWith: ["b"]), try node("b", linkedWith: ["a"])]
-        for place in nodes.indices { nodes[place].id = UInt16(place + 1) }
+        for index in nodes.indices { nodes[index].id = UInt16(index + 1) }
         #expect(nodes.unlinkedPeers.isEmpty)
         nodes[1].cluster_links = nil
         #expect(nodes.unlinkedPeers == [NodeID(1): [NodeID(2)], NodeID(2): [NodeID(1)]])

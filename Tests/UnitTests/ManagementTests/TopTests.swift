@@ -43,9 +43,9 @@ import Testing
 
     @Test func showsRatesBetweenTwoLooks() {
         var view = TopView()
-        view.take(sample([queue("q", in: 1_000, out: 5, ready: 7, unacked: 2)], at: 10))
+        view.update(sample([queue("q", in: 1_000, out: 5, ready: 7, unacked: 2)], at: 10))
         #expect(words(view.lines(width: 200, height: 100)[7]) == ["7", "2", "a", "q"])
-        view.take(sample([queue("q", in: 1_500, out: 25, ready: 7, unacked: 2)], at: 12, sent: 4_096))
+        view.update(sample([queue("q", in: 1_500, out: 25, ready: 7, unacked: 2)], at: 12, sent: 4_096))
         let lines = view.lines(width: 200, height: 100)
         #expect(
             lines[0].text
@@ -59,18 +59,18 @@ import Testing
 
     @Test func comparesCountersOfOneNodeOnly() {
         var view = TopView()
-        view.take(sample([queue("q", in: 10)], at: 1))
-        view.take(sample([queue("q", in: 99)], at: 2, node: "b"))
+        view.update(sample([queue("q", in: 10)], at: 1))
+        view.update(sample([queue("q", in: 99)], at: 2, node: "b"))
         #expect(words(view.lines(width: 200, height: 100)[7]) == ["0", "0", "a", "q"])
         // A node that started again counts from the beginning.
-        view.take(sample([queue("q", in: 5)], at: 3, node: "b"))
+        view.update(sample([queue("q", in: 5)], at: 3, node: "b"))
         #expect(words(view.lines(width: 200, height: 100)[7]) == ["0", "0", "0", "a", "q"])
     }
 
     @Test func sortsByWhatIsAskedFor() {
         var view = TopView()
-        view.take(sample([queue("b", in: 0), queue("a", in: 0), queue("c", in: 0)], at: 1))
-        view.take(
+        view.update(sample([queue("b", in: 0), queue("a", in: 0), queue("c", in: 0)], at: 1))
+        view.update(
             sample(
                 [
                     queue("b", in: 0, ready: 5), queue("a", in: 0, ready: 1, unacked: 8),
@@ -89,13 +89,13 @@ import Testing
     @Test func fitsTheScreen() {
         var view = TopView(order: .name)
         #expect(view.lines(width: 5, height: 3, keys: "q quit").map(\.text) == ["q qui"])
-        view.take(sample((0..<50).map { queue("queue-\($0)", in: 0) }, at: 1))
+        view.update(sample((0..<50).map { queue("queue-\($0)", in: 0) }, at: 1))
         for height in 0...20 {
             let lines = view.lines(width: 40, height: height, keys: "q quit")
             #expect(lines.count == height && lines.allSatisfy { $0.text.count <= 40 })
             #expect(height == 0 || lines.last?.text == "q quit")
         }
-        view.trouble = "no node answers"
+        view.lastError = "no node answers"
         #expect(view.lines(width: 40, height: 20, keys: "q quit").last?.text == "no node answers")
     }
 }

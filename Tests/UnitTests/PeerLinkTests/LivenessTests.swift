@@ -45,7 +45,7 @@ struct Timeline {
     }
 
     /// The verdicts since the last call.
-    mutating func news() -> [LivenessVerdict] {
+    mutating func newVerdicts() -> [LivenessVerdict] {
         defer { verdicts.removeAll() }
         return verdicts
     }
@@ -61,9 +61,9 @@ struct Timeline {
         var timeline = Timeline()
         #expect(timeline.liveness.status(of: one) == .unknown)
         timeline.beat()
-        #expect(timeline.news() == [.up(one, first)])
+        #expect(timeline.newVerdicts() == [.up(one, first)])
         timeline.pass(60_000, beating: [one, two])
-        #expect(timeline.news() == [.up(two, first)])
+        #expect(timeline.newVerdicts() == [.up(two, first)])
         #expect(timeline.liveness.status(of: one) == .up(first))
     }
 
@@ -71,46 +71,46 @@ struct Timeline {
     func neverHeard() {
         var timeline = Timeline()
         timeline.pass(299)
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.pass(1)
-        #expect(timeline.news() == [.suspected(one, .neverHeard), .suspected(two, .neverHeard)])
+        #expect(timeline.newVerdicts() == [.suspected(one, .neverHeard), .suspected(two, .neverHeard)])
         timeline.pass(5_000)
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.beat(two)
-        #expect(timeline.news() == [.up(two, first)])
+        #expect(timeline.newVerdicts() == [.up(two, first)])
     }
 
     @Test("silence of 300 ms is suspicious, and the deadline says when")
     func silence() {
         var timeline = Timeline()
         timeline.pass(2_000, beating: [one, two])
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.pass(275, beating: [two])
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         #expect(timeline.liveness.nextDeadline(now: Timeline.instant(timeline.now)) == Timeline.instant(3_300))
         timeline.pass(25, beating: [two])
-        #expect(timeline.news() == [.suspected(one, .silence(.milliseconds(300)))])
+        #expect(timeline.newVerdicts() == [.suspected(one, .silence(.milliseconds(300)))])
         timeline.pass(5_000, beating: [two])
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.beat(one)
-        #expect(timeline.news() == [.up(one, first)])
+        #expect(timeline.newVerdicts() == [.up(one, first)])
     }
 
     @Test("a killed process is suspected in the call that reports its FIN")
     func reset() {
         var timeline = Timeline()
         timeline.pass(500, beating: [one, two])
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.reset()
-        #expect(timeline.news() == [.suspected(one, .linkReset)])
+        #expect(timeline.newVerdicts() == [.suspected(one, .linkReset)])
         // The other connections of the process end as well, and what it sent there before is read.
         timeline.reset()
         timeline.beat()
         timeline.beat()
         timeline.beat()
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.pass(5_000, beating: [two])
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         #expect(timeline.liveness.status(of: one) == .suspected(.linkReset))
     }
 
@@ -119,97 +119,97 @@ struct Timeline {
         var timeline = Timeline()
         timeline.pass(500, beating: [one, two])
         timeline.reset()
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.pass(25, beating: [one, two])
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.pass(25, beating: [one, two])
-        #expect(timeline.news() == [.up(one, first)])
+        #expect(timeline.newVerdicts() == [.up(one, first)])
     }
 
     @Test("a restarted process is recognised by its incarnation, even when nobody saw the old one end")
     func restart() {
         var timeline = Timeline()
         timeline.pass(500, beating: [one, two])
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.now += 10
         timeline.beat(one, incarnation: 2)
-        #expect(timeline.news() == [.suspected(one, .newIncarnation(Incarnation(2))), .up(one, Incarnation(2))])
+        #expect(timeline.newVerdicts() == [.suspected(one, .newIncarnation(Incarnation(2))), .up(one, Incarnation(2))])
         // What is left of the old one counts no more: neither its heartbeats, nor its end, nor its farewell.
         timeline.beat(one, incarnation: 1)
         timeline.reset(1)
         timeline.liveness.stopping(one, first, now: Timeline.instant(timeline.now), into: &timeline.verdicts)
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         #expect(timeline.liveness.status(of: one) == .up(Incarnation(2)))
         timeline.reset(2)
-        #expect(timeline.news() == [.suspected(one, .linkReset)])
+        #expect(timeline.newVerdicts() == [.suspected(one, .linkReset)])
         // Suspected already: the restart is one verdict, and needs no second heartbeat.
         timeline.liveness.connected(
             one, Incarnation(3), now: Timeline.instant(timeline.now), into: &timeline.verdicts)
-        #expect(timeline.news() == [.up(one, Incarnation(3))])
+        #expect(timeline.newVerdicts() == [.up(one, Incarnation(3))])
     }
 
     @Test("a stalled disk or loop is suspicious as long as it is reported")
     func stalls() {
         var timeline = Timeline()
         timeline.beat()
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.beat(disk: .milliseconds(999))
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.beat(disk: .milliseconds(1_000))
-        #expect(timeline.news() == [.suspected(one, .diskStall(.seconds(1)))])
+        #expect(timeline.newVerdicts() == [.suspected(one, .diskStall(.seconds(1)))])
         timeline.beat(disk: .milliseconds(1_500))
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.beat()
-        #expect(timeline.news() == [.up(one, first)])
+        #expect(timeline.newVerdicts() == [.up(one, first)])
         timeline.beat(loop: .milliseconds(1_200))
-        #expect(timeline.news() == [.suspected(one, .loopStall(.milliseconds(1_200)))])
+        #expect(timeline.newVerdicts() == [.suspected(one, .loopStall(.milliseconds(1_200)))])
         // A process that dies while it is suspected is dead all the same, which is news.
         timeline.reset()
         timeline.beat()
-        #expect(timeline.news() == [.suspected(one, .linkReset)])
+        #expect(timeline.newVerdicts() == [.suspected(one, .linkReset)])
     }
 
     @Test("a farewell is final for the process that said it")
-    func farewell() {
+    func closeReason() {
         var timeline = Timeline()
         timeline.pass(100, beating: [one, two])
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.liveness.stopping(one, first, now: Timeline.instant(timeline.now), into: &timeline.verdicts)
-        #expect(timeline.news() == [.suspected(one, .stopping)])
+        #expect(timeline.newVerdicts() == [.suspected(one, .stopping)])
         timeline.reset()
         timeline.pass(500, beating: [one, two])
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.beat(one, incarnation: 2)
-        #expect(timeline.news() == [.up(one, Incarnation(2))])
+        #expect(timeline.newVerdicts() == [.up(one, Incarnation(2))])
     }
 
     @Test("a detector that stood still suspects nobody for it, and says that it did")
     func ownStall() {
         var timeline = Timeline()
         timeline.pass(1_000, beating: [one, two])
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.now += 5_000
         timeline.liveness.tick(now: Timeline.instant(timeline.now), into: &timeline.verdicts)
-        #expect(timeline.news() == [.stalled(.seconds(5))])
+        #expect(timeline.newVerdicts() == [.stalled(.seconds(5))])
         timeline.pass(275)
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.pass(25)
-        #expect(timeline.news().count == 2)
+        #expect(timeline.newVerdicts().count == 2)
         // Evidence that arrives first after the standstill is judged like this too.
         timeline.beat(one)
         timeline.beat(two)
-        _ = timeline.news()
+        _ = timeline.newVerdicts()
         timeline.now += 400
         timeline.beat(one)
-        #expect(timeline.news() == [.stalled(.milliseconds(400))])
+        #expect(timeline.newVerdicts() == [.stalled(.milliseconds(400))])
         // A short delay discards the window silently.
         timeline.pass(200, beating: [one])
         timeline.now += 76
         timeline.liveness.tick(now: Timeline.instant(timeline.now), into: &timeline.verdicts)
         timeline.pass(275, beating: [one])
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.pass(25, beating: [one])
-        #expect(timeline.news() == [.suspected(two, .silence(.milliseconds(300)))])
+        #expect(timeline.newVerdicts() == [.suspected(two, .silence(.milliseconds(300)))])
     }
 
     @Test("an irregular node gets more patience, up to the maximum, and loses it again")
@@ -224,9 +224,9 @@ struct Timeline {
         timeline.pass(361, beating: [one, two])
         // A false alarm: it was only late.
         timeline.pass(400, beating: [two])
-        #expect(timeline.news().last == .suspected(one, .silence(.milliseconds(375))))
+        #expect(timeline.newVerdicts().last == .suspected(one, .silence(.milliseconds(375))))
         timeline.beat(one)
-        #expect(timeline.news() == [.up(one, first)])
+        #expect(timeline.newVerdicts() == [.up(one, first)])
         #expect(threshold() == .seconds(1))
         timeline.pass(75_000, beating: [one, two])
         #expect(threshold() == .milliseconds(300))
@@ -244,13 +244,13 @@ struct Timeline {
         timeline.pass(1_400, beating: [two])
         // What the system sends again on the old connection; then nothing until a new one stands.
         timeline.beat(one)
-        #expect(timeline.news().last == .up(one, first))
+        #expect(timeline.newVerdicts().last == .up(one, first))
         timeline.pass(250, beating: [two])
         timeline.beat(one)
         timeline.pass(650, beating: [two])
-        #expect(timeline.news() == [.suspected(one, .silence(.milliseconds(300)))])
+        #expect(timeline.newVerdicts() == [.suspected(one, .silence(.milliseconds(300)))])
         timeline.beat(one)
-        #expect(timeline.news() == [.up(one, first)])
+        #expect(timeline.newVerdicts() == [.up(one, first)])
         #expect(threshold() == .milliseconds(300))
         // Two seconds after the outage what is late counts again.
         timeline.pass(1_200, beating: [one, two])
@@ -273,7 +273,7 @@ struct Timeline {
         timeline.liveness.heartbeat(heartbeat(5, disk: .zero), now: instant, into: &timeline.verdicts)
         timeline.liveness.heartbeat(heartbeat(5, disk: .seconds(9)), now: instant, into: &timeline.verdicts)
         timeline.liveness.heartbeat(heartbeat(4, disk: .seconds(9)), now: instant, into: &timeline.verdicts)
-        #expect(timeline.news() == [.up(one, first)])
+        #expect(timeline.newVerdicts() == [.up(one, first)])
         #expect(timeline.liveness.report(of: one)?.sequence == 5)
     }
 
@@ -284,13 +284,13 @@ struct Timeline {
         timeline.liveness.heartbeat(
             Heartbeat(node: three, incarnation: first, sequence: 1, sentAt: .zero), now: Timeline.instant(1_000),
             into: &timeline.verdicts)
-        #expect(timeline.news().isEmpty)
+        #expect(timeline.newVerdicts().isEmpty)
         timeline.liveness.add(three, now: Timeline.instant(1_000))
         timeline.liveness.add(three, now: Timeline.instant(1_000))
         timeline.liveness.remove(two)
         #expect(timeline.liveness.nodes == [one, three])
         timeline.pass(300)
-        #expect(timeline.news() == [.suspected(one, .neverHeard), .suspected(three, .neverHeard)])
+        #expect(timeline.newVerdicts() == [.suspected(one, .neverHeard), .suspected(three, .neverHeard)])
     }
 
     @Test("verdicts alternate, and nothing is suspected wrongly, under random timelines", arguments: 0..<40)
@@ -314,7 +314,7 @@ struct Timeline {
                 lastBeat = timeline.now
                 timeline.pass(random.next(below: 30))
             }
-            for verdict in timeline.news() {
+            for verdict in timeline.newVerdicts() {
                 switch verdict {
                 case .up(let node, _):
                     #expect(isUp[node] != true)

@@ -64,19 +64,19 @@ import Testing
     }
 
     @Test func unknownVersionsKindsAndFlagsAreRefused() {
-        for (place, value, field) in [
+        for (index, value, field) in [
             (4, 2, "version"), (5, 0, "kind"), (5, 4, "kind"), (6, 1, "flags"), (7, 1, "flags"),
         ] {
             var changed = bytes(EntryTests.golden)
-            changed[place] = UInt8(value)
+            changed[index] = UInt8(value)
             #expect(throws: DecodingFailure.invalid("entry \(field)")) { try Entry(Bytes(changed)) }
         }
     }
 
     @Test func lengthsAreCheckedBeforeTheyAreUsed() {
-        for place in 8..<16 {
+        for index in 8..<16 {
             var changed = bytes(EntryTests.golden)
-            changed[place] = 0xff
+            changed[index] = 0xff
             #expect(throws: DecodingFailure.self) { try Entry(Bytes(changed)) }
         }
     }

@@ -135,8 +135,8 @@ struct LZ4FrameTests {
             var frame = frames[round % contents.count]
             for _ in 0..<1 + random.next(below: 3) {
                 // Heads are a small part of a frame and most of the rules.
-                let places = random.oneIn(3) ? min(16, frame.count) : frame.count
-                let at = Int(random.next(below: UInt64(places)))
+                let span = random.oneIn(3) ? min(16, frame.count) : frame.count
+                let at = Int(random.next(below: UInt64(span)))
                 switch random.next(below: 5) {
                 case 0: frame[at] = UInt8(truncatingIfNeeded: random.next())
                 case 1: frame.insert(UInt8(truncatingIfNeeded: random.next()), at: at)

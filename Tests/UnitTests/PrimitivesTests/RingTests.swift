@@ -55,9 +55,9 @@ import Testing
             case 7: #expect(ring.popLast() == model.popLast())
             default:
                 guard !model.isEmpty else { continue }
-                let place = Int(random.next(below: UInt64(model.count)))
-                ring[place] = step
-                model[place] = step
+                let index = Int(random.next(below: UInt64(model.count)))
+                ring[index] = step
+                model[index] = step
             }
             #expect(ring.count == model.count && ring.first == model.first && ring.last == model.last)
         }

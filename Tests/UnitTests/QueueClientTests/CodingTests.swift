@@ -67,10 +67,10 @@ private let leaderMessages: [LeaderMessage] = [
 
 @Suite struct CodingTests {
     @Test(arguments: clientMessages.indices)
-    func clientMessagesSurviveTheLink(_ place: Int) throws {
-        let bytes = encoded(clientMessages[place])
+    func clientMessagesSurviveTheLink(_ index: Int) throws {
+        let bytes = encoded(clientMessages[index])
         let message = try ClientMessage(decoding: bytes, from: gateway.node)
-        #expect(describe(message) == describe(clientMessages[place]))
+        #expect(describe(message) == describe(clientMessages[index]))
         #expect(encoded(message) == bytes)
         #expect(throws: DecodingFailure.self) { try ClientMessage(decoding: bytes, from: NodeID(2)) }
         for count in 0..<bytes.count {
@@ -79,8 +79,8 @@ private let leaderMessages: [LeaderMessage] = [
     }
 
     @Test(arguments: leaderMessages.indices)
-    func leaderMessagesSurviveTheLink(_ place: Int) throws {
-        let bytes = encoded(leaderMessages[place])
+    func leaderMessagesSurviveTheLink(_ index: Int) throws {
+        let bytes = encoded(leaderMessages[index])
         let message = try LeaderMessage(decoding: bytes)
         #expect("\(message)".count > 0)
         #expect(encoded(message) == bytes)

@@ -81,8 +81,8 @@ private func describe(_ message: LeaderMessage) -> String {
             sessions.map { "s\($0.number)@\($0.lastApplied.map { "\($0)" } ?? "-")" }.joined(separator: " ")
         }
         return "resumed \(reply.epoch) b\(reply.acceptedThrough) [\(list(reply.sessions))] [\(list(reply.unlisted))]"
-    case .events(let stretch):
-        return "#\(stretch.number) " + stretch.events.map(describe).joined(separator: ", ")
+    case .events(let batch):
+        return "#\(batch.number) " + batch.events.map(describe).joined(separator: ", ")
     case .status(let requestID, let ready, let unacknowledged, let consumers):
         return "status \(requestID): \(ready) \(unacknowledged) \(consumers)"
     case .groupGone: return "gone"

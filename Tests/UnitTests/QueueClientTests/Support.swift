@@ -10,15 +10,15 @@ let firstLeader = NodeID(2)
 final class Dialogue {
     var client = QueueClient(group: group, gateway: gateway, incarnation: Incarnation(1))
     private var epoch: UInt64 = 0
-    private var stretch: UInt64 = 0
+    private var batchNumber: UInt64 = 0
 
     /// What a flush sends, as text.
-    func flush(room: Int = .max, isPatient: Bool = false) -> [String] {
+    func flush(capacity: Int = .max, isPatient: Bool = false) -> [String] {
         var out: [(NodeID, ClientMessage)] = []
-        client.flush(budget: room, mayDefer: isPatient, into: &out)
+        client.flush(budget: capacity, mayDefer: isPatient, into: &out)
         for case (_, .resume(let request)) in out {
             epoch = request.epoch
-            stretch = 0
+            batchNumber = 0
         }
         return out.map { "\($0.0) \(describe($0.1))" }
     }
@@ -51,14 +51,14 @@ final class Dialogue {
     /// The next stretch of the leader's events.
     @discardableResult
     func say(_ events: LeaderEvent..., from node: NodeID = firstLeader) -> [String] {
-        stretch += 1
-        return receive(stretchOf(events, epoch: epoch, number: stretch), from: node)
+        batchNumber += 1
+        return receive(batchOf(events, epoch: epoch, number: batchNumber), from: node)
     }
 
     /// A stretch that comes out of turn.
     func sayStale(_ events: LeaderEvent..., epoch: UInt64, number: UInt64, from node: NodeID = firstLeader) -> [String]
     {
-        receive(stretchOf(events, epoch: epoch, number: number), from: node)
+        receive(batchOf(events, epoch: epoch, number: number), from: node)
     }
 
     func receive(_ message: LeaderMessage, from node: NodeID = firstLeader) -> [String] {
@@ -67,7 +67,7 @@ final class Dialogue {
         return events.map(describe)
     }
 
-    private func stretchOf(_ events: [LeaderEvent], epoch: UInt64, number: UInt64) -> LeaderMessage {
+    private func batchOf(_ events: [LeaderEvent], epoch: UInt64, number: UInt64) -> LeaderMessage {
         .events(
             LeaderEvents(
                 epoch: epoch, number: number, gateway: gateway, incarnation: Incarnation(1), events: events))

@@ -69,7 +69,7 @@ final class ToyCluster {
     private var tail: [Entry] = []
     private var wires: [Wire]
     /// News of elections on their way to a gateway.
-    private var news: [(node: Int, leader: NodeID, term: Term)] = []
+    private var notices: [(node: Int, leader: NodeID, term: Term)] = []
     private(set) var ledger = Ledger()
     private(set) var elections = 0
 
@@ -121,7 +121,7 @@ final class ToyCluster {
     }
 
     private func progress() {
-        spreadNews()
+        deliverNotices()
         for from in 0..<3 { for to in 0..<3 { transmit(from, to) } }
         for node in nodes where node.port != nil && node !== nodes[leader] && (calm || random.oneIn(15)) {
             stepDown(node)
@@ -129,22 +129,22 @@ final class ToyCluster {
         propose()
         commit()
         for node in nodes where calm || random.oneIn(2) { apply(node, upTo: min(log.count, node.horizon)) }
-        for place in nodes.indices {
-            flushPort(place)
-            flushClient(place)
+        for index in nodes.indices {
+            flushPort(index)
+            flushClient(index)
         }
     }
 
     // MARK: The log
 
     /// Makes a node the leader: the log's tail survives as far as the new leader has it.
-    private func elect(_ place: Int) {
+    private func elect(_ index: Int) {
         elections += 1
         term = term.next
         nodes[leader].horizon = log.count
         if !tail.isEmpty { tail.removeLast(Int(random.next(below: UInt64(tail.count + 1)))) }
-        leader = place
-        let node = nodes[place]
+        leader = index
+        let node = nodes[index]
         if node.port != nil { stepDown(node) }
         node.horizon = .max
         node.term = term
@@ -153,7 +153,7 @@ final class ToyCluster {
         node.port?.lead(term: term)
         append(kind: .noop, [])
         node.noop = LogIndex(UInt64(log.count + tail.count))
-        for place in 0..<3 { news.append((place, node.id, term)) }
+        for index in 0..<3 { notices.append((index, node.id, term)) }
     }
 
     private func stepDown(_ node: Node) {
@@ -219,9 +219,9 @@ final class ToyCluster {
 
     // MARK: The network
 
-    private func spreadNews() {
-        for _ in 0..<news.count where calm || random.oneIn(6) {
-            let item = news.remove(at: Int(random.next(below: UInt64(news.count))))
+    private func deliverNotices() {
+        for _ in 0..<notices.count where calm || random.oneIn(6) {
+            let item = notices.remove(at: Int(random.next(below: UInt64(notices.count))))
             let node = nodes[item.node]
             if item.term > node.term || node.port == nil { node.knownLeader = item.leader }
             node.gateway.client.leaderChanged(to: item.leader, term: item.term)
@@ -274,8 +274,8 @@ final class ToyCluster {
         for _ in 0..<wires[from * 3 + to].packets.count where calm || !random.oneIn(3) {
             let count = wires[from * 3 + to].packets.count
             guard count > 0 else { return }
-            let place = isStormy && random.oneIn(8) ? Int(random.next(below: UInt64(count))) : 0
-            let packet = wires[from * 3 + to].packets.remove(at: place)
+            let index = isStormy && random.oneIn(8) ? Int(random.next(below: UInt64(count))) : 0
+            let packet = wires[from * 3 + to].packets.remove(at: index)
             if isStormy && random.oneIn(25) { continue }
             if isStormy && random.oneIn(12) { wires[from * 3 + to].packets.append(packet) }
             arrive(packet, from: from, at: to)
@@ -309,23 +309,23 @@ final class ToyCluster {
         send(out, from: node)
     }
 
-    private func flushPort(_ place: Int) {
-        guard nodes[place].port?.needsFlush == true else { return }
+    private func flushPort(_ index: Int) {
+        guard nodes[index].port?.needsFlush == true else { return }
         var out: [(GatewayID, LeaderMessage)] = []
         var source = Source(log: log, random: SeededRandom(seed: random.next()))
         let isFull = !calm && random.oneIn(5)
-        nodes[place].port?.flush(from: &source, isBackedUp: { _ in isFull }, into: &out)
-        send(out, from: nodes[place])
+        nodes[index].port?.flush(from: &source, isBackedUp: { _ in isFull }, into: &out)
+        send(out, from: nodes[index])
     }
 
-    private func flushClient(_ place: Int) {
+    private func flushClient(_ index: Int) {
         var out: [(NodeID, ClientMessage)] = []
-        nodes[place].gateway.client.tick(now: now)
-        nodes[place].gateway.client.flush(into: &out)
+        nodes[index].gateway.client.tick(now: now)
+        nodes[index].gateway.client.flush(into: &out)
         for (node, message) in out {
             var writer = ByteWriter()
             message.encode(into: &writer)
-            put(.client(writer.take()), from: place, to: Int(node.rawValue) - 1)
+            put(.client(writer.take()), from: index, to: Int(node.rawValue) - 1)
         }
     }
 }

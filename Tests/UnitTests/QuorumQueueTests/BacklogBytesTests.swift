@@ -18,10 +18,10 @@ import Testing
         var machine = QueueMachine(settings: QueueSettings(version: 5))
         var random = SeededRandom(seed: 1)
         let lengths = (0..<50_000).map { _ in Int(random.next(below: 400)) }
-        for (place, length) in lengths.enumerated() {
+        for (index, length) in lengths.enumerated() {
             apply(&machine) { encoder in
-                encoder.session(session, firstSequence: place == 0 ? 1 : UInt64(place + 2), lowWater: 0)
-                if place == 0 { encoder.open() }
+                encoder.session(session, firstSequence: index == 0 ? 1 : UInt64(index + 2), lowWater: 0)
+                if index == 0 { encoder.open() }
                 encoder.enqueue(length: length) { $0.initializeMemory(as: UInt8.self, repeating: 0) }
             }
         }

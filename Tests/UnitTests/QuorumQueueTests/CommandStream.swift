@@ -49,13 +49,13 @@ struct CommandStream {
         var commands: [Command] = [.session(id, firstSequence: first, lowWater: lowWater)]
         var sequence = first
         for _ in 0..<1 + random.next(below: 6) {
-            let place = Int(sequence) - 1
-            if let old = said[id], place < old.count {
-                commands.append(old[place])
+            let index = Int(sequence) - 1
+            if let old = said[id], index < old.count {
+                commands.append(old[index])
             } else {
                 let command = sequence == 1 ? .open : sessionCommand(id)
                 // What is said behind a gap is refused, and so not part of what was said.
-                if place == said[id]?.count ?? 0 {
+                if index == said[id]?.count ?? 0 {
                     said[id, default: []] += Array(repeating: single(command), count: command.count)
                 }
                 commands.append(command)

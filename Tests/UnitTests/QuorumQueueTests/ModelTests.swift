@@ -7,10 +7,10 @@ struct ModelTests {
     static func single(_ effects: [QueueEffect]) -> [QueueEffect] {
         effects.flatMap { effect -> [QueueEffect] in
             guard case .deliver(let run) = effect else { return [effect] }
-            return (0..<run.count).map { place in
+            return (0..<run.count).map { index in
                 var one = run
-                one.firstNumber += UInt64(place)
-                one.firstOrdinal += place
+                one.firstNumber += UInt64(index)
+                one.firstOrdinal += index
                 one.count = 1
                 return .deliver(one)
             }

@@ -85,7 +85,7 @@ extension ReferenceModel {
         deliver(to: ConsumerID(session: id, number: 0))
     }
 
-    mutating func look(skipped: Int, count: Int, _ id: SessionID, _ sequence: UInt64) {
+    mutating func peek(skipped: Int, count: Int, _ id: SessionID, _ sequence: UInt64) {
         // In turn, as consumers would get them.
         var order: [Int] = []
         while order.count < skipped + count,

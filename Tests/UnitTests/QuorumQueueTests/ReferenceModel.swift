@@ -208,7 +208,7 @@ struct ReferenceModel {
         while let limit = rules.maxLengthBytes, readyBytes > limit, let at = front() { deadLetter(at, .maxlen) }
     }
 
-    func hasRoom(for length: Int, _ options: PublishOptions) -> Bool {
+    func hasCapacity(for length: Int, _ options: PublishOptions) -> Bool {
         let countsLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && options.isDeadLetter)
         let leaving = countsLetters ? dead : []
         let excess = countsLetters ? excessLetters : (count: 0, bytes: 0)
@@ -241,9 +241,9 @@ struct ReferenceModel {
         {
             record(.rejected(.full), session, sequence)
             return false
-        } else if rules.overflow != .dropHead && !hasRoom(for: message.length, run.options) {
+        } else if rules.overflow != .dropHead && !hasCapacity(for: message.length, run.options) {
             serve()
-            if !hasRoom(for: message.length, run.options) {
+            if !hasCapacity(for: message.length, run.options) {
                 let isDeadLettered = rules.overflow == .rejectPublishDeadLetter && !run.options.isKept
                 let isThere = version >= 4 && isDeadLettered && rules.hasDeadLetterExchange
                 record(.rejected(isThere ? .deadLettered : .full), session, sequence)
@@ -333,7 +333,7 @@ struct ReferenceModel {
             }
         case .detach(let number): detach(ConsumerID(session: id, number: number))
         case .seal(let conditions): record(seal(conditions), id, sequence)
-        case .peek(let skipped, let count): look(skipped: Int(skipped), count: Int(count), id, sequence)
+        case .peek(let skipped, let count): peek(skipped: Int(skipped), count: Int(count), id, sequence)
         case .setPrefetch(let number, let prefetch):
             sessions[id]?.consumers[number]?.prefetch = prefetch == 0 ? 2_000 : Int(prefetch)
             enlist(ConsumerID(session: id, number: number))

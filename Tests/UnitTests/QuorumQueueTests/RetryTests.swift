@@ -36,8 +36,8 @@ private struct Workbench {
     mutating func refuseFirst(by consumer: UInt32 = 1) throws {
         for _ in 0..<11 {
             if consumer == 0 { try say(.get(autoAck: false)) }
-            let place = try #require(inbox.firstIndex { $0.message == 0 })
-            try say(.return(consumer: consumer, inbox.remove(at: place).numbers, .refused))
+            let index = try #require(inbox.firstIndex { $0.message == 0 })
+            try say(.return(consumer: consumer, inbox.remove(at: index).numbers, .refused))
         }
     }
 

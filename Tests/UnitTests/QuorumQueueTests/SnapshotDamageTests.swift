@@ -112,11 +112,11 @@ struct SnapshotDamageTests {
         // Tail: no turn, nothing returned, one priority: 4, one stretch: entry 1, ordinal 2, 5 messages, 1 entry, no
         // states; nothing delayed, no dead letters, no publishers.
         #expect(bytes.suffix(13) == [0, 0, 1, 4, 1, 1, 2, 5, 1, 0, 0, 0, 0])
-        for (place, value) in [(5, 0), (5, 2), (6, 0), (6, 4), (6, 6), (7, 0), (7, 1), (8, 0), (8, 2), (9, 2), (11, 2)]
+        for (index, value) in [(5, 0), (5, 2), (6, 0), (6, 4), (6, 6), (7, 0), (7, 1), (8, 0), (8, 2), (9, 2), (11, 2)]
         {
             var changed = bytes
-            changed[bytes.count - place] = UInt8(value)
-            #expect(restored(changed) == nil, "byte \(place) from the end")
+            changed[bytes.count - index] = UInt8(value)
+            #expect(restored(changed) == nil, "byte \(index) from the end")
         }
     }
 }

@@ -9,9 +9,9 @@ extension ModelRun {
         case 0..<12: deliverAnySnapshot()
         case 12..<25:
             let core = cluster.core(node)
-            let room = core.commit.rawValue - core.baseIndex.rawValue
-            guard room > 0 else { return }
-            cluster.compact(node, through: core.baseIndex + 1 + random.next(below: room))
+            let span = core.commit.rawValue - core.baseIndex.rawValue
+            guard span > 0 else { return }
+            cluster.compact(node, through: core.baseIndex + 1 + random.next(below: span))
         case 25, 26:
             let other = anyNode()
             cluster.input(leaderOrAny()) { core, ready in core.retransmit(other, into: &ready) }
@@ -20,10 +20,10 @@ extension ModelRun {
             isolate(node)
         default:
             // At once, as from a leader next door: delivered, written and installed before anything else happens.
-            guard let place = cluster.snapshots.indices.last else { return }
-            let envelope = cluster.snapshots[place]
+            guard let index = cluster.snapshots.indices.last else { return }
+            let envelope = cluster.snapshots[index]
             guard !isCut(from: envelope.from, to: envelope.to) else { return }
-            cluster.deliverSnapshot(at: place)
+            cluster.deliverSnapshot(at: index)
             for _ in cluster.replicas[cluster.position(of: envelope.to)].writes { cluster.finishWrite(envelope.to) }
         }
     }
@@ -39,14 +39,14 @@ extension ModelRun {
     /// Any of those under way, however old; some get lost, and some come again.
     private mutating func deliverAnySnapshot() {
         guard !cluster.snapshots.isEmpty else { return }
-        let place = Int(random.next(below: UInt64(cluster.snapshots.count)))
-        let envelope = cluster.snapshots[place]
+        let index = Int(random.next(below: UInt64(cluster.snapshots.count)))
+        let envelope = cluster.snapshots[index]
         if isCut(from: envelope.from, to: envelope.to) || (isLossy && random.oneIn(6)) {
-            cluster.snapshots.remove(at: place)
+            cluster.snapshots.remove(at: index)
             guard random.oneIn(2) else { return }
             cluster.input(envelope.from) { core, ready in core.retransmit(envelope.to, into: &ready) }
         } else {
-            cluster.deliverSnapshot(at: place, keep: isLossy && random.oneIn(3))
+            cluster.deliverSnapshot(at: index, keep: isLossy && random.oneIn(3))
         }
     }
 
@@ -62,8 +62,8 @@ extension ModelRun {
                     voter.disk.log.last?.term ?? .zero <= replica.core.term
                 else { continue }
                 losses -= 1
-                while let place = cluster.network.firstIndex(where: { $0.from == node && $0.to == vote }) {
-                    cluster.deliver(at: place)
+                while let index = cluster.network.firstIndex(where: { $0.from == node && $0.to == vote }) {
+                    cluster.deliver(at: index)
                 }
                 for _ in 0..<4 { cluster.finishWrite(vote) }
                 isolate(vote)
@@ -93,18 +93,18 @@ extension ModelRun {
         if random.oneIn(2) && disk.log.count > base {
             disk.log.removeLast(Int(random.next(below: UInt64(disk.log.count - base) + 1)))
         }
-        for place in disk.log.indices.dropFirst(base) where random.oneIn(3) {
+        for index in disk.log.indices.dropFirst(base) where random.oneIn(3) {
             // What another has there may once have been here, under a truncation.
             let other = cluster.replicas[cluster.position(of: anyNode())].disk.log
-            let floor = place == 0 ? .zero : disk.log[place - 1].term
-            let ceiling = place + 1 < disk.log.count ? disk.log[place + 1].term : disk.hardState.term
-            if place < other.count, other[place].term >= floor, other[place].term <= ceiling {
-                disk.log[place] = other[place]
+            let floor = index == 0 ? .zero : disk.log[index - 1].term
+            let ceiling = index + 1 < disk.log.count ? disk.log[index + 1].term : disk.hardState.term
+            if index < other.count, other[index].term >= floor, other[index].term <= ceiling {
+                disk.log[index] = other[index]
             }
         }
         let floor = disk.log.last?.term ?? .zero
-        let room = disk.hardState.term.rawValue - floor.rawValue
-        disk.hardState = HardState(term: Term(floor.rawValue + random.next(below: room + 1)))
+        let span = disk.hardState.term.rawValue - floor.rawValue
+        disk.hardState = HardState(term: Term(floor.rawValue + random.next(below: span + 1)))
         cluster.replicas[position].disk = disk
     }
 }

@@ -45,7 +45,7 @@ struct ScriptArguments {
     }
 
     /// `<index>/<term>`.
-    private func place(_ name: String) throws -> (index: LogIndex, term: Term) {
+    private func position(_ name: String) throws -> (index: LogIndex, term: Term) {
         let parts = (named[name] ?? "0/0").split(separator: "/").compactMap { UInt64($0) }
         guard parts.count == 2 else { throw ScriptFailure(description: "\(name)=<index>/<term>") }
         return (LogIndex(parts[0]), Term(parts[1]))
@@ -56,7 +56,7 @@ struct ScriptArguments {
         let term = Term(try number("term") ?? 0)
         switch plain.first {
         case "append":
-            let prev = try place("prev")
+            let prev = try position("prev")
             var append = Append(
                 term: term, prevIndex: prev.index, prevTerm: prev.term, commit: LogIndex(try number("commit") ?? 0))
             let entries = (named["entries"] ?? "0x0").split(separator: "x").compactMap { UInt64($0) }
@@ -69,16 +69,16 @@ struct ScriptArguments {
             let index = LogIndex(try number("index") ?? 0)
             return .appendReply(AppendReply(term: term, isAccepted: true, index: index, hintIndex: index))
         case "rejected":
-            let hint = try place("hint")
+            let hint = try position("hint")
             let index = LogIndex(try number("index") ?? 0)
             return .appendReply(
                 AppendReply(term: term, isAccepted: false, index: index, hintIndex: hint.index, hintTerm: hint.term))
         case "vote":
-            let last = try place("last")
+            let last = try position("last")
             return .vote(
                 Vote(term: term, lastIndex: last.index, lastTerm: last.term, isTransfer: named["transfer"] == "yes"))
         case "pre-vote":
-            let last = try place("last")
+            let last = try position("last")
             let rank = UInt8(try number("rank") ?? UInt64(Append.noRank))
             return .preVote(PreVote(term: term, lastIndex: last.index, lastTerm: last.term, rank: rank))
         case "vote-reply": return .voteReply(VoteReply(term: term, isGranted: named["granted"] == "yes"))

@@ -151,9 +151,9 @@ struct ScriptRunner {
     private mutating func deliverSnapshot(_ arguments: ScriptArguments) throws {
         let target = try arguments.node(at: 0)
         let source = try arguments.number("from").map { NodeID(UInt16($0)) }
-        let place = cluster.snapshots.firstIndex { $0.to == target && (source == nil || $0.from == source) }
-        guard let place else { throw ScriptFailure(description: "no snapshot to \(target)") }
-        cluster.deliverSnapshot(at: place, keep: arguments.named["keep"] == "yes")
+        let index = cluster.snapshots.firstIndex { $0.to == target && (source == nil || $0.from == source) }
+        guard let index else { throw ScriptFailure(description: "no snapshot to \(target)") }
+        cluster.deliverSnapshot(at: index, keep: arguments.named["keep"] == "yes")
     }
 
     private mutating func finishWrites(_ arguments: ScriptArguments) throws {

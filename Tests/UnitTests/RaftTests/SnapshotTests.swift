@@ -155,8 +155,8 @@ import Testing
         ready.removeAll()
         var candidate = makeCore(snapshotOnly)
         candidate.campaign(into: &ready)
-        let question = PreVote(term: Term(6), lastIndex: LogIndex(10), lastTerm: Term(3), rank: Append.noRank)
-        #expect(ready.sendNow.map(\.message) == [.preVote(question), .preVote(question)])
+        let request = PreVote(term: Term(6), lastIndex: LogIndex(10), lastTerm: Term(3), rank: Append.noRank)
+        #expect(ready.sendNow.map(\.message) == [.preVote(request), .preVote(request)])
     }
 
     // MARK: The leader's side

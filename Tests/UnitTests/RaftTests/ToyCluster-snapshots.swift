@@ -33,8 +33,8 @@ extension ToyCluster {
     }
 
     /// Delivers a whole snapshot: offered, compared, and if it is news, handed to the disk.
-    mutating func deliverSnapshot(at place: Int, keep: Bool = false) {
-        let envelope = keep ? snapshots[place] : snapshots.remove(at: place)
+    mutating func deliverSnapshot(at index: Int, keep: Bool = false) {
+        let envelope = keep ? snapshots[index] : snapshots.remove(at: index)
         let position = position(of: envelope.to)
         let snapshot = envelope.snapshot
         guard replicas[position].isUp, !replicas[position].isInstalling else { return }

@@ -20,9 +20,9 @@ extension RaftMessage {
 extension Append {
     var words: String {
         let entries = count == 0 ? "" : " entries \(count)x\(entriesTerm)"
-        let place = rank == Append.noRank ? "" : " rank \(rank)"
+        let rankText = rank == Append.noRank ? "" : " rank \(rank)"
         let read = readContext == 0 ? "" : " read \(readContext)"
-        return "append \(term) prev \(prevIndex)/\(prevTerm) commit \(commit)\(entries)\(place)\(read)"
+        return "append \(term) prev \(prevIndex)/\(prevTerm) commit \(commit)\(entries)\(rankText)\(read)"
     }
 }
 

@@ -21,9 +21,9 @@ import Testing
         var clock = ClusterClock()
         clock.size = leads.count
         clock.record(ClusterClockTests.wall(leads[0] * minute), at: ClusterClockTests.start)
-        for (place, lead) in leads.enumerated().dropFirst() {
+        for (index, lead) in leads.enumerated().dropFirst() {
             clock.record(
-                ClusterClockTests.wall(lead * minute), of: NodeID(UInt16(place)), sequence: 1,
+                ClusterClockTests.wall(lead * minute), of: NodeID(UInt16(index)), sequence: 1,
                 at: ClusterClockTests.start)
         }
         #expect(clock[ClusterClockTests.start] == ClusterClockTests.wall(expected * minute))

@@ -31,16 +31,16 @@ import Topology
 
     private func read(_ id: UInt64, _ queue: QueueRecord, _ nodes: ToyNodes) throws -> [String] {
         var bodies: [String] = []
-        var place: Int? = 0
-        while let from = place {
-            let question = nodes[1].queues.readImage(id, of: queue.group, from: from, now: nodes.now)
+        var position: Int? = 0
+        while let from = position {
+            let request = nodes[1].queues.readImage(id, of: queue.group, from: from, now: nodes.now)
             nodes.settle()
-            guard case .part(let part)? = nodes.images[question] else {
+            guard case .part(let part)? = nodes.images[request] else {
                 Issue.record("no part from \(from) on")
                 return bodies
             }
             bodies += part.messages.map { String(decoding: $0.body.toArray(), as: UTF8.self) }
-            place = part.next
+            position = part.next
         }
         return bodies
     }
@@ -81,9 +81,9 @@ import Topology
             client.publish("after \(number)")
             nodes.advance(milliseconds: 20)
         }
-        let question = nodes[1].queues.readImage(image.id, of: queue.group, from: 0, now: nodes.now)
+        let request = nodes[1].queues.readImage(image.id, of: queue.group, from: 0, now: nodes.now)
         nodes.settle()
-        guard case .gone? = nodes.images[question] else {
+        guard case .gone? = nodes.images[request] else {
             Issue.record("the image is still there")
             return
         }

@@ -58,15 +58,15 @@ import Testing
     }
 
     @Test func theScrubReadsOneGroupAtATimeAndGoesOnBehindDamage() {
-        let places = zip([5, 5, 5, 6] as [UInt64], UInt64(1)...).map { group, index in
+        let locations = zip([5, 5, 5, 6] as [UInt64], UInt64(1)...).map { group, index in
             EntryLocation(
                 group: GroupID(group), index: LogIndex(index), term: Term(1), segment: 1, offset: 0, length: 100,
                 checksum: 0)
         }
         var scrub = Scrub()
-        for place in places { scrub.add(place) }
+        for location in locations { scrub.add(location) }
         let results: [Result<Int, EntryReadFailure>] = [
-            .success(1), .failure(.damaged(places[1])), .success(1), .success(1),
+            .success(1), .failure(.damaged(locations[1])), .success(1), .success(1),
         ]
         var (reads, damaged) = ([[UInt64]](), [EntryLocation?]())
         for result in results {
@@ -74,6 +74,6 @@ import Testing
             damaged.append(scrub.endRead(result))
         }
         #expect(reads == [[1, 2], [2, 3], [3], [4]])
-        #expect(damaged == [nil, places[1], nil, nil] && scrub.isEmpty)
+        #expect(damaged == [nil, locations[1], nil, nil] && scrub.isEmpty)
     }
 }

@@ -426,13 +426,13 @@ import Topology
         let written = try #require(nodes.records[NodeID(3)]?.dropFirst(count))
         #expect(written.count == 2)
         guard case .groupCreated(.topology, let bytes)? = written.first,
-            case .configuration(.topology, let note)? = written.last
+            case .configuration(.topology, let metadata)? = written.last
         else {
             Issue.record("other records: \(written)")
             return
         }
         #expect(try GroupDescriptor(decoding: bytes).members == ToyNodes.members)
-        #expect(try ReplicaMetadata(decoding: note).unverified.transferredThrough == .zero)
+        #expect(try ReplicaMetadata(decoding: metadata).unverified.transferredThrough == .zero)
         #expect(nodes[3].repair.totals.rewritten == 2)
     }
 }

@@ -23,10 +23,10 @@ final class ToyClient {
         session = client.openSession(number: UInt64(generation))
         let leader = nodes[1].leader(of: queue.group)
         client.leaderChanged(to: leader.node, term: leader.term)
-        nodes.onLeaderMessage = { [unowned self] message, _, node in take(message, from: node) }
+        nodes.onLeaderMessage = { [unowned self] message, _, node in receive(message, from: node) }
     }
 
-    private func take(_ message: LeaderMessage, from node: NodeID) {
+    private func receive(_ message: LeaderMessage, from node: NodeID) {
         var events: [QueueClientEvent] = []
         client.receive(message, from: node, into: &events)
         for event in events {

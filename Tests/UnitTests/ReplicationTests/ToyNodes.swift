@@ -137,8 +137,8 @@ final class ToyNodes {
         held[node] = nil
         let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
         var groups = recovered(of: node)
-        if let (group, index) = damaged[node], let place = groups.firstIndex(where: { $0.group == group }) {
-            (groups[place].damaged, groups[place].mayLead) = ([index], false)
+        if let (group, index) = damaged[node], let position = groups.firstIndex(where: { $0.group == group }) {
+            (groups[position].damaged, groups[position].mayLead) = ([index], false)
         }
         shards[Int(node.rawValue) - 1] = makeShard(node, ToyNodes.store(node), incarnation, groups)
     }
@@ -322,9 +322,9 @@ final class ToyNodes {
             _ = shards[Int(to.rawValue) - 1].receive(payload, from: shard.node, now: now)
         }
         for (group, leader, _, message) in queueOutput.leaderMessages { onLeaderMessage(message, group, leader) }
-        for (question, answer) in queueOutput.images { images[question] = answer }
-        for (question, isSo) in output.metadataAnswers { metadataAnswers[question] = isSo }
-        for inquiry in output.metadataSyncRequests { shard.metadataQueries.answer(inquiry) }
+        for (request, answer) in queueOutput.images { images[request] = answer }
+        for (request, isConfirmed) in output.metadataAnswers { metadataAnswers[request] = isConfirmed }
+        for request in output.metadataSyncRequests { shard.metadataQueries.answer(request) }
         for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: now) }
         answer(shard)
     }

@@ -88,10 +88,10 @@ struct Declarations {
     /// Where declarations begin. A keyword may also be a name, a member (`.init`) or a modifier (`class var`).
     private static func starts(in words: [String]) -> [Int] {
         var starts: [Int] = []
-        for (place, word) in words.enumerated() where typeKeywords.contains(word) || memberKeywords.contains(word) {
-            if place > 0 && (words[place - 1] == "." || starts.last == place - 1) { continue }
-            if word == "class" && place + 1 < words.count && memberKeywords.contains(words[place + 1]) { continue }
-            starts.append(place)
+        for (index, word) in words.enumerated() where typeKeywords.contains(word) || memberKeywords.contains(word) {
+            if index > 0 && (words[index - 1] == "." || starts.last == index - 1) { continue }
+            if word == "class" && index + 1 < words.count && memberKeywords.contains(words[index + 1]) { continue }
+            starts.append(index)
         }
         return starts
     }

@@ -51,8 +51,8 @@ struct Page {
     private static func links(in line: Substring) -> [Link] {
         var links: [Link] = []
         var rest = line
-        while let place = rest.utf8.firstIndex(where: { $0 == 0x60 || $0 == 0x5d || $0 == 0x3c }) {  // ` ] <
-            rest = rest[place...]
+        while let index = rest.utf8.firstIndex(where: { $0 == 0x60 || $0 == 0x5d || $0 == 0x3c }) {  // ` ] <
+            rest = rest[index...]
             if rest.hasPrefix("`") {
                 let ticks = rest.prefix { $0 == "`" }.count
                 rest = rest.dropFirst(ticks)
@@ -72,12 +72,12 @@ struct Page {
     /// Code ends at a run of as many backticks as began it.
     private static func takeCode(from rest: inout Substring, closedBy ticks: Int) -> Substring? {
         var search = rest
-        while let place = search.firstIndex(of: "`") {
-            let run = search[place...].prefix { $0 == "`" }
+        while let index = search.firstIndex(of: "`") {
+            let run = search[index...].prefix { $0 == "`" }
             search = search[run.endIndex...]
             guard run.count == ticks else { continue }
             defer { rest = search }
-            return rest[..<place]
+            return rest[..<index]
         }
         return nil
     }

@@ -31,10 +31,10 @@ struct SourceFile {
     var imports: [(line: Int, module: String)] {
         lines.enumerated().compactMap { number, line in
             let words = SourceFile.code(line).split(separator: " ")
-            guard let place = words.firstIndex(of: "import"), words[..<place].allSatisfy(SourceFile.mayPrecedeImport)
+            guard let index = words.firstIndex(of: "import"), words[..<index].allSatisfy(SourceFile.mayPrecedeImport)
             else { return nil }
             let kinds: Set<Substring> = ["struct", "class", "enum", "protocol", "func", "var", "let", "typealias"]
-            guard let name = words[(place + 1)...].first(where: { !kinds.contains($0) }) else { return nil }
+            guard let name = words[(index + 1)...].first(where: { !kinds.contains($0) }) else { return nil }
             return (number + 1, String(name.prefix { $0 != "." }))
         }
     }

@@ -144,9 +144,9 @@ private struct Scanner {
         } while depth > 0 && at < end
     }
 
-    private func has(_ count: Int, _ byte: UInt8, at place: Int) -> Bool {
+    private func has(_ count: Int, _ byte: UInt8, at index: Int) -> Bool {
         var found = 0
-        while found < count && bytes[place + found] == byte { found += 1 }
+        while found < count && bytes[index + found] == byte { found += 1 }
         return found == count
     }
 }

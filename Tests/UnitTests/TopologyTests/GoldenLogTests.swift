@@ -50,8 +50,8 @@ import Topology
             let isOfLevel = level > 1 && random.oneIn(2)
             if level > 4 && random.oneIn(10) {
                 // Requests that are sent again take effect once.
-                let place = Int(random.next(below: UInt64(harness.entries.count)))
-                _ = harness.append(headers: harness.entries[place].headers)
+                let index = Int(random.next(below: UInt64(harness.entries.count)))
+                _ = harness.append(headers: harness.entries[index].headers)
             } else if level > 11 && random.oneIn(4) {
                 harness.apply(untypedQueue(&random))
             } else if level > 9 && random.oneIn(4) {

@@ -50,7 +50,8 @@ final class AMQP10LoadConsumer: LoadConsumer, @unchecked Sendable {
         }
         let link = Int(delivery.link.handle)
         if delivery.link.credit == credit - 1 { usedLinks.append(link) }
-        side.take(body, redelivered: message[.firstAcquirer] != .boolean(true), subscription: firstSubscription + link)
+        side.receive(
+            body, redelivered: message[.firstAcquirer] != .boolean(true), subscription: firstSubscription + link)
         guard !delivery.isSettled else { return }
         let first = unaccepted?.first ?? delivery.id
         unaccepted = (first, delivery.id)

@@ -174,7 +174,7 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
 
     // MARK: Packets
 
-    private func take(_ packet: Packet) throws(MQTTError) {
+    private func handle(_ packet: Packet) throws(MQTTError) {
         switch packet.type {
         case .connack: try accepted(try Connack(packet, .v5))
         case .suback:
@@ -248,7 +248,7 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
             var rest = bytes[...]
             do throws(MQTTError) {
                 while attempt == number, let size = try Packet.size(in: .init(rebasing: rest)), size <= rest.count {
-                    try take(try Packet(UnsafeRawBufferPointer(rebasing: rest.prefix(size))))
+                    try handle(try Packet(UnsafeRawBufferPointer(rebasing: rest.prefix(size))))
                     rest = rest.dropFirst(size)
                 }
             } catch {

@@ -17,7 +17,7 @@ struct MQTTLoadConsumer: LoadConsumer {
             client.onClose = { side.fail(consumer: number, $0) }
             client.onMessage = { message in
                 let position = Int(message.properties[.subscriptionID]?.integer ?? 1) - 1
-                side.take(
+                side.receive(
                     message.payload, redelivered: message.isDuplicate,
                     subscription: first + min(position, topics.count - 1))
             }

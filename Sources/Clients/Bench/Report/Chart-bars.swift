@@ -39,8 +39,8 @@ extension Chart {
         let right = Double(width) - (bars.map { Self.width(of: $0.note) }.max() ?? 0) - 14
         let x = Axis(0, bars.map(\.length).max() ?? 1, from: left, to: right, ticks: max(2, (right - left) / 60))
         for tick in x.ticks {
-            chart.rule(x1: tick.place, y1: top, x2: tick.place, y2: bottom)
-            chart.text(tick.label, x: tick.place, y: bottom + 15, anchor: "middle")
+            chart.rule(x1: tick.position, y1: top, x2: tick.position, y2: bottom)
+            chart.text(tick.label, x: tick.position, y: bottom + 15, anchor: "middle")
         }
         for (row, bar) in bars.enumerated() {
             let y = top + step * Double(row)
@@ -48,11 +48,11 @@ extension Chart {
             var sum = 0.0
             for segment in bar.segments where segment.value > 0 {
                 chart.box(
-                    x: x.place(sum), y: y + 3, width: max(1, x.place(sum + segment.value) - x.place(sum)),
+                    x: x.position(sum), y: y + 3, width: max(1, x.position(sum + segment.value) - x.position(sum)),
                     height: step - 6, segment.colour, title: "\(segment.name) \(segment.value.fixed(1)) \(unit)")
                 sum += segment.value
             }
-            chart.text(bar.note, x: x.place(sum) + 6, y: y + step / 2 + 4)
+            chart.text(bar.note, x: x.position(sum) + 6, y: y + step / 2 + 4)
         }
         chart.text(unit, x: (left + right) / 2, y: bottom + 33, anchor: "middle")
         chart.legend(keys.map { ($0.name, $0.colour, 1) }, x: 4)

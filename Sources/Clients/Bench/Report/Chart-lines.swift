@@ -12,9 +12,9 @@ extension Chart {
         package init(_ name: String, _ colour: Colour, _ points: [(x: Double, y: Double)]) {
             self.name = name
             self.colour = colour
-            let stretch = points.count / Self.limit + 1
-            self.points = stride(from: 0, to: points.count, by: stretch).compactMap { first in
-                points[first..<min(points.count, first + stretch)].max { $0.y < $1.y }
+            let bucketSize = points.count / Self.limit + 1
+            self.points = stride(from: 0, to: points.count, by: bucketSize).compactMap { first in
+                points[first..<min(points.count, first + bucketSize)].max { $0.y < $1.y }
             }
         }
     }
@@ -52,22 +52,22 @@ extension Chart {
             ticks: Double(width) / 70, roundsUp: false)
         let y = Axis(0, points.map(\.y).max() ?? 1, from: bottom, to: top)
         for tick in y.ticks {
-            chart.rule(x1: left, y1: tick.place, x2: right, y2: tick.place)
-            chart.text(tick.label, x: left - 6, y: tick.place + 4, anchor: "end")
+            chart.rule(x1: left, y1: tick.position, x2: right, y2: tick.position)
+            chart.text(tick.label, x: left - 6, y: tick.position + 4, anchor: "end")
         }
         for tick in x.ticks {
-            chart.rule(x1: tick.place, y1: bottom, x2: tick.place, y2: bottom + 4, colour: Colour.grey.rawValue)
-            chart.text(tick.label, x: tick.place, y: bottom + 17, anchor: "middle")
+            chart.rule(x1: tick.position, y1: bottom, x2: tick.position, y2: bottom + 4, colour: Colour.grey.rawValue)
+            chart.text(tick.label, x: tick.position, y: bottom + 17, anchor: "middle")
         }
         for band in bands where band.to > band.from {
             chart.box(
-                x: x.place(band.from), y: top, width: max(1, x.place(band.to) - x.place(band.from)),
+                x: x.position(band.from), y: top, width: max(1, x.position(band.to) - x.position(band.from)),
                 height: bottom - top, band.colour, opacity: 0.4, title: band.detail)
         }
         if let origin {
             chart.shapes.add(
-                "<path d=\"M\(x.place(0)) \(top - 4)V\(bottom)\" stroke=\"#c53030\" stroke-dasharray=\"4 3\"/>\n")
-            chart.text(origin, x: x.place(0), y: top - 8, anchor: "middle")
+                "<path d=\"M\(x.position(0)) \(top - 4)V\(bottom)\" stroke=\"#c53030\" stroke-dasharray=\"4 3\"/>\n")
+            chart.text(origin, x: x.position(0), y: top - 8, anchor: "middle")
         }
         for line in lines { chart.draw(line, x: x, y: y) }
         chart.rule(x1: left, y1: bottom, x2: right, y2: bottom, colour: Colour.grey.rawValue)
@@ -86,7 +86,9 @@ extension Chart {
         // The round cap of a repeated first point makes a series of one point visible.
         shapes.add("<polyline fill=\"none\" stroke-linejoin=\"round\" stroke-linecap=\"round\" ")
         shapes.add("stroke-width=\"\(line.points.count == 1 ? 6 : 1.5)\" stroke=\"\(line.colour.rawValue)\" points=\"")
-        for point in line.points.prefix(1) + line.points { shapes.add("\(x.place(point.x)),\(y.place(point.y)) ") }
+        for point in line.points.prefix(1) + line.points {
+            shapes.add("\(x.position(point.x)),\(y.position(point.y)) ")
+        }
         shapes.add("\"/>\n")
     }
 }

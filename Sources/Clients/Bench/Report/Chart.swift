@@ -111,12 +111,14 @@ struct Axis {
     }
 
     /// The coordinate of a value, kept within the axis.
-    func place(_ value: Double) -> Double { start + (min(max(value, low), high) - low) / (high - low) * (end - start) }
+    func position(_ value: Double) -> Double {
+        start + (min(max(value, low), high) - low) / (high - low) * (end - start)
+    }
 
-    var ticks: [(place: Double, label: String)] {
+    var ticks: [(position: Double, label: String)] {
         let digits = step > 0.9 ? 0 : step > 0.09 ? 1 : step > 0.009 ? 2 : 3
         return stride(from: (low / step).rounded(.up) * step, through: high + step / 1_000, by: step).map {
-            (place($0), digits == 0 ? $0.grouped : $0.fixed(digits))
+            (position($0), digits == 0 ? $0.grouped : $0.fixed(digits))
         }
     }
 }

@@ -57,15 +57,15 @@ package struct MessageAccount: Sendable {
     }
 
     /// Adds the deliveries, divided into first deliveries and each kind of repetition.
-    package mutating func addDeliveries(_ counts: Integrity, hasCopies: Bool = true) {
-        let copies = counts.duplicatesUnflagged - min(counts.duplicatesUnflagged, counts.duplicatesUnexplained)
+    package mutating func addDeliveries(_ counts: Integrity, hasResends: Bool = true) {
+        let resends = counts.duplicatesUnflagged - min(counts.duplicatesUnflagged, counts.duplicatesUnexplained)
         // A message that nobody published is both a first delivery and an unexplained duplicate.
-        let invented = counts.duplicatesUnexplained - (counts.duplicatesUnflagged - copies)
+        let invented = counts.duplicatesUnexplained - (counts.duplicatesUnflagged - resends)
         var parts = [
             Line("first deliveries", counts.firstDeliveries - min(counts.firstDeliveries, invented)),
             Line("flagged redeliveries", counts.duplicatesFlagged),
         ]
-        if hasCopies { parts.append(Line("copies of resent messages", copies)) }
+        if hasResends { parts.append(Line("copies of resent messages", resends)) }
         parts.append(Line("unexplained duplicates", counts.duplicatesUnexplained, isViolation: true))
         add("Deliveries", counts.deliveries, parts)
     }

@@ -41,8 +41,8 @@ extension BinaryInteger {
     /// The number with commas between thousands.
     package var grouped: String {
         var text = ""
-        for (place, digit) in String(magnitude).reversed().enumerated() {
-            text = String(digit) + (place > 0 && place % 3 == 0 ? "," : "") + text
+        for (position, digit) in String(magnitude).reversed().enumerated() {
+            text = String(digit) + (position > 0 && position % 3 == 0 ? "," : "") + text
         }
         return self < 0 ? "-" + text : text
     }

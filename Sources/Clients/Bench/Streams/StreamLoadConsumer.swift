@@ -15,7 +15,7 @@ final class StreamLoadConsumer: LoadConsumer, @unchecked Sendable {
     func consume(_ queues: [String]) async throws {
         try await client.eventLoop.submit { [side, number, client] in
             client.onClose = { side.fail(consumer: number, $0) }
-            client.onMessage = { side.take($2, offset: $1, stream: Int($0), reader: number) }
+            client.onMessage = { side.receive($2, offset: $1, stream: Int($0), reader: number) }
         }.get()
         for (index, stream) in queues.enumerated() {
             try await client.perform { $0.subscribe(UInt8(index), to: stream, from: nil, then: $1) }

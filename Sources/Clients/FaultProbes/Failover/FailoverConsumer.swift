@@ -8,7 +8,7 @@ import Primitives
 /// loop.
 final class FailoverConsumer: @unchecked Sendable {
     private let board: TrialBoard
-    let link: any ProbeLink
+    let client: any ProbeClient
 
     /// Whether it has a subscription.
     private(set) var isReady = false
@@ -26,30 +26,32 @@ final class FailoverConsumer: @unchecked Sendable {
         let retry = FailoverPublisher.retryMilliseconds
         switch options.target {
         case .queue:
-            let amqp = ClientLink(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
-            link = amqp
+            let amqp = AMQPProbeClient(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
+            client = amqp
             amqp.onOpen = { self.consume(on: $0, of: amqp, prefetch: options.prefetch) }
         case .stream:
-            let amqp = ClientLink(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
-            link = amqp
-            follow(StreamReader(stream: board.queue, link: amqp, prefetch: options.prefetch), isReplay: isReplay)
+            let amqp = AMQPProbeClient(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
+            client = amqp
+            follow(StreamReader(stream: board.queue, probeClient: amqp, prefetch: options.prefetch), isReplay: isReplay)
         case .streamProtocol:
-            let native = StreamLink(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
-            link = native
-            follow(StreamReader(stream: board.queue, link: native), isReplay: isReplay)
+            let native = StreamProbeClient(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
+            client = native
+            follow(StreamReader(stream: board.queue, probeClient: native), isReplay: isReplay)
         case .mqtt:
-            let mqtt = MQTTLink(
+            let mqtt = MQTTProbeClient(
                 clientID: "\(board.queue)-subscriber", addresses: addresses, prefetch: options.prefetch,
                 retryMilliseconds: retry, eventLoop: eventLoop)
-            link = mqtt
+            client = mqtt
             subscribe(on: mqtt)
         }
-        link.onLoss = { self.isReady = false }
-        if options.clients == .leader { link.onTick = { self.watch(timeout: Interval(inSeconds: options.patience)) } }
+        client.onLoss = { self.isReady = false }
+        if options.clients == .leader {
+            client.onTick = { self.watch(timeout: Interval(inSeconds: options.silenceTimeout)) }
+        }
     }
 
-    private func consume(on channel: AMQPChannel, of link: ClientLink, prefetch: UInt16) {
-        link.consume(board.queue, prefetch: prefetch) { delivery in
+    private func consume(on channel: AMQPChannel, of client: AMQPProbeClient, prefetch: UInt16) {
+        client.consume(board.queue, prefetch: prefetch) { delivery in
             let now = Instant.now()
             self.lastHeard = now
             self.board.ledger.deliver(self.board.body.read(delivery.body), redelivered: delivery.redelivered, at: now)
@@ -60,12 +62,12 @@ final class FailoverConsumer: @unchecked Sendable {
     }
 
     /// Subscribes only once, because the session has to keep the subscription.
-    private func subscribe(on link: MQTTLink) {
-        link.onOpen = { [unowned link] in
+    private func subscribe(on client: MQTTProbeClient) {
+        client.onOpen = { [unowned client] in
             guard self.connections == 0 else { return self.started() }
-            link.client.subscribe([self.board.queue], then: self.started)
+            client.client.subscribe([self.board.queue], then: self.started)
         }
-        link.client.onMessage = { message in
+        client.client.onMessage = { message in
             let now = Instant.now()
             self.lastHeard = now
             self.board.ledger.deliver(self.board.body.read(message.payload), redelivered: false, at: now)
@@ -92,7 +94,7 @@ final class FailoverConsumer: @unchecked Sendable {
         if !board.isFlowing {
             lastHeard = .now()
         } else if isReady && Instant.now() - lastHeard > timeout {
-            link.drop("no delivery for \(timeout.text) ms")
+            client.drop("no delivery for \(timeout.text) ms")
         }
     }
 }

@@ -103,7 +103,7 @@ package struct FailoverOptions: Sendable {
     /// How long the fault lasts at least. A node whose disk stalls serves on until its peers take its leaderships.
     package var hold = 0.0
     /// Clients on the leader that have messages due and hear nothing for so long take the next address.
-    package var patience = 1.0
+    package var silenceTimeout = 1.0
     /// Traffic after the node is back.
     package var afterRestart = 2.0
     /// How long an outage may be before the trial is given up.
@@ -181,6 +181,7 @@ package struct FailoverOptions: Sendable {
         for duration in [warmup, tail, hold, afterRestart, maximumOutage, drainTimeout, settle] {
             try require(duration >= 0 && duration <= 86_400, "--hold must be between 0 and 86400 seconds")
         }
-        try require(patience >= 0.05 && patience <= 3_600, "--patience must be between 0.05 and 3600 seconds")
+        try require(
+            silenceTimeout >= 0.05 && silenceTimeout <= 3_600, "--patience must be between 0.05 and 3600 seconds")
     }
 }

@@ -57,9 +57,9 @@ final class FailoverPublisher: @unchecked Sendable {
     private let route: PublishRoute
     private let interval: Interval
     private let maximumUnconfirmed: UInt64
-    private let patience: Interval?
+    private let timeout: Interval?
     private let buffer: UnsafeMutableRawBufferPointer
-    let link: any ProbeLink
+    let probeClient: any ProbeClient
 
     /// The current connection, once it is ready to publish with confirms.
     private var sender: Sender?
@@ -87,27 +87,28 @@ final class FailoverPublisher: @unchecked Sendable {
         route = try PublishRoute(routingKey: board.queue, properties: properties)
         interval = options.interval
         maximumUnconfirmed = UInt64(options.maximumUnconfirmed)
-        patience = options.clients == .leader ? Interval(inSeconds: options.patience) : nil
+        timeout = options.clients == .leader ? Interval(inSeconds: options.silenceTimeout) : nil
         buffer = board.body.makeBuffer()
         if options.target == .streamProtocol {
-            let native = StreamLink(
+            let native = StreamProbeClient(
                 addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
-            link = native
+            probeClient = native
             native.onOpen = { client in
                 client.declarePublisher(0, reference: "failover", stream: board.queue) { self.opened(client) }
             }
         } else if options.target == .mqtt {
-            let mqtt = MQTTLink(
+            let mqtt = MQTTProbeClient(
                 clientID: "\(board.queue)-publisher", addresses: addresses, prefetch: 0,
                 retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
-            link = mqtt
+            probeClient = mqtt
             mqtt.onOpen = { [client = mqtt.client] in self.opened(client) }
         } else {
-            let amqp = ClientLink(addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
-            link = amqp
+            let amqp = AMQPProbeClient(
+                addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
+            probeClient = amqp
             amqp.onOpen = { channel in channel.confirmSelect(amqp.then { self.opened(channel, of: amqp) }) }
         }
-        link.onLoss = { self.sender = nil }
+        probeClient.onLoss = { self.sender = nil }
     }
 
     deinit { buffer.deallocate() }
@@ -115,9 +116,9 @@ final class FailoverPublisher: @unchecked Sendable {
     /// Messages can leave.
     var isReady: Bool { sender != nil }
 
-    private func opened(_ channel: AMQPChannel, of link: ClientLink) {
+    private func opened(_ channel: AMQPChannel, of probeClient: AMQPProbeClient) {
         channel.connection.onWritabilityChanged = { if $0 { self.send() } }
-        channel.onConfirm = { if channel === link.channel { self.confirmed($0, positive: $1) } }
+        channel.onConfirm = { if channel === probeClient.channel { self.confirmed($0, positive: $1) } }
         let unconfirmed = (board.ledger.oldestUnconfirmed..<board.ledger.count).filter { !board.ledger.isConfirmed($0) }
         resume(with: .amqp(channel), firstConfirm: 1, resending: unconfirmed)
     }
@@ -164,11 +165,11 @@ final class FailoverPublisher: @unchecked Sendable {
     }
 
     private func tick() {
-        guard !link.isClosed else { return }
+        guard !probeClient.isClosed else { return }
         send()
         let now = Instant.now()
-        if let patience, sender != nil, board.ledger.unconfirmedCount > 0, now - lastHeard > patience {
-            link.drop("no confirm for \(patience.text) ms")
+        if let timeout, sender != nil, board.ledger.unconfirmedCount > 0, now - lastHeard > timeout {
+            probeClient.drop("no confirm for \(timeout.text) ms")
         }
         let due = dueTime(board.ledger.count)
         let next = due > now ? due : now + interval
@@ -178,7 +179,7 @@ final class FailoverPublisher: @unchecked Sendable {
     private func dueTime(_ sequence: UInt64) -> Instant { start + interval * sequence }
 
     private func send() {
-        guard isStarted, !link.isClosed, let sender, sender.isWritable else { return }
+        guard isStarted, !probeClient.isClosed, let sender, sender.isWritable else { return }
         let now = Instant.now()
         while let retry = retries.first, retry.at <= now, sender.isWritable {
             retries.popFirst()

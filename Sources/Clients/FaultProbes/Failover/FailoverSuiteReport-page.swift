@@ -152,8 +152,8 @@ extension FailoverSuiteReport {
         guard let spread = run.unavailability else { return [] }
         let ranked = run.rankedTrials
         let shown = min(Self.chartLimit, ranked.count)
-        let bars = (0..<shown).map { place -> Chart.Bar in
-            let trial = ranked[place * (ranked.count - 1) / max(1, shown - 1)]
+        let bars = (0..<shown).map { index -> Chart.Bar in
+            let trial = ranked[index * (ranked.count - 1) / max(1, shown - 1)]
             return Self.bar("trial \(trial.number)", trial.unavailability ?? .zero, trial.outageStages)
         }
         let caption = shown < ranked.count ? "\(shown) of \(ranked.count.grouped) trials, evenly" : "Every trial,"

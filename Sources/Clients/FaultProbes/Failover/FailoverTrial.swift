@@ -12,11 +12,13 @@ final class FailoverTrial: @unchecked Sendable {
         /// Reads a stream again at the end, starting at the node that had the fault.
         let replay: FailoverConsumer?
 
-        var links: [any ProbeLink] { [publisher.link, consumer.link] + (replay.map { [$0.link] } ?? []) }
+        var clients: [any ProbeClient] {
+            [publisher.probeClient, consumer.client] + (replay.map { [$0.client] } ?? [])
+        }
     }
 
     private static let connectTimeout: Int64 = 1_000
-    private static let wholenessLimit = 30.0
+    private static let recoveryLimit = 30.0
 
     private let number: Int
     private let options: FailoverOptions
@@ -149,20 +151,20 @@ final class FailoverTrial: @unchecked Sendable {
         let count = options.addresses.count
         // Everybody's way round starts at the leader; clients that are to survive it leave it out.
         let all = (0..<count).map { options.clientAddresses[(leader.node - 1 + $0) % count] }
-        var way = all
-        var consumerWay = way
+        var route = all
+        var consumerRoute = route
         if options.clients == .survivor {
-            way.removeFirst()
-            consumerWay = Array(way.dropFirst()) + way.prefix(1)
+            route.removeFirst()
+            consumerRoute = Array(route.dropFirst()) + route.prefix(1)
         }
-        func settings(_ way: [ClientSettings], _ name: String) -> [ClientSettings] {
-            way.map { $0.named(name, connectTimeoutMilliseconds: Self.connectTimeout) }
+        func settings(_ route: [ClientSettings], _ name: String) -> [ClientSettings] {
+            route.map { $0.named(name, connectTimeoutMilliseconds: Self.connectTimeout) }
         }
         return Clients(
             publisher: try FailoverPublisher(
-                board: board, addresses: settings(way, "failover publisher"), options: options, eventLoop: eventLoop),
+                board: board, addresses: settings(route, "failover publisher"), options: options, eventLoop: eventLoop),
             consumer: FailoverConsumer(
-                board: board, addresses: settings(consumerWay, "failover consumer"), options: options,
+                board: board, addresses: settings(consumerRoute, "failover consumer"), options: options,
                 eventLoop: eventLoop),
             replay: !options.target.isStream
                 ? nil
@@ -213,7 +215,7 @@ final class FailoverTrial: @unchecked Sendable {
         step("bringing node \(leader.node) back")
         if let problem = try await restart() { report.problems.append(problem) }
         if options.isCompared && downNode == nil { try await awaitConnection(to: leader.node) }
-        try await awaitWholeness()
+        try await awaitFullCluster()
         try await pause(seconds: options.afterRestart)
     }
 
@@ -270,13 +272,13 @@ final class FailoverTrial: @unchecked Sendable {
     }
 
     /// The next fault would hit a node that a majority needs.
-    private func awaitWholeness() async throws {
+    private func awaitFullCluster() async throws {
         guard downNode == nil else { return }
         func unreachable() async -> [String] {
             if let observer = options.observer { return await observer.unreachableNodes() }
             return await options.directory?.unreachableNodes() ?? []
         }
-        let deadline = Instant.now() + Interval(inSeconds: Self.wholenessLimit)
+        let deadline = Instant.now() + Interval(inSeconds: Self.recoveryLimit)
         var missing = await unreachable()
         while !missing.isEmpty {
             guard Instant.now() < deadline else {
@@ -291,15 +293,15 @@ final class FailoverTrial: @unchecked Sendable {
     private func start(_ clients: Clients) async throws {
         let board = board
         try await eventLoop.submit {
-            clients.consumer.link.start()
-            clients.publisher.link.start()
+            clients.consumer.client.start()
+            clients.publisher.probeClient.start()
         }.get()
         let ready = try await wait(on: eventLoop, seconds: 30) {
             clients.consumer.isReady && clients.publisher.isReady
         }
         guard ready else {
             let why = try await eventLoop.submit {
-                clients.publisher.link.lastError ?? clients.consumer.link.lastError ?? "no answer"
+                clients.publisher.probeClient.lastError ?? clients.consumer.client.lastError ?? "no answer"
             }.get()
             throw BenchError.setupFailed("the clients cannot connect: \(why)")
         }
@@ -333,7 +335,7 @@ final class FailoverTrial: @unchecked Sendable {
         try await eventLoop.submit {
             board.ledger.enter(.draining)
             clients.publisher.stop()
-            clients.replay?.link.start()
+            clients.replay?.client.start()
         }.get()
         var progress: UInt64 = 0
         repeat {
@@ -348,23 +350,23 @@ final class FailoverTrial: @unchecked Sendable {
         // Duplicates may come late.
         try await pause(seconds: 0.3)
         report.repeatedConfirms = try await eventLoop.submit {
-            for link in clients.links { link.close() }
-            return clients.publisher.link.repeatedConfirms
+            for client in clients.clients { client.close() }
+            return clients.publisher.probeClient.repeatedConfirms
         }.get()
-        report.problems += try await eventLoop.submit { clients.links.compactMap(\.violation) }.get()
+        report.problems += try await eventLoop.submit { clients.clients.compactMap(\.violation) }.get()
         let (publisher, consumer, ledger, losses) = try await eventLoop.submit {
             (
                 clients.publisher.connections - 1, clients.consumer.connections - 1, board.ledger,
                 [
-                    clients.publisher.link.lastError.map { "publisher: \($0)" },
-                    clients.consumer.link.lastError.map { "consumer: \($0)" },
+                    clients.publisher.probeClient.lastError.map { "publisher: \($0)" },
+                    clients.consumer.client.lastError.map { "consumer: \($0)" },
                 ].compactMap(\.self)
             )
         }.get()
         report.losses = losses
         report.publisherReconnects = publisher
         report.consumerReconnects = consumer
-        report.take(ledger)
+        report.record(ledger)
     }
 
     // MARK: Afterwards
@@ -372,7 +374,7 @@ final class FailoverTrial: @unchecked Sendable {
     /// - Returns: why the node is not back.
     private func cleanUp(_ clients: Clients?) async -> String? {
         try? await eventLoop.submit {
-            for link in clients?.links ?? [] { link.close() }
+            for client in clients?.clients ?? [] { client.close() }
         }.get()
         let problem: String?
         do {

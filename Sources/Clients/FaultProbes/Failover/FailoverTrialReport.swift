@@ -70,7 +70,7 @@ package struct FailoverTrialReport: Sendable {
     }
 
     /// Takes over what a ledger has gathered.
-    package mutating func take(_ ledger: TrialLedger) {
+    package mutating func record(_ ledger: TrialLedger) {
         if let fault = ledger.faultAt {
             firstConfirm = ledger.firstConfirm.map { $0 - fault }
             firstDelivery = ledger.firstDelivery.map { $0 - fault }

@@ -34,7 +34,7 @@ package struct TrialLedger: Sendable {
     private var beforeFault = Latencies()
     private let run: UInt32
     private var damaged: UInt64 = 0
-    private var strangers: UInt64 = 0
+    private var foreignCount: UInt64 = 0
     private let target: FailoverTarget
     /// Reader 0 follows the stream during the trial, and reader 1 replays it afterwards.
     package var offsets = OffsetChecker(readers: 2)
@@ -119,7 +119,7 @@ package struct TrialLedger: Sendable {
             return
         }
         guard stamp.run == run, stamp.publisher == 0 else {
-            strangers += 1
+            foreignCount += 1
             return
         }
         guard reconciliation.deliveries.deliver(stamp.sequence, redelivered: redelivered) else {
@@ -196,19 +196,19 @@ package struct TrialLedger: Sendable {
         guard let faultAt else { return [] }
         let end = (outage.began + outage.length - faultAt).inMilliseconds
         let margin = max(15, end * 0.3)
-        let stretch = (end + 2 * margin) / 300
+        let bucketWidth = (end + 2 * margin) / 300
         var points: [(x: Double, y: Double)] = []
         var last = -1
         for message in sent {
             let x = (message.due - faultAt).inMilliseconds - (faultAt - message.due).inMilliseconds
             guard let y = message.latency?.inMilliseconds, x >= -margin, x < end + margin else { continue }
-            let place = Int((x + margin) / stretch)
-            if place != last {
+            let index = Int((x + margin) / bucketWidth)
+            if index != last {
                 points.append((x, y))
             } else if y > points[points.count - 1].y {
                 points[points.count - 1] = (x, y)
             }
-            last = place
+            last = index
         }
         return points
     }
@@ -217,7 +217,7 @@ package struct TrialLedger: Sendable {
     package var integrity: Integrity {
         var counts = reconciliation.integrity()
         counts.corrupt = damaged
-        counts.foreign = strangers
+        counts.foreign = foreignCount
         // The stream has no retention, so the time does not matter.
         if target.isStream { counts.offsets = offsets.findings(now: .zero) }
         if target.isExactlyOnce {

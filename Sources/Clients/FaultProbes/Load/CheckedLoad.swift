@@ -17,8 +17,8 @@ package final class CheckedLoad: @unchecked Sendable {
     private let route: PublishRoute
     /// Tells this run's messages from those of earlier runs and of other publishers.
     private let prefix = "load \(String(UInt32.random(in: 0 ... .max), radix: 16)) message "
-    private let publisher: ClientLink
-    private let consumer: ClientLink
+    private let publisher: AMQPProbeClient
+    private let consumer: AMQPProbeClient
     private var ledger = LoadLedger()
     /// The unconfirmed messages of the present channel, by their publish numbers.
     private var unconfirmed: [UInt64: UInt64] = [:]
@@ -32,8 +32,8 @@ package final class CheckedLoad: @unchecked Sendable {
         var properties = BasicProperties()
         properties.deliveryMode = 2
         route = try PublishRoute(routingKey: queue, properties: properties)
-        publisher = ClientLink(storm: addresses, first: 1, name: "load publisher", eventLoop: eventLoop)
-        consumer = ClientLink(storm: addresses, first: 2, name: "load consumer", eventLoop: eventLoop)
+        publisher = AMQPProbeClient(storm: addresses, first: 1, name: "load publisher", eventLoop: eventLoop)
+        consumer = AMQPProbeClient(storm: addresses, first: 2, name: "load consumer", eventLoop: eventLoop)
         publisher.onOpen = { [self] channel in
             channel.onConfirm = { [self] in if channel === publisher.channel { confirmed($0, isPositive: $1) } }
             channel.confirmSelect(publisher.then { [self] in lastProgress = .now() })
@@ -83,8 +83,8 @@ package final class CheckedLoad: @unchecked Sendable {
     }
 
     private func close() async {
-        for link in [publisher, consumer] {
-            await withCheckedContinuation { done in eventLoop.execute { link.close { _ in done.resume() } } }
+        for client in [publisher, consumer] {
+            await withCheckedContinuation { done in eventLoop.execute { client.close { _ in done.resume() } } }
         }
     }
 
@@ -93,7 +93,7 @@ package final class CheckedLoad: @unchecked Sendable {
         eventLoop.scheduleTask(in: .milliseconds(Int64(1_000 / CheckedLoad.rate))) { self.tick() }
         let now = Instant.now()
         // A message that is due while there is no connection waits too, so that the outage shows.
-        if !isStopping && ledger.hasRoom && unconfirmed.count + toResend.count < CheckedLoad.window {
+        if !isStopping && ledger.hasCapacity && unconfirmed.count + toResend.count < CheckedLoad.window {
             toResend.append(ledger.send(at: now))
         }
         guard let progress = lastProgress, let channel = publisher.channel, channel.isOpen else { return }

@@ -42,7 +42,7 @@ package struct LoadLedger {
 
     package init() {}
 
-    package var hasRoom: Bool { open.count < LoadLedger.limit }
+    package var hasCapacity: Bool { open.count < LoadLedger.limit }
     package var isSettled: Bool { open.isEmpty }
 
     /// Returns the number of a new message.

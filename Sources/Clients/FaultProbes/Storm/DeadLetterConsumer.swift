@@ -9,16 +9,16 @@ final class DeadLetterConsumer: @unchecked Sendable {
     private static let prefetch: UInt16 = 200
 
     private let board: StormBoard
-    let link: ClientLink
+    let client: AMQPProbeClient
 
     init(board: StormBoard, options: StormOptions, eventLoop: any EventLoop) {
         self.board = board
-        link = ClientLink(storm: options.addresses, first: 0, name: "storm dead letters", eventLoop: eventLoop)
-        link.onOpen = { self.consume(on: $0) }
+        client = AMQPProbeClient(storm: options.addresses, first: 0, name: "storm dead letters", eventLoop: eventLoop)
+        client.onOpen = { self.consume(on: $0) }
     }
 
     private func consume(on channel: AMQPChannel) {
-        link.consume(board.deadLetters, prefetch: Self.prefetch) { delivery in
+        client.consume(board.deadLetters, prefetch: Self.prefetch) { delivery in
             self.noteDeadLetter(Message(delivery))
             channel.ack(delivery.deliveryTag)
         }

@@ -27,7 +27,7 @@ package struct FaultSequence: Sendable {
                     count += 1
                     var problems = [try await director.play(fault).problem].compactMap(\.self)
                     try Task.checkCancellation()
-                    problems += try await director.lookAfterNodes(except: [])
+                    problems += try await director.restartExitedNodes(except: [])
                     problems += try await director.heal()
                     problems.forEach(report)
                 }

@@ -32,22 +32,22 @@ package struct Storm: Sendable {
         try await director.prepare(for: options.faults)
         let board = StormBoard(run: run, options: options)
         let queues = board.queueSet(options.addresses)
-        let office = StormOffice(options: options, run: run, eventLoop: eventLoop)
-        var crew: StormCrew?
+        let workers = MetadataWorkers(options: options, run: run, eventLoop: eventLoop)
+        var crew: StormClients?
         do {
             let server = try await queues.declare(on: eventLoop)
-            let clients = try StormCrew(options: options, board: board, server: server, eventLoop: eventLoop)
+            let clients = try StormClients(options: options, board: board, server: server, eventLoop: eventLoop)
             crew = clients
             try await clients.start()
-            try await office.open()
+            try await workers.open()
             var report = try await withTaskCancellationHandler {
-                try await rage(director, clients)
+                try await runRounds(director, clients)
             } onCancel: {
-                // The scripts that hold a fault end at once, and `rage` behind them.
+                // The scripts that hold a fault end at once, and `runRounds` behind them.
                 Task { try await director.endFaults() }
             }
             report.server = server
-            let registers = await office.close(within: options.drainTimeout)
+            let registers = await workers.close(within: options.drainTimeout)
             report = try await settle(report, director, clients)
             // A stream keeps the messages that were read.
             var drained = queues
@@ -63,7 +63,7 @@ package struct Storm: Sendable {
             if Task.isCancelled { progress("Interrupted; healing the cluster and deleting the storm's queues.") }
             await Task { [crew] in
                 for problem in (try? await director.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
-                _ = await office.close(within: 5)
+                _ = await workers.close(within: 5)
                 await crew?.close()
                 await queues.delete(on: eventLoop)
             }.value
@@ -72,7 +72,7 @@ package struct Storm: Sendable {
     }
 
     /// The faults.
-    private func rage(_ director: StormDirector, _ crew: StormCrew) async throws -> StormReport {
+    private func runRounds(_ director: StormDirector, _ crew: StormClients) async throws -> StormReport {
         var report = StormReport(options: options)
         var plan = StormPlan(seed: options.seed, kinds: options.faults, nodes: options.addresses.count)
         let start = Instant.now()
@@ -90,7 +90,7 @@ package struct Storm: Sendable {
                 if let problem = outcome.problem { report.problems.append("\(fault.text): \(problem)") }
             }
             let downed = round.faults.reduce(Set<Int>()) { $0.union($1.downed(nodes: options.addresses.count)) }
-            report.problems += try await director.lookAfterNodes(except: downed)
+            report.problems += try await director.restartExitedNodes(except: downed)
             try await pause(seconds: round.calm.inSeconds)
             let longest = try await crew.endRound()
             let made = zip(round.faults, played).filter { $1.wasMade }.map { $0.0.text }
@@ -102,7 +102,7 @@ package struct Storm: Sendable {
         report.seconds = (Instant.now() - start).inSeconds
         report.timeline = try await crew.endTimeline()
         // Healing would restart a node that crashed after the last round, and hide the crash.
-        report.problems += try await director.lookAfterNodes(except: [])
+        report.problems += try await director.restartExitedNodes(except: [])
         report.problems += try await director.heal()
         say("all faults healed", since: start)
         report.problems += try await director.restartAll()
@@ -113,18 +113,18 @@ package struct Storm: Sendable {
     }
 
     private func play(
-        _ faults: [StormFault], _ director: StormDirector, _ crew: StormCrew
+        _ faults: [StormFault], _ director: StormDirector, _ crew: StormClients
     ) async throws -> [(wasMade: Bool, problem: String?)] {
         try await withThrowingTaskGroup(of: (Int, Bool, String?).self) { group in
-            for (place, fault) in faults.enumerated() {
+            for (index, fault) in faults.enumerated() {
                 group.addTask {
                     if fault.kind == .disconnect { try await crew.disconnect(fault.node) }
                     let outcome = try await director.play(fault)
-                    return (place, outcome.wasMade, outcome.problem)
+                    return (index, outcome.wasMade, outcome.problem)
                 }
             }
             var outcomes = [(wasMade: Bool, problem: String?)](repeating: (false, nil), count: faults.count)
-            for try await (place, wasMade, problem) in group { outcomes[place] = (wasMade, problem) }
+            for try await (index, wasMade, problem) in group { outcomes[index] = (wasMade, problem) }
             return outcomes
         }
     }
@@ -142,7 +142,8 @@ package struct Storm: Sendable {
     }
 
     /// The end: everything drained, judged, and looked for once more.
-    private func settle(_ report: StormReport, _ director: StormDirector, _ crew: StormCrew) async throws -> StormReport
+    private func settle(_ report: StormReport, _ director: StormDirector, _ crew: StormClients) async throws
+        -> StormReport
     {
         var report = report
         let missing = try await crew.drain()
@@ -152,7 +153,7 @@ package struct Storm: Sendable {
         }
         _ = try await crew.endRound(isOver: true)
         try await crew.sweep()
-        report.problems += try await director.lookAfterNodes(except: [])
+        report.problems += try await director.restartExitedNodes(except: [])
         return report
     }
 

@@ -15,11 +15,11 @@ final class StormCarrier: @unchecked Sendable {
     private let first: PublishRoute
     private let again: PublishRoute
     private var random: SeededRandom
-    let link: ClientLink
+    let client: AMQPProbeClient
 
     /// Deliveries for the next transaction.
     private var load: [Message] = []
-    private var isUnderWay = false
+    private var isInProgress = false
 
     init(from source: String, to target: String, options: StormOptions, eventLoop: any EventLoop) throws(ClientError) {
         var properties = BasicProperties()
@@ -28,16 +28,16 @@ final class StormCarrier: @unchecked Sendable {
         properties.type = Self.repeated
         again = try PublishRoute(routingKey: target, properties: properties)
         random = SeededRandom(seed: options.seed)
-        link = ClientLink(storm: options.addresses, first: 1, name: "storm carrier", eventLoop: eventLoop)
-        link.onOpen = { channel in
-            channel.call(.txSelect(TxSelect()), expecting: TxSelectOk.id, then: self.link.then())
-            self.link.consume(source, prefetch: Self.prefetch, deliver: { self.load.append(Message($0)) })
+        client = AMQPProbeClient(storm: options.addresses, first: 1, name: "storm carrier", eventLoop: eventLoop)
+        client.onOpen = { channel in
+            channel.call(.txSelect(TxSelect()), expecting: TxSelectOk.id, then: self.client.then())
+            self.client.consume(source, prefetch: Self.prefetch, deliver: { self.load.append(Message($0)) })
         }
-        link.onLoss = {
+        client.onLoss = {
             self.load = []
-            self.isUnderWay = false
+            self.isInProgress = false
         }
-        link.onTick = { self.carry() }
+        client.onTick = { self.carry() }
     }
 
     /// Whether a delivery says that its message may have come before.
@@ -46,16 +46,16 @@ final class StormCarrier: @unchecked Sendable {
     }
 
     private func carry() {
-        guard !isUnderWay, !load.isEmpty, let channel = link.channel, channel.isOpen else { return }
+        guard !isInProgress, !load.isEmpty, let channel = client.channel, channel.isOpen else { return }
         let messages = load
         load = []
-        isUnderWay = true
+        isInProgress = true
         write(messages, on: channel)
         if random.oneIn(Self.undoneOneIn) {
-            channel.call(.txRollback(TxRollback()), expecting: TxRollbackOk.id, then: link.then())
+            channel.call(.txRollback(TxRollback()), expecting: TxRollbackOk.id, then: client.then())
             write(messages, on: channel)
         }
-        channel.call(.txCommit(TxCommit()), expecting: TxCommitOk.id, then: link.then { self.isUnderWay = false })
+        channel.call(.txCommit(TxCommit()), expecting: TxCommitOk.id, then: client.then { self.isInProgress = false })
         channel.flush()
     }
 

@@ -18,7 +18,7 @@ final class StormConsumer: @unchecked Sendable {
     private let prefetch: UInt16
     private let acknowledgeEvery: Int
     private var random: SeededRandom
-    let link: ClientLink
+    let client: AMQPProbeClient
 
     private var subscription: StormSubscription
     private var lastTag: UInt64 = 0
@@ -43,18 +43,18 @@ final class StormConsumer: @unchecked Sendable {
         random = SeededRandom(seed: options.seed &+ UInt64(number))
         subscription = StormSubscription(prefetch: prefetch)
         // Consumers begin one node further than publishers.
-        link = ClientLink(
+        client = AMQPProbeClient(
             storm: options.addresses, first: number + 1, name: "storm consumer \(number)", eventLoop: eventLoop)
-        link.onOpen = { self.opened($0) }
-        link.onLoss = { self.lost() }
-        link.onTick = { if !self.isNapping { self.acknowledge() } }
+        client.onOpen = { self.opened($0) }
+        client.onLoss = { self.lost() }
+        client.onTick = { if !self.isNapping { self.acknowledge() } }
     }
 
     private func opened(_ channel: AMQPChannel) {
         subscription = StormSubscription(prefetch: prefetch)
         lastTag = 0
         unacknowledged = 0
-        link.consume(board.queues[queue].end, prefetch: prefetch) {
+        client.consume(board.queues[queue].end, prefetch: prefetch) {
             self.delivered($0, on: channel)
         } started: {
             self.isReady = true
@@ -98,7 +98,7 @@ final class StormConsumer: @unchecked Sendable {
     }
 
     private func acknowledge() {
-        guard unacknowledged > 0, let channel = link.channel, channel.isOpen else { return }
+        guard unacknowledged > 0, let channel = client.channel, channel.isOpen else { return }
         channel.ack(lastTag, multiple: unacknowledged > 1)
         for tag in lastTag - UInt64(unacknowledged) + 1...lastTag {
             if let send = subscription.acknowledge(tag) { board.ledger.acknowledge(send) }
@@ -109,7 +109,7 @@ final class StormConsumer: @unchecked Sendable {
     /// Closes the connection in order, which makes its acks certain if nothing goes wrong meanwhile.
     func close(_ completion: @escaping @Sendable () -> Void) {
         acknowledge()
-        link.close { wasOpen in
+        client.close { wasOpen in
             if wasOpen {
                 for send in self.subscription.close() { self.board.ledger.settle(send) }
             }

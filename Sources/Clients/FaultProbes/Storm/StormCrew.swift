@@ -57,7 +57,7 @@ struct StormQueue: Sendable {
 }
 
 /// All clients of a storm. Its `async` members may be called from anywhere.
-final class StormCrew: @unchecked Sendable {
+final class StormClients: @unchecked Sendable {
     /// Messages of a publisher that gather before they are looked at.
     private static let heap: UInt64 = 200
 
@@ -108,34 +108,34 @@ final class StormCrew: @unchecked Sendable {
     }
 
     /// The links that are in use while faults are injected.
-    private var liveLinks: [any ProbeLink] {
-        let amqp: [ClientLink] =
-            publishers.map(\.link) + consumers.map(\.link) + carriers.map(\.link)
-            + [gauge?.link, deadLetterConsumer?.link].compactMap(\.self)
-        return amqp.map { $0 as any ProbeLink } + streams.flatMap(\.liveLinks)
+    private var liveClients: [any ProbeClient] {
+        let amqp: [AMQPProbeClient] =
+            publishers.map(\.client) + consumers.map(\.client) + carriers.map(\.client)
+            + [gauge?.client, deadLetterConsumer?.client].compactMap(\.self)
+        return amqp.map { $0 as any ProbeClient } + streams.flatMap(\.liveClients)
     }
 
-    private var links: [any ProbeLink] { liveLinks + streams.map(\.replayLink) }
+    private var clients: [any ProbeClient] { liveClients + streams.map(\.replayClient) }
 
     /// Connects all, consumers first, and returns once messages pass.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func start() async throws {
         try await eventLoop.submit {
-            for consumer in self.consumers { consumer.link.start() }
-            self.gauge?.link.start()
-            self.deadLetterConsumer?.link.start()
-            for carrier in self.carriers { carrier.link.start() }
-            for link in self.streams.flatMap(\.liveLinks) { link.start() }
+            for consumer in self.consumers { consumer.client.start() }
+            self.gauge?.client.start()
+            self.deadLetterConsumer?.client.start()
+            for carrier in self.carriers { carrier.client.start() }
+            for client in self.streams.flatMap(\.liveClients) { client.start() }
         }.get()
         let consume = try await wait(on: eventLoop, seconds: 30) { self.consumers.allSatisfy(\.isReady) }
-        try await eventLoop.submit { for publisher in self.publishers { publisher.link.start() } }.get()
+        try await eventLoop.submit { for publisher in self.publishers { publisher.client.start() } }.get()
         let flows = try await wait(on: eventLoop, seconds: 30) {
             self.publishers.allSatisfy { $0.count > 10 }
                 && self.board.ledger.confirmed > 100 && self.board.ledger.deliveries > 100
         }
         guard consume && flows else {
-            let why = try await eventLoop.submit { self.links.compactMap(\.lastError).first }.get()
+            let why = try await eventLoop.submit { self.clients.compactMap(\.lastError).first }.get()
             throw BenchError.setupFailed(
                 "no messages passed through the queues before the first fault\(why.map { ": \($0)" } ?? "")")
         }
@@ -154,8 +154,8 @@ final class StormCrew: @unchecked Sendable {
     /// One client loses its connection.
     func disconnect(_ number: Int) async throws {
         try await eventLoop.submit {
-            let links = self.liveLinks
-            links[number % links.count].drop("dropped by the storm")
+            let clients = self.liveClients
+            clients[number % clients.count].drop("dropped by the storm")
         }.get()
     }
 
@@ -170,8 +170,8 @@ final class StormCrew: @unchecked Sendable {
     /// does not come although nothing else has come for as long as the options say: how many messages is returned.
     func drain() async throws -> UInt64 {
         let heaps = board.queues.indices.filter { board.queues[$0].feature == .priorities }
-        try await eventLoop.submit { for stream in self.streams { stream.replayLink.start() } }.get()
-        try await heapUp(heaps)
+        try await eventLoop.submit { for stream in self.streams { stream.replayClient.start() } }.get()
+        try await buildBacklog(heaps)
         try await eventLoop.submit { for publisher in self.publishers { publisher.stop() } }.get()
         try await waitWhileItMoves { self.publishers.allSatisfy(\.isSettled) }
         let late = heaps.map {
@@ -179,7 +179,7 @@ final class StormCrew: @unchecked Sendable {
         }
         try await eventLoop.submit {
             for queue in heaps { self.board.ledger.beginDrain(queue: queue) }
-            for consumer in late { consumer.link.start() }
+            for consumer in late { consumer.client.start() }
         }.get()
         try await waitWhileItMoves {
             self.board.ledger.owed <= self.streams.reduce(0) { $0 + $1.checker.expiredUnread }
@@ -196,7 +196,7 @@ final class StormCrew: @unchecked Sendable {
     }
 
     /// Lets messages gather in these queues, with nobody to take them.
-    private func heapUp(_ queues: [Int]) async throws {
+    private func buildBacklog(_ queues: [Int]) async throws {
         guard !queues.isEmpty else { return }
         try await close(consumers.filter { queues.contains($0.queue) })
         let publishers = publishers.filter { queues.contains($0.queue) }
@@ -211,13 +211,13 @@ final class StormCrew: @unchecked Sendable {
         let sweepers = board.queues.indices.filter { !board.queues[$0].isStream }.map {
             StormConsumer(board: board, number: $0, queue: $0, options: options, eventLoop: eventLoop)
         }
-        try await eventLoop.submit { for sweeper in sweepers { sweeper.link.start() } }.get()
+        try await eventLoop.submit { for sweeper in sweepers { sweeper.client.start() } }.get()
         _ = try await wait(on: eventLoop, seconds: 30) { sweepers.allSatisfy(\.isReady) }
         try await waitForSilence(seconds: 1)
         try await close(sweepers)
         if let deadLetterConsumer {
             await withCheckedContinuation { continuation in
-                eventLoop.execute { deadLetterConsumer.link.close { _ in continuation.resume() } }
+                eventLoop.execute { deadLetterConsumer.client.close { _ in continuation.resume() } }
             }
         }
         try await eventLoop.submit { self.board.ledger.judgeRules(at: .now()) }.get()
@@ -272,21 +272,21 @@ final class StormCrew: @unchecked Sendable {
             report.letters = self.board.ledger.letters
             report.measurements = self.gauge?.measurements ?? 0
             report.excess = self.consumers.reduce(0) { $0 + $1.excess }
-            report.repeatedConfirms = self.links.reduce(0) { $0 + $1.repeatedConfirms }
-            report.connectionsLost = self.links.reduce(0) { $0 + $1.losses }
+            report.repeatedConfirms = self.clients.reduce(0) { $0 + $1.repeatedConfirms }
+            report.connectionsLost = self.clients.reduce(0) { $0 + $1.losses }
             report.notes = self.board.ledger.notes + self.board.ledger.lostNames
             let findings = self.streams.map { $0.checker.findings(now: .now()) }
             report.integrity.offsets = OffsetFindings.sum(findings)
             for (stream, found) in zip(self.streams, findings) {
                 if let violation = found.firstViolation { report.notes.append("queue \(stream.queue): \(violation)") }
             }
-            report.problems += self.links.compactMap(\.violation)
+            report.problems += self.clients.compactMap(\.violation)
             return report
         }.get()
     }
 
     /// Closes what is open; nothing is sent or taken any more.
     func close() async {
-        try? await eventLoop.submit { for link in self.links { link.close() } }.get()
+        try? await eventLoop.submit { for client in self.clients { client.close() } }.get()
     }
 }

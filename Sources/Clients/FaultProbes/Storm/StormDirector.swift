@@ -35,7 +35,7 @@ struct StormDirector: Sendable {
     /// Nodes that have ended by themselves; they are started again.
     ///
     /// - Parameter downed: those that a fault has just ended and started.
-    func lookAfterNodes(except downed: Set<Int>) async throws -> [String] {
+    func restartExitedNodes(except downed: Set<Int>) async throws -> [String] {
         var problems: [String] = []
         for node in 1...nodes where !downed.contains(node) {
             guard try await run(["Cluster/node", String(node), "pid"]) != nil else { continue }

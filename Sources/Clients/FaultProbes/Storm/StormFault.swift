@@ -40,7 +40,7 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
 /// One fault with everything that was drawn for it.
 package struct StormFault: Hashable, Sendable {
     /// Which packets a cut loses, as the node sees it.
-    package enum Way: String, Sendable { case both, out, `in` }
+    package enum CutDirection: String, Sendable { case both, out, `in` }
 
     /// One after the other.
     package enum Step: Hashable, Sendable {
@@ -56,7 +56,7 @@ package struct StormFault: Hashable, Sendable {
     package var node: Int
     /// The other node of a cut; nil for all.
     package var peer: Int?
-    package var way = Way.both
+    package var direction = CutDirection.both
     package var milliseconds: UInt64
     /// Of damage: flipped bytes, where they lie, and whether the node was killed before or stopped.
     package var bytes = 0
@@ -94,7 +94,7 @@ package struct StormFault: Hashable, Sendable {
         case .cutNode, .cutPair, .cutOneWay:
             var words = ["Chaos/partition", name]
             if let peer { words += ["--from", String(peer)] }
-            if way != .both { words += ["--one-way", way.rawValue] }
+            if direction != .both { words += ["--one-way", direction.rawValue] }
             return [.run([words + ["--for", seconds]])]
         case .ring: return [.run([["Chaos/partition", "ring", "--for", seconds]])]
         case .fillDisk: return [.run([["Chaos/fill-disk", name, "--for", String((milliseconds + 999) / 1_000)]])]
@@ -142,7 +142,7 @@ package struct StormFault: Hashable, Sendable {
 
     private var cutText: String {
         let others = peer.map { "node \($0)" } ?? "its peers"
-        return switch way {
+        return switch direction {
         case .both: "partition node \(node) from \(others)"
         case .out: "drop packets from node \(node) to \(others)"
         case .in: "drop packets to node \(node) from \(others)"

@@ -8,7 +8,7 @@ final class StormGauge: @unchecked Sendable {
     private let board: StormBoard
     private let eventLoop: any EventLoop
     private let queues: [Int]
-    let link: ClientLink
+    let client: AMQPProbeClient
 
     private var next = 0
     private var isAsking = false
@@ -19,13 +19,13 @@ final class StormGauge: @unchecked Sendable {
         self.board = board
         self.eventLoop = eventLoop
         queues = board.queues.indices.filter { board.queues[$0].feature?.hasLimit ?? false }
-        link = ClientLink(storm: options.addresses, first: 1, name: "storm gauge", eventLoop: eventLoop)
-        link.onTick = { self.ask() }
-        link.onLoss = { self.isAsking = false }
+        client = AMQPProbeClient(storm: options.addresses, first: 1, name: "storm gauge", eventLoop: eventLoop)
+        client.onTick = { self.ask() }
+        client.onLoss = { self.isAsking = false }
     }
 
     private func ask() {
-        guard !isAsking, let channel = link.channel, channel.isOpen, !queues.isEmpty else { return }
+        guard !isAsking, let channel = client.channel, channel.isOpen, !queues.isEmpty else { return }
         isAsking = true
         let queue = queues[next % queues.count]
         next += 1
@@ -33,7 +33,7 @@ final class StormGauge: @unchecked Sendable {
             // A failure ends the channel, which is heard.
             let answer = try? await channel.declareQueue(self.board.queues[queue].name, passive: true)
             self.eventLoop.execute {
-                guard channel === self.link.channel else { return }
+                guard channel === self.client.channel else { return }
                 self.isAsking = false
                 guard let answer else { return }
                 self.measurements += 1

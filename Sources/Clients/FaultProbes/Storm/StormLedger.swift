@@ -93,11 +93,11 @@ package struct StormLedger: Sendable {
 
     /// The broker confirmed a send.
     package mutating func confirm(_ send: Send, at now: Instant) {
-        let place = Int(send.connection)
-        guard connections[place].reconciliation.publishes.confirm(send.sequence) else { return }
-        gaps[connections[place].queue].event(at: now)
-        lastConfirms[connections[place].queue] = now
-        if !connections[place].acknowledged.contains(send.sequence) { owed += 1 }
+        let index = Int(send.connection)
+        guard connections[index].reconciliation.publishes.confirm(send.sequence) else { return }
+        gaps[connections[index].queue].event(at: now)
+        lastConfirms[connections[index].queue] = now
+        if !connections[index].acknowledged.contains(send.sequence) { owed += 1 }
     }
 
     /// The broker refused a send.
@@ -125,14 +125,14 @@ package struct StormLedger: Sendable {
             note("a corrupt body was delivered", at: now)
             return nil
         }
-        let place = Int(stamp.publisher)
-        guard stamp.run == run, place < connections.count, connections[place].queue == queue else {
+        let index = Int(stamp.publisher)
+        guard stamp.run == run, index < connections.count, connections[index].queue == queue else {
             foreign += 1
             note("a message of another queue was delivered", at: now)
             return nil
         }
         let send = Send(connection: stamp.publisher, sequence: stamp.sequence)
-        guard stamp.sequence < connections[place].reconciliation.publishes.count else {
+        guard stamp.sequence < connections[index].reconciliation.publishes.count else {
             corrupt += 1
             note("delivered but never sent: \(name(send))", at: now)
             return nil
@@ -141,28 +141,28 @@ package struct StormLedger: Sendable {
     }
 
     private mutating func judge(_ send: Send, consumer: Int, redelivered: Bool, at now: Instant) {
-        let place = Int(send.connection)
-        let mayRepeat = rules[connections[place].queue].repeatsAfterAck(redelivered: redelivered)
-        if !mayRepeat, connections[place].settled.contains(send.sequence) {
+        let index = Int(send.connection)
+        let mayRepeat = rules[connections[index].queue].repeatsAfterAck(redelivered: redelivered)
+        if !mayRepeat, connections[index].settled.contains(send.sequence) {
             undone += 1
             note("delivered after its ack\(redelivered ? "" : ", unflagged"): \(name(send))", at: now)
         }
-        let before = connections[place].reconciliation.deliveries.late.count
-        if !redelivered && connections[place].reconciliation.deliveries.unflaggedDeliveries(of: send.sequence) > 0 {
+        let before = connections[index].reconciliation.deliveries.late.count
+        if !redelivered && connections[index].reconciliation.deliveries.unflaggedDeliveries(of: send.sequence) > 0 {
             note("delivered again without the redelivered flag: \(name(send))", at: now)
         }
-        _ = connections[place].reconciliation.deliveries.deliver(
+        _ = connections[index].reconciliation.deliveries.deliver(
             send.sequence, redelivered: redelivered, subscription: line(of: send, consumer: consumer))
-        if connections[place].reconciliation.deliveries.late.count > before {
+        if connections[index].reconciliation.deliveries.late.count > before {
             note("delivered out of order: \(name(send))", at: now)
         }
     }
 
     /// A consumer acked a send.
     package mutating func acknowledge(_ send: Send) {
-        let place = Int(send.connection)
-        guard connections[place].acknowledged.insert(send.sequence) else { return }
-        if connections[place].reconciliation.publishes.confirmed.contains(send.sequence) { owed -= 1 }
+        let index = Int(send.connection)
+        guard connections[index].acknowledged.insert(send.sequence) else { return }
+        if connections[index].reconciliation.publishes.confirmed.contains(send.sequence) { owed -= 1 }
     }
 
     /// Excuses up to `count` confirmed sends to a stream, because that many offsets expired before anybody read them.
@@ -275,7 +275,7 @@ package struct StormLedger: Sendable {
     /// The first sends that are confirmed and not acked, one line each.
     package var lostNames: [String] {
         var names: [String] = []
-        for (place, connection) in connections.enumerated() {
+        for (index, connection) in connections.enumerated() {
             let publishes = connection.reconciliation.publishes
             guard publishes.confirmed.count > 0 else { continue }
             for sequence in 0..<publishes.count where names.count < Self.maximumNotes {
@@ -283,7 +283,7 @@ package struct StormLedger: Sendable {
                     continue
                 }
                 let wasSeen = connection.reconciliation.deliveries.seen.contains(sequence)
-                let send = Send(connection: UInt32(place), sequence: sequence)
+                let send = Send(connection: UInt32(index), sequence: sequence)
                 names.append(
                     "confirmed but \(wasSeen ? "not redelivered after a requeue" : "never delivered"): \(name(send))")
             }

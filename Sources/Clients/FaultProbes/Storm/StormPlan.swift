@@ -58,7 +58,7 @@ package struct StormPlan: Sendable {
             fault.peer = node(sparing: [fault.node])
             fault.milliseconds = length(200, doublings: 6)
         case .cutOneWay:
-            fault.way = random.oneIn(2) ? .out : .in
+            fault.direction = random.oneIn(2) ? .out : .in
             if random.oneIn(2) { fault.peer = node(sparing: [fault.node]) }
             fault.milliseconds = length(200, doublings: 6)
         case .fillDisk: fault.milliseconds = 1_000 * (2 + random.next(below: 5))

@@ -15,7 +15,7 @@ final class StormPublisher: @unchecked Sendable {
     }
 
     /// How long every other publisher waits for a confirm before it goes elsewhere.
-    private static let patience = Interval.seconds(3)
+    private static let confirmTimeout = Interval.seconds(3)
     /// More than this many ticks' messages are not made up for.
     private static let maximumArrears = 5.0
     private static let ticksPerSecond = 50.0
@@ -32,7 +32,7 @@ final class StormPublisher: @unchecked Sendable {
     private let priorities: [Bytes]
     private let body: MessageBody
     private let buffer: UnsafeMutableRawBufferPointer
-    let link: ClientLink
+    let client: AMQPProbeClient
 
     /// The number of the present connection in the ledger, once it sends.
     private var connection: UInt32?
@@ -70,11 +70,11 @@ final class StormPublisher: @unchecked Sendable {
         }
         body = board.bodies[number % board.bodies.count]
         buffer = body.makeBuffer()
-        link = ClientLink(
+        client = AMQPProbeClient(
             storm: options.addresses, first: number, name: "storm publisher \(number)", eventLoop: eventLoop)
-        link.onOpen = { self.opened($0) }
-        link.onLoss = { self.lost() }
-        link.onTick = { self.tick() }
+        client.onOpen = { self.opened($0) }
+        client.onLoss = { self.lost() }
+        client.onTick = { self.tick() }
     }
 
     deinit { buffer.deallocate() }
@@ -85,9 +85,9 @@ final class StormPublisher: @unchecked Sendable {
     var unconfirmedCount: Int { backlog.count + pending.count { !$0.isSettled } }
 
     private func opened(_ channel: AMQPChannel) {
-        channel.onConfirm = { if channel === self.link.channel { self.confirmed($0, positive: $1) } }
+        channel.onConfirm = { if channel === self.client.channel { self.confirmed($0, positive: $1) } }
         channel.confirmSelect(
-            link.then {
+            client.then {
                 self.connection = self.board.ledger.open(publisher: self.number, queue: self.queue, at: .now())
                 self.tick()
             })
@@ -104,11 +104,11 @@ final class StormPublisher: @unchecked Sendable {
     }
 
     private func tick() {
-        if number % 2 == 1, let oldest = pending.first, Instant.now() - oldest.sentAt > Self.patience {
-            link.drop("no confirm")
+        if number % 2 == 1, let oldest = pending.first, Instant.now() - oldest.sentAt > Self.confirmTimeout {
+            client.drop("no confirm")
         }
         allowance = min(allowance + perTick, perTick * Self.maximumArrears + 1)
-        guard let connection, let channel = link.channel, channel.isOpen, channel.connection.isWritable,
+        guard let connection, let channel = client.channel, channel.isOpen, channel.connection.isWritable,
             Instant.now() >= restsUntil
         else { return }
         while pending.count < window, let message = backlog.popFirst() {
@@ -138,16 +138,16 @@ final class StormPublisher: @unchecked Sendable {
         guard let connection else { return }
         let now = Instant.now()
         for number in run where number >= firstPending && number - firstPending < UInt64(pending.count) {
-            let place = Int(number - firstPending)
-            pending[place].isSettled = true
+            let index = Int(number - firstPending)
+            pending[index].isSettled = true
             let send = StormLedger.Send(connection: connection, sequence: number - 1)
             if positive {
                 board.ledger.confirm(send, at: now)
-                board.timeline?.record(now - pending[place].sentAt, at: now)
+                board.timeline?.record(now - pending[index].sentAt, at: now)
             } else {
                 board.ledger.refuse(send)
                 restsUntil = now + Self.rest
-                backlog.append(pending[place].message)
+                backlog.append(pending[index].message)
             }
         }
         while let first = pending.first, first.isSettled {

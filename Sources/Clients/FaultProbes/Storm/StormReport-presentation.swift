@@ -48,7 +48,7 @@ extension StormReport {
         account.add(
             "Confirmed sends", integrity.confirmed,
             [Line("acknowledged or dead-lettered", integrity.confirmed - lost), Line("lost", lost, isViolation: true)])
-        account.addDeliveries(integrity, hasCopies: false)
+        account.addDeliveries(integrity, hasResends: false)
         account.add("Requeued on purpose by consumers", returned)
         account.addChecks(integrity)
         account.add("Delivered again after an acknowledgement", undone, isViolation: true)

@@ -39,12 +39,12 @@ final class StormStream: @unchecked Sendable {
             let (first, name) = (queue + number, "storm reader \(number) of \(stream)")
             let reader: StreamReader
             if number == 1 && !options.streamAddresses.isEmpty {
-                let addresses = ClientLink.rotated(options.streamAddresses, first: first, name: name)
-                let link = StreamLink(addresses: addresses, retryMilliseconds: 50, eventLoop: eventLoop)
-                reader = StreamReader(stream: stream, link: link)
+                let addresses = AMQPProbeClient.rotated(options.streamAddresses, first: first, name: name)
+                let client = StreamProbeClient(addresses: addresses, retryMilliseconds: 50, eventLoop: eventLoop)
+                reader = StreamReader(stream: stream, probeClient: client)
             } else {
-                let link = ClientLink(storm: options.addresses, first: first, name: name, eventLoop: eventLoop)
-                reader = StreamReader(stream: stream, link: link, prefetch: Self.prefetches[number])
+                let client = AMQPProbeClient(storm: options.addresses, first: first, name: name, eventLoop: eventLoop)
+                reader = StreamReader(stream: stream, probeClient: client, prefetch: Self.prefetches[number])
             }
             reader.onMessage = { self.received($1, offset: $0, reader: number) }
             readers.append(reader)
@@ -52,8 +52,8 @@ final class StormStream: @unchecked Sendable {
     }
 
     /// The links of the readers that follow the stream throughout.
-    var liveLinks: [any ProbeLink] { readers.dropLast().map(\.link) }
-    var replayLink: any ProbeLink { readers[Self.readerCount - 1].link }
+    var liveClients: [any ProbeClient] { readers.dropLast().map(\.probeClient) }
+    var replayClient: any ProbeClient { readers[Self.readerCount - 1].probeClient }
 
     /// The first reader to receive an offset delivers and acknowledges its message in the ledger, which finds lost,
     /// duplicated and reordered messages as it does for a queue.

@@ -40,10 +40,10 @@ package struct StormSubscription: Sendable {
 
     private mutating func answer(_ tag: UInt64, _ answer: Answer) -> StormLedger.Send? {
         guard tag >= firstTag && tag - firstTag < UInt64(given.count) else { return nil }
-        let place = Int(tag - firstTag)
-        guard case .none = given[place].answer else { return nil }
-        given[place].answer = answer
-        return given[place].send
+        let index = Int(tag - firstTag)
+        guard case .none = given[index].answer else { return nil }
+        given[index].answer = answer
+        return given[index].send
     }
 
     /// The channel was closed in order while no fault was at work: all acks were taken over. Their messages come back.

@@ -13,9 +13,9 @@ package struct HeldFault {
         _ name: String, in cluster: Cluster, _ body: (HeldFault) throws -> Void, cleanUp: (HeldFault) throws -> Void
     ) throws {
         Interruption.trap()
-        let note = "\(cluster.directory)/fault-\(getpid())"
-        try Files.write("\(ProcessStatus(getpid())?.identity ?? "0 0") \(name)\n", to: note)
-        defer { unlink(note) }
+        let marker = "\(cluster.directory)/fault-\(getpid())"
+        try Files.write("\(ProcessStatus(getpid())?.identity ?? "0 0") \(name)\n", to: marker)
+        defer { unlink(marker) }
         let fault = HeldFault()
         let result = Result { try body(fault) }
         try cleanUp(fault)
@@ -27,22 +27,22 @@ package struct HeldFault {
     package static func endAll(in cluster: Cluster) throws(LocalFailure) -> [String] {
         var lines: [String] = []
         for file in Files.names(in: cluster.directory) where file.hasPrefix("fault-") && Int(file.dropFirst(6)) != nil {
-            let note = "\(cluster.directory)/\(file)"
-            let text = Files.text(note)
-            guard let holder = ProcessStatus(identity: text) ?? script(ofNote: file, text: text) else {
-                unlink(note)
+            let marker = "\(cluster.directory)/\(file)"
+            let text = Files.text(marker)
+            guard let holder = ProcessStatus(identity: text) ?? script(ofMarker: file, text: text) else {
+                unlink(marker)
                 continue
             }
             let name = text?.split { $0.isWhitespace || $0 == "/" }.last ?? ""
             try holder.send(SIGTERM, as: "the fault \(name)")
-            Interruption.poll(for: .seconds(10)) { !Files.exists(note) || ProcessStatus(holder.id) == nil }
+            Interruption.poll(for: .seconds(10)) { !Files.exists(marker) || ProcessStatus(holder.id) == nil }
             lines.append("Interrupted and ended \(name) (pid \(holder.id)).")
         }
         return lines
     }
 
     /// The note of a script of release 0.2.0 contains only the path by which the script was called.
-    private static func script(ofNote file: String, text: String?) -> ProcessStatus? {
+    private static func script(ofMarker file: String, text: String?) -> ProcessStatus? {
         guard let process = pid_t(file.dropFirst(6)).flatMap({ ProcessStatus($0) }) else { return nil }
         return process.arguments.contains { $0 + "\n" == text } ? process : nil
     }

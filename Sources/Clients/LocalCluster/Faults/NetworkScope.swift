@@ -13,7 +13,7 @@ package struct Direction: Hashable, Sendable {
 
 /// The traffic that a network fault affects.
 package struct NetworkScope {
-    package enum Way: String, CaseIterable, Sendable {
+    package enum TrafficDirection: String, CaseIterable, Sendable {
         /// What the node sends.
         case out
         case `in`
@@ -29,23 +29,23 @@ package struct NetworkScope {
 
     /// - Parameters:
     ///   - peer: nil for all other members.
-    ///   - way: nil for both.
-    package init(_ node: ClusterNode, peer: ClusterNode?, way: Way?) throws(LocalFailure) {
+    ///   - direction: nil for both.
+    package init(_ node: ClusterNode, peer: ClusterNode?, direction: TrafficDirection?) throws(LocalFailure) {
         let own = node.number
         guard peer?.number != own else { throw .failed("node \(own) cannot be cut off from itself") }
         let others = peer.map { [$0.number] } ?? node.cluster.members.map(\.number).filter { $0 != own }
         guard !others.isEmpty else { throw .failed("node \(own) has no peers") }
         let outgoing = others.map { Direction(from: own, to: $0) }
-        directions = (way == .in ? [] : outgoing) + (way == .out ? [] : outgoing.map(\.reversed))
-        name = "\(own)/\(peer.map { "\($0.number)" } ?? "all")/\(way?.rawValue ?? "out+in")"
+        directions = (direction == .in ? [] : outgoing) + (direction == .out ? [] : outgoing.map(\.reversed))
+        name = "\(own)/\(peer.map { "\($0.number)" } ?? "all")/\(direction?.rawValue ?? "out+in")"
         let peers = peer.map { "node \($0.number)" } ?? "its peers"
         traffic =
-            switch way {
+            switch direction {
             case .out: "Packets from node \(own) to \(peers)"
             case .in: "Packets from \(peers) to node \(own)"
             case nil: "Packets between node \(own) and \(peers)"
             }
-        cut = way == nil ? "Node \(own) is cut off from \(peers)" : "\(traffic) are dropped"
+        cut = direction == nil ? "Node \(own) is cut off from \(peers)" : "\(traffic) are dropped"
     }
 
     /// The traffic between all members, or with `isRing` only between those that are not neighbours.

@@ -10,14 +10,14 @@ package struct OwnDisk {
     private var image: String { node.directory + "/disk.img" }
     /// The image has another name and mount point until it is complete, so that an interruption changes nothing.
     private var draft: String { image + ".new" }
-    private var draftPlace: String { node.directory + "/disk.mount" }
+    private var draftMount: String { node.directory + "/disk.mount" }
     private var ballast: String { node.data + "/.ballast" }
     /// Says that the disk may be frozen, which nobody but root can find out.
     private var frozenMarker: String { node.directory + "/frozen" }
 
     var hasImage: Bool { Files.exists(image) }
     /// Whether root has anything to undo.
-    var isInUse: Bool { hasImage || [node.data, draftPlace].contains(where: MountTable().isMountPoint) }
+    var isInUse: Bool { hasImage || [node.data, draftMount].contains(where: MountTable().isMountPoint) }
 
     package var isMounted: Bool { MountTable().isMountPoint(node.data) }
     /// The user has mounted a file system that other programs use too, which no fault may touch.
@@ -43,8 +43,8 @@ package struct OwnDisk {
 
     /// Also removes what an interrupted `create` has left.
     func unmount() throws(LocalFailure) {
-        try unmount(draftPlace)
-        rmdir(draftPlace)
+        try unmount(draftMount)
+        rmdir(draftMount)
         unlink(draft)
         while isMounted { try unmount(node.data) }
     }
@@ -103,11 +103,11 @@ package struct OwnDisk {
             try Files.write("", to: draft)
             guard truncate(draft, mebibytes << 20) == 0 else { throw .system("create \(draft)") }
             try format.run(to: "format \(draft)")
-            try mount(draft, at: draftPlace)
-            rmdir(draftPlace + "/lost+found")
-            let copy = Result { () throws(LocalFailure) in try copyData(to: draftPlace) }
-            try unmount(draftPlace)
-            rmdir(draftPlace)
+            try mount(draft, at: draftMount)
+            rmdir(draftMount + "/lost+found")
+            let copy = Result { () throws(LocalFailure) in try copyData(to: draftMount) }
+            try unmount(draftMount)
+            rmdir(draftMount)
             try copy.get()
             guard rename(draft, image) == 0 else { throw .system("create \(image)") }
             try mountWhileLocked()

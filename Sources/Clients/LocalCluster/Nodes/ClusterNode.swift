@@ -155,7 +155,7 @@ package struct ClusterNode: Sendable {
     func client(timeout seconds: Int) -> ManagementClient { cluster.client(of: [self], timeout: seconds) }
 
     /// Returns nil if the node is ready, and otherwise why it is not.
-    func unreadiness(timeout seconds: Int) async -> String? {
+    func notReadyReason(timeout seconds: Int) async -> String? {
         do {
             let verdict = try await client(timeout: seconds).check(["ready-to-serve-clients"])
             return verdict.isOk ? nil : verdict.reason
@@ -171,7 +171,7 @@ package struct ClusterNode: Sendable {
         let began = Instant.current
         var deadline = began + limit
         var progress = ""
-        while let reason = await unreadiness(timeout: 10) {
+        while let reason = await notReadyReason(timeout: 10) {
             // A node that restarts itself has no arguments for a moment.
             guard Interruption.poll(for: .milliseconds(200), until: { isRunning }) else {
                 throw .notReady("node \(number) exited during startup; see \(log)", log: Files.tail(log, lines: 5))

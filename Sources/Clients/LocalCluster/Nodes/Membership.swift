@@ -21,7 +21,7 @@ extension Cluster {
             if numbers == Set(members.map(\.number)) { return }
             // The address may be another cluster's, and a node that is starting or partitioned may know old members.
             guard rows.contains(where: { $0["os_pid"]?.text == "\(process.id)" }),
-                await asked.unreadiness(timeout: 3) == nil
+                await asked.notReadyReason(timeout: 3) == nil
             else { continue }
             numbers = await asked.memberNumbers()
             guard !numbers.isEmpty else { continue }

@@ -82,9 +82,9 @@ struct NodeConfiguration {
         var check = Subprocess([cluster.executable, "config", "check", "--config", draft])
         check.environment = cluster.environmentOfNodes
         let result = try check.run()
-        let (place, offset) = ("error: \(draft):", contents.dropLast(extra.count).count { $0 == UInt8(ascii: "\n") })
-        for line in result.output.split(separator: "\n") where result.status != 0 && line.hasPrefix(place) {
-            let rest = line.dropFirst(place.count)
+        let (location, offset) = ("error: \(draft):", contents.dropLast(extra.count).count { $0 == UInt8(ascii: "\n") })
+        for line in result.output.split(separator: "\n") where result.status != 0 && line.hasPrefix(location) {
+            let rest = line.dropFirst(location.count)
             guard let number = Int(rest.prefix(while: \.isNumber)), number > offset else { continue }
             throw .failed("\(file):\(number - offset)\(rest.drop(while: \.isNumber))")
         }

@@ -1,12 +1,12 @@
 package import Primitives
 
 /// What the relay does to the traffic of one direction.
-package struct LinkCondition: Equatable, Sendable {
+package struct NetworkCondition: Equatable, Sendable {
     /// Linux repeats a lost segment no earlier than this, unless later segments reveal the loss.
     private static let retransmissionTimeout: UInt64 = 200
     private static let mostRetransmissions: UInt64 = 6
 
-    package static let cut = LinkCondition(isCut: true)
+    package static let cut = NetworkCondition(isCut: true)
 
     package var isCut = false
     /// In milliseconds.
@@ -24,8 +24,8 @@ package struct LinkCondition: Equatable, Sendable {
     }
 
     /// The effect of both conditions, one after the other.
-    package func combined(with other: LinkCondition) -> LinkCondition {
-        LinkCondition(
+    package func combined(with other: NetworkCondition) -> NetworkCondition {
+        NetworkCondition(
             isCut: isCut || other.isCut, delay: UInt32(clamping: UInt64(delay) + UInt64(other.delay)),
             jitter: UInt32(clamping: UInt64(jitter) + UInt64(other.jitter)), loss: 1 - (1 - loss) * (1 - other.loss))
     }
@@ -35,9 +35,9 @@ package struct LinkCondition: Equatable, Sendable {
         let spread = UInt64(jitter) * 1_000
         let drawn = UInt64(delay) * 1_000 + random.next(below: 2 * spread + 1)
         var result = Interval.microseconds(drawn - min(drawn, spread))
-        for attempt in 0..<LinkCondition.mostRetransmissions {
+        for attempt in 0..<NetworkCondition.mostRetransmissions {
             guard loss > 0, Double.random(in: 0..<1, using: &random) < loss else { break }
-            result = result + .milliseconds(LinkCondition.retransmissionTimeout << attempt)
+            result = result + .milliseconds(NetworkCondition.retransmissionTimeout << attempt)
         }
         return result
     }
@@ -48,13 +48,13 @@ package struct LinkCondition: Equatable, Sendable {
     }
 
     /// Combines the lines of rule files, and ignores any that `line(for:)` has not written.
-    package static func parse(_ text: String) -> [Direction: LinkCondition] {
-        var conditions: [Direction: LinkCondition] = [:]
+    package static func parse(_ text: String) -> [Direction: NetworkCondition] {
+        var conditions: [Direction: NetworkCondition] = [:]
         for words in text.split(separator: "\n").map({ $0.split(separator: " ") }) where words.count == 6 {
             guard let from = Int(words[0]), let to = Int(words[1]), let delay = UInt32(words[3]),
                 let jitter = UInt32(words[4]), let loss = Double(words[5]), (0...1).contains(loss)
             else { continue }
-            let condition = LinkCondition(isCut: words[2] == "cut", delay: delay, jitter: jitter, loss: loss)
+            let condition = NetworkCondition(isCut: words[2] == "cut", delay: delay, jitter: jitter, loss: loss)
             let direction = Direction(from: from, to: to)
             conditions[direction] = conditions[direction]?.combined(with: condition) ?? condition
         }

@@ -154,10 +154,10 @@ package struct RelayControl {
         "\(directory)/rule-" + name.map { $0 == "/" || $0 == " " ? "-" : $0 }
     }
 
-    var faults: [Direction: LinkCondition] { LinkCondition.parse(ruleFiles.compactMap(Files.text).joined()) }
+    var faults: [Direction: NetworkCondition] { NetworkCondition.parse(ruleFiles.compactMap(Files.text).joined()) }
 
     /// Returns when the rule is in effect. It replaces an earlier one of the same name.
-    func set(_ condition: LinkCondition, on directions: [Direction], name: String) throws(LocalFailure) {
+    func set(_ condition: NetworkCondition, on directions: [Direction], name: String) throws(LocalFailure) {
         try Files.write(directions.map(condition.line).joined(), to: file(ofRule: name))
         try reload()
     }
@@ -167,7 +167,7 @@ package struct RelayControl {
         if process.isRunning { try reload() }
     }
 
-    package func delay(_ scope: NetworkScope, by condition: LinkCondition) throws(LocalFailure) {
+    package func delay(_ scope: NetworkScope, by condition: NetworkCondition) throws(LocalFailure) {
         try set(condition, on: scope.directions, name: "delay \(scope.name)")
     }
 

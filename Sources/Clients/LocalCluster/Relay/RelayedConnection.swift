@@ -114,11 +114,11 @@ final class RelayedConnection {
 
 /// The conditions of all directions.
 struct RelayNetwork {
-    var base = LinkCondition()
-    var faults: [Direction: LinkCondition] = [:]
+    var base = NetworkCondition()
+    var faults: [Direction: NetworkCondition] = [:]
     private var random = SeededRandom(seed: .random(in: 0 ... .max))
 
-    subscript(direction: Direction) -> LinkCondition { faults[direction]?.combined(with: base) ?? base }
+    subscript(direction: Direction) -> NetworkCondition { faults[direction]?.combined(with: base) ?? base }
 
     /// Draws the time at which something arrives that is sent now.
     mutating func arrival(of direction: Direction) -> Instant {

@@ -74,16 +74,16 @@ package struct ClusterBackup: Sendable {
     }
 
     private func writeAll(to file: inout BackupFile) async throws -> BackupSummary {
-        let definitions = try await client.patiently { try await client.definitions(of: nil, isCurrent: true) }
+        let definitions = try await client.retrying { try await client.definitions(of: nil, isCurrent: true) }
         try file.append(.definitions(Bytes("\(definitions)")))
         let links = try await LinkBackup(client: client).read()
         // Queues with names of the server's are not defined anew, as their clients declare others.
-        let queues = try await listed((definitions["queues"]?.array ?? []).compactMap { QueuePlace($0) })
+        let queues = try await listed((definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) })
             .filter(\.isReplicatedQueue)
         var summary = BackupSummary()
         var nodes = NodeClients(client)
-        let streams = Set(queues.filter(\.isStreamType).compactMap { QueuePlace($0) })
-        let histories = Set(queues.filter(\.hasHistoryPolicy).compactMap { QueuePlace($0) })
+        let streams = Set(queues.filter(\.isStreamType).compactMap { QualifiedQueue($0) })
+        let histories = Set(queues.filter(\.hasHistoryPolicy).compactMap { QualifiedQueue($0) })
         for queue in DeadLetterOrder(definitions).sort(queues) {
             let log = StreamBackup(queue, client: client)
             let count =
@@ -97,7 +97,7 @@ package struct ClusterBackup: Sendable {
         }
         // A release without MQTT does not have the route.
         let defined = Set((definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string })
-        let stores = try await client.patiently { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
+        let stores = try await client.retrying { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
             summary.mqtt = total ?? summary.mqtt
@@ -110,15 +110,15 @@ package struct ClusterBackup: Sendable {
     }
 
     /// These queues as the API lists them, without those that were deleted since.
-    private func listed(_ defined: [QueuePlace]) async throws -> [JSON] {
+    private func listed(_ defined: [QualifiedQueue]) async throws -> [JSON] {
         var missing = Set(defined)
         var queues = try await client.list(["queues"]).filter { queue in
-            QueuePlace(queue).map { missing.remove($0) != nil } ?? false
+            QualifiedQueue(queue).map { missing.remove($0) != nil } ?? false
         }
         // A list is read in parts, and what is deleted in between moves the others.
         for queue in defined where missing.contains(queue) {
             do {
-                queues.append(try await client.patiently { try await client.get(queue.path, query: Queries.current) })
+                queues.append(try await client.retrying { try await client.get(queue.path, query: Queries.current) })
             } catch ManagementFailure.refused(status: 404, _) {}
         }
         return queues
@@ -128,10 +128,10 @@ package struct ClusterBackup: Sendable {
     ///
     /// - Returns: how many; nil when the queue was deleted.
     private func write(
-        _ queue: QueuePlace, to file: inout BackupFile, asking nodes: inout NodeClients
+        _ queue: QualifiedQueue, to file: inout BackupFile, asking nodes: inout NodeClients
     ) async throws -> UInt64? {
         let start = file.offset
-        var deadline = ContinuousClock.now + ManagementClient.patience
+        var deadline = ContinuousClock.now + ManagementClient.retryTimeout
         var images = 0
         while true {
             do {
@@ -145,7 +145,7 @@ package struct ClusterBackup: Sendable {
                 try await copy(queue.path + ["image", id], from: leader, to: &file)
                 return UInt64(clamping: count)
             } catch let failure as ManagementFailure {
-                if file.offset > start { deadline = ContinuousClock.now + ManagementClient.patience }
+                if file.offset > start { deadline = ContinuousClock.now + ManagementClient.retryTimeout }
                 try file.truncate(to: start)
                 if case .unauthorized = failure { throw failure }
                 nodes.forget()
@@ -158,13 +158,13 @@ package struct ClusterBackup: Sendable {
     }
 
     private func copy(_ image: [String], from leader: ManagementClient, to file: inout BackupFile) async throws {
-        var place: UInt64 = 0
+        var position: UInt64 = 0
         repeat {
-            let part = Bytes(try await client.patiently { try await leader.image(image, from: place) })
+            let part = Bytes(try await client.retrying { try await leader.image(image, from: position) })
             guard part.count >= 8 else { throw ManagementFailure.malformed("a part of a queue image is too short") }
-            place = part.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
+            position = part.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
             if part.count > 8 { try file.append(.messages(part[8..<part.count])) }
-        } while place != 0
+        } while position != 0
     }
 
     /// - Returns: the totals including this store; nil if it was deleted.
@@ -175,7 +175,7 @@ package struct ClusterBackup: Sendable {
         var (cursor, total) = ("", earlier)
         do {
             repeat {
-                let answer = try await client.patiently { try await client.mqttBackupPage(of: vhost, from: cursor) }
+                let answer = try await client.retrying { try await client.mqttBackupPage(of: vhost, from: cursor) }
                 guard let end = answer.firstIndex(of: UInt8(ascii: "\n")) else {
                     throw ManagementFailure.malformed("a page of an MQTT store has no cursor")
                 }
@@ -225,7 +225,7 @@ package struct ClusterBackup: Sendable {
     private func putAll(from path: String, _ attempt: UInt64, hasHistories: Bool) async throws -> BackupSummary {
         var file = try BackupFile(reading: path)
         var summary = BackupSummary()
-        var queue = QueuePlace(vhost: "", name: "")
+        var queue = QualifiedQueue(vhost: "", name: "")
         var next: UInt64 = 0
         var own: JSON?
         var parameters: [JSON] = []
@@ -245,13 +245,13 @@ package struct ClusterBackup: Sendable {
                 // A consumer could otherwise start a history with the restored messages, and leave no room for it.
                 if hasHistories { try await StreamBackup.restoreHistories(from: path, client: client, &summary) }
             case .queue(let vhost, let name):
-                queue = QueuePlace(vhost: vhost, name: name)
+                queue = QualifiedQueue(vhost: vhost, name: name)
                 next = 0
                 summary.queues += 1
             case .messages(let bytes):
                 let messages = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 // An answer may be lost with its node. The queue drops what is sent again.
-                let answer = try await client.patiently {
+                let answer = try await client.retrying {
                     try await client.restore(
                         messages, to: queue.path + ["restore"], query: "publisher=\(attempt)&first=\(next)")
                 }
@@ -260,11 +260,11 @@ package struct ClusterBackup: Sendable {
                 if refused > 0 { summary.refused["\(queue)", default: 0] += refused }
             case .chunks(let bytes):
                 let part = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
-                _ = try await client.patiently { try await client.restore(part, to: queue.path + ["chunks"]) }
+                _ = try await client.retrying { try await client.restore(part, to: queue.path + ["chunks"]) }
             case .mqtt(let vhost, let page):
                 let body = page.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 let path = ["warren", "mqtt", vhost, "backup"]
-                let answer = try await client.patiently { try await client.restore(body, to: path) }
+                let answer = try await client.retrying { try await client.restore(body, to: path) }
                 let refused = Int(clamping: answer["refused"]?.integer ?? 0)
                 if refused > 0 { summary.refused["the MQTT store of virtual host '\(vhost)'", default: 0] += refused }
                 summary.mqtt = (summary.mqtt ?? MQTTContents()).adding(answer["contents"])
@@ -288,27 +288,28 @@ package struct ClusterBackup: Sendable {
         guard !links.isEmpty else { return 0 }
         func name(_ link: JSON) -> [JSON?] { [link["component"], link["vhost"], link["name"]] }
         let restored = Set(links.map(name))
-        let stored = try await client.patiently { try await client.get(["parameters"], query: Queries.current) }
+        let stored = try await client.retrying { try await client.get(["parameters"], query: Queries.current) }
         return (stored.array ?? []).count { $0["paused"]?.bool == true && restored.contains(name($0)) }
     }
 
     /// Reads all of a file.
     ///
     /// - Returns: its queues with their arguments, a checksum of all that it has, and whether it has histories.
-    private func check(_ path: String) throws -> (queues: [QueuePlace: JSON], checksum: UInt32, hasHistories: Bool) {
+    private func check(_ path: String) throws -> (queues: [QualifiedQueue: JSON], checksum: UInt32, hasHistories: Bool)
+    {
         var file = try BackupFile(reading: path)
-        var arguments: [QueuePlace: JSON] = [:]
-        var queues: [QueuePlace: JSON] = [:]
+        var arguments: [QualifiedQueue: JSON] = [:]
+        var queues: [QualifiedQueue: JSON] = [:]
         var (isComplete, hasHistories) = (false, false)
         while let section = try file.next() {
             switch section {
             case .definitions(let text):
                 for queue in try ManagementClient.decode([UInt8](text.toArray()))["queues"]?.array ?? [] {
-                    if let place = QueuePlace(queue) { arguments[place] = queue["arguments"] }
+                    if let queueID = QualifiedQueue(queue) { arguments[queueID] = queue["arguments"] }
                 }
             case .queue(let vhost, let name):
-                let place = QueuePlace(vhost: vhost, name: name)
-                queues[place] = arguments[place] ?? [:]
+                let queueID = QualifiedQueue(vhost: vhost, name: name)
+                queues[queueID] = arguments[queueID] ?? [:]
             case .messages, .chunks, .mqtt: break
             case .history: hasHistories = true
             case .end: isComplete = true
@@ -318,16 +319,16 @@ package struct ClusterBackup: Sendable {
         return (queues, file.checksum, hasHistories)
     }
 
-    private func checkQueues(_ queues: [QueuePlace: JSON]) async throws {
-        var filled: [QueuePlace] = []
-        var filledStreams: [QueuePlace] = []
-        var others: [QueuePlace] = []
+    private func checkQueues(_ queues: [QualifiedQueue: JSON]) async throws {
+        var filled: [QualifiedQueue] = []
+        var filledStreams: [QualifiedQueue] = []
+        var others: [QualifiedQueue] = []
         var nodes = NodeClients(client)
         for listed in try await client.list(["queues"]) {
-            guard let queue = QueuePlace(listed), let arguments = queues[queue] else { continue }
+            guard let queue = QualifiedQueue(listed), let arguments = queues[queue] else { continue }
             if listed["arguments"] != arguments { others.append(queue) }
             // A node without a replica of the queue does not know its messages.
-            guard let state = try await client.patiently({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
+            guard let state = try await client.retrying({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
                 continue
             }
             if listed.isStreamType {

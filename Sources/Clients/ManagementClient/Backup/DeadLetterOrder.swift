@@ -2,7 +2,7 @@ package import ManagementFormat
 import Topology
 
 /// Which queue of which virtual host.
-package struct QueuePlace: Hashable, Sendable, CustomStringConvertible {
+package struct QualifiedQueue: Hashable, Sendable, CustomStringConvertible {
     package let vhost: String
     package let name: String
 
@@ -26,7 +26,7 @@ package struct QueuePlace: Hashable, Sendable, CustomStringConvertible {
 /// goes from one to the other meanwhile is in the backup twice, and not missing. Where queues send each other their
 /// dead letters there is no such order, and one may be missing.
 package struct DeadLetterOrder {
-    private var ways: [TopologyResource: [TopologyResource]] = [:]
+    private var routes: [TopologyResource: [TopologyResource]] = [:]
 
     /// - Parameter definitions: of the cluster.
     package init(_ definitions: JSON) {
@@ -42,7 +42,7 @@ package struct DeadLetterOrder {
             }.map { $0["definition"]?["alternate-exchange"] }
             for alternate in [exchange["arguments"]?["alternate-exchange"]] + named {
                 guard let alternate = alternate?.string else { continue }
-                ways[.exchange(name, vhost: vhost), default: []].append(.exchange(alternate, vhost: vhost))
+                routes[.exchange(name, vhost: vhost), default: []].append(.exchange(alternate, vhost: vhost))
             }
         }
     }
@@ -56,18 +56,18 @@ package struct DeadLetterOrder {
             let target =
                 binding["destination_type"] == "exchange"
                 ? TopologyResource.exchange(destination, vhost: vhost) : .queue(destination, vhost: vhost)
-            ways[.exchange(source, vhost: vhost), default: []].append(target)
+            routes[.exchange(source, vhost: vhost), default: []].append(target)
         }
     }
 
     /// - Parameter queues: as the API lists them.
-    package func sort(_ queues: [JSON]) -> [QueuePlace] {
-        var ways = ways
-        var wanted: [QueuePlace] = []
+    package func sort(_ queues: [JSON]) -> [QualifiedQueue] {
+        var routes = routes
+        var wanted: [QualifiedQueue] = []
         for queue in queues {
-            guard let place = QueuePlace(queue) else { continue }
-            wanted.append(place)
-            if let target = DeadLetterOrder.target(of: queue, at: place) { ways[place.resource] = [target] }
+            guard let id = QualifiedQueue(queue) else { continue }
+            wanted.append(id)
+            if let target = DeadLetterOrder.target(of: queue, at: id) { routes[id.resource] = [target] }
         }
         // Depth first, each place behind all that it leads to; backwards, so that queues without dead letters stay in
         // their order.
@@ -76,10 +76,10 @@ package struct DeadLetterOrder {
         for queue in wanted.reversed() {
             var path = [(place: queue.resource, next: 0)]
             guard seen.insert(queue.resource).inserted else { continue }
-            while let (place, next) = path.last {
-                let targets = ways[place] ?? []
+            while let (id, next) = path.last {
+                let targets = routes[id] ?? []
                 guard next < targets.count else {
-                    left.append(place)
+                    left.append(id)
                     path.removeLast()
                     continue
                 }
@@ -91,12 +91,12 @@ package struct DeadLetterOrder {
         return left.reversed().compactMap { known[$0] }
     }
 
-    private static func target(of queue: JSON, at place: QueuePlace) -> TopologyResource? {
+    private static func target(of queue: JSON, at id: QualifiedQueue) -> TopologyResource? {
         func setting(_ key: String) -> String? {
             queue["arguments"]?["x-" + key]?.string ?? queue["effective_policy_definition"]?[key]?.string
         }
         guard let exchange = setting("dead-letter-exchange") else { return nil }
-        guard exchange.isEmpty else { return .exchange(exchange, vhost: place.vhost) }
-        return setting("dead-letter-routing-key").map { .queue($0, vhost: place.vhost) }
+        guard exchange.isEmpty else { return .exchange(exchange, vhost: id.vhost) }
+        return setting("dead-letter-routing-key").map { .queue($0, vhost: id.vhost) }
     }
 }

@@ -12,7 +12,7 @@ struct LinkBackup {
     func read() async throws -> [JSON]? { try await current()?["links"]?.array }
 
     private func current() async throws -> JSON? {
-        try await client.patiently { try await client.getIfThere(LinkBackup.path) }
+        try await client.retrying { try await client.getIfThere(LinkBackup.path) }
     }
 
     /// Detaches the positions from streams that were deleted since `read`, whose offsets may mean other messages in the
@@ -51,7 +51,7 @@ struct LinkBackup {
 
     private func restore(_ link: JSON) async throws -> String? {
         do {
-            return try await client.patiently { try await client.post(LinkBackup.path, link) }["warning"]?.string
+            return try await client.retrying { try await client.post(LinkBackup.path, link) }["warning"]?.string
         } catch ManagementFailure.refused(let status, _) where status == 404 || status == 405 {
             return link["state"] == nil ? nil : "may skip messages, because this release cannot restore its position"
         }

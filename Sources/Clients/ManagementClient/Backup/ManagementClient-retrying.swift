@@ -1,11 +1,11 @@
 extension ManagementClient {
     /// How long a queue may give nothing to a backup, or take nothing from it.
-    static let patience = Duration.seconds(60)
+    static let retryTimeout = Duration.seconds(60)
     static let pause = Duration.milliseconds(200)
 
     /// Repeats a request, at the next node, while the answer is that it cannot be done now.
-    nonisolated func patiently<Answer>(_ ask: () async throws -> Answer) async throws -> Answer {
-        let deadline = ContinuousClock.now + ManagementClient.patience
+    nonisolated func retrying<Answer>(_ ask: () async throws -> Answer) async throws -> Answer {
+        let deadline = ContinuousClock.now + ManagementClient.retryTimeout
         while true {
             do {
                 return try await ask()

@@ -15,7 +15,7 @@ struct NodeClients {
     mutating func forget() { clients = [:] }
 
     /// A client of the node that leads a queue; nil when the queue was deleted.
-    mutating func leader(of queue: QueuePlace) async throws(ManagementFailure) -> ManagementClient? {
+    mutating func leader(of queue: QualifiedQueue) async throws(ManagementFailure) -> ManagementClient? {
         let state: JSON
         do {
             state = try await client.get(queue.path, query: Queries.current)

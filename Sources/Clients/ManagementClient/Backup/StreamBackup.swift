@@ -4,7 +4,7 @@ import StreamLog
 
 /// Writes a stream, or the history of a queue, to a backup, and restores histories.
 struct StreamBackup {
-    private let queue: QueuePlace
+    private let queue: QualifiedQueue
     private let client: ManagementClient
 
     /// What has been written of one stream.
@@ -16,7 +16,7 @@ struct StreamBackup {
         var losses: [(offsets: Range<UInt64>, kind: StreamBackupPart.Loss)] = []
     }
 
-    init(_ queue: QueuePlace, client: ManagementClient) { (self.queue, self.client) = (queue, client) }
+    init(_ queue: QualifiedQueue, client: ManagementClient) { (self.queue, self.client) = (queue, client) }
 
     // MARK: Writing
 
@@ -85,7 +85,7 @@ struct StreamBackup {
     }
 
     private func part(from offset: UInt64?) async throws -> StreamBackupPart {
-        let bytes = Bytes(try await client.patiently { try await client.chunks(of: queue.path, from: offset) })
+        let bytes = Bytes(try await client.retrying { try await client.chunks(of: queue.path, from: offset) })
         guard let part = try? StreamBackupPart(decoding: bytes) else {
             throw ManagementFailure.malformed("no stream part")
         }
@@ -114,7 +114,7 @@ struct StreamBackup {
         var isFirst = true
         while let section = try file.next() {
             if case .queue(let vhost, let name) = section {
-                (current, isFirst) = (StreamBackup(QueuePlace(vhost: vhost, name: name), client: client), true)
+                (current, isFirst) = (StreamBackup(QualifiedQueue(vhost: vhost, name: name), client: client), true)
             }
             guard case .history(let bytes) = section, let history = current else { continue }
             let part = try StreamBackupPart(decoding: bytes)
@@ -133,12 +133,12 @@ struct StreamBackup {
 
     private func beginCopy(at offset: UInt64) async throws {
         // A history that an earlier restore has filled may have recorded the backup's newer messages itself.
-        let state = try await client.patiently { try await client.get(queue.path + ["copy"]) }
+        let state = try await client.retrying { try await client.get(queue.path + ["copy"]) }
         guard state["mixed"] != true else { throw ManagementFailure.refused(status: 409, reason: "") }
         if offset > 0 { try await copy(StreamBackupPart([StreamChunk(gap: 0..<offset, time: .zero)], orAt: 0)) }
     }
 
     private func copy(_ part: StreamBackupPart) async throws {
-        try await client.patiently { try await client.send(part, to: queue.path + ["copy"]) }
+        try await client.retrying { try await client.send(part, to: queue.path + ["copy"]) }
     }
 }

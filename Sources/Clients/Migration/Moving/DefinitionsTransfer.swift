@@ -54,8 +54,8 @@ package struct DefinitionsTransfer: Sendable {
                     missing["vhosts", default: []].append(["name": item["name"] ?? .null, "default_queue_type": type])
                     newDefaults.append("vhost '\(item.string("name"))': \(type.string ?? "")")
                 } else if !isOwn, let member = DefinitionsTransfer.difference(item, present) {
-                    let place = item["vhost"]?.string.map { " in vhost '\($0)'" } ?? ""
-                    conflicts.append("\(section.noun) '\(item.string(section.key[0]))'\(place): \(member)")
+                    let location = item["vhost"]?.string.map { " in vhost '\($0)'" } ?? ""
+                    conflicts.append("\(section.noun) '\(item.string(section.key[0]))'\(location): \(member)")
                 }
             }
         }

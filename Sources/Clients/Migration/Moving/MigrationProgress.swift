@@ -86,8 +86,8 @@ package struct MigrationProgress: Sendable {
     package var headline: String {
         var parts: [String] = []
         if hasQueues || moved > 0 || streams.count == 0 {
-            let place = streams.count == 0 ? "on RabbitMQ" : "in RabbitMQ's queues"
-            parts += ["\(remaining.counting("message")) \(place)", "\(moved) moved by this run"]
+            let location = streams.count == 0 ? "on RabbitMQ" : "in RabbitMQ's queues"
+            parts += ["\(remaining.counting("message")) \(location)", "\(moved) moved by this run"]
             parts += ["\(emptyQueues) of \(queues.counting("queue")) empty", "\(shovels.counting("shovel")) running"]
         }
         if streams.count > 0 { parts.append("\(streams.complete) of \(streams.count.counting("stream")) copied") }

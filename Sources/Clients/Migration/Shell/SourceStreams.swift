@@ -6,7 +6,7 @@ import StreamProtocol
 
 /// Reads RabbitMQ's streams. A stream can be read only at a node that has a replica of it.
 actor SourceStreams {
-    private struct Place: Hashable {
+    private struct ConnectionKey: Hashable {
         let address: StreamAddress
         let vhost: String
     }
@@ -20,8 +20,8 @@ actor SourceStreams {
 
     private let login: SourceLogin
     private let addresses: [StreamAddress]
-    private var connections: [Place: StreamConnection] = [:]
-    private var failures: [Place: (reason: String, until: ContinuousClock.Instant)] = [:]
+    private var connections: [ConnectionKey: StreamConnection] = [:]
+    private var failures: [ConnectionKey: (reason: String, until: ContinuousClock.Instant)] = [:]
 
     init(_ login: SourceLogin, addresses: [StreamAddress]) { (self.login, self.addresses) = (login, addresses) }
 
@@ -74,7 +74,7 @@ actor SourceStreams {
     }
 
     /// Asks for the stored offsets and the publisher sequences under some names.
-    func look(for names: [String], in stream: QueueSnapshot) async throws -> StreamNames {
+    func query(for names: [String], in stream: QueueSnapshot) async throws -> StreamNames {
         guard !names.isEmpty else { return StreamNames() }
         // The first node that can subscribe is known to work.
         return try await withSubscription(to: stream, at: .next, credit: 0) { connection in
@@ -94,16 +94,16 @@ actor SourceStreams {
     ) async throws -> Value {
         var reasons: [String] = []
         for address in addresses.filter({ $0.node == stream.leader }) + addresses.filter({ $0.node != stream.leader }) {
-            let place = Place(address: address, vhost: stream.id.vhost)
+            let key = ConnectionKey(address: address, vhost: stream.id.vhost)
             let connection: StreamConnection
             do {
-                connection = try await connect(to: place)
+                connection = try await connect(to: key)
                 guard try await connection.subscribe(to: stream.id.name, at: start, credit: credit) else {
                     reasons.append("\(address): it has no running replica")
                     continue
                 }
             } catch {
-                connections.removeValue(forKey: place)?.close()
+                connections.removeValue(forKey: key)?.close()
                 reasons.append("\(address): \(error)")
                 continue
             }
@@ -112,7 +112,7 @@ actor SourceStreams {
                 try await connection.unsubscribe()
                 return value
             } catch {
-                connections.removeValue(forKey: place)?.close()
+                connections.removeValue(forKey: key)?.close()
                 throw error
             }
         }
@@ -123,17 +123,17 @@ actor SourceStreams {
                 : "RabbitMQ does not serve the stream protocol for them (\(reasons.joined(separator: "; ")))")
     }
 
-    private func connect(to place: Place) async throws -> StreamConnection {
-        if let known = connections[place] { return known }
-        if let failure = failures[place], ContinuousClock.now < failure.until { throw StreamFailure(failure.reason) }
+    private func connect(to key: ConnectionKey) async throws -> StreamConnection {
+        if let known = connections[key] { return known }
+        if let failure = failures[key], ContinuousClock.now < failure.until { throw StreamFailure(failure.reason) }
         do {
-            let tls = place.address.isEncrypted ? try TLSClient(login.trust.options) : nil
-            let connection = try await StreamConnection(to: place.address, tls: tls)
-            connections[place] = connection
-            try await connection.logIn(user: login.user, password: login.password, vhost: place.vhost)
+            let tls = key.address.isEncrypted ? try TLSClient(login.trust.options) : nil
+            let connection = try await StreamConnection(to: key.address, tls: tls)
+            connections[key] = connection
+            try await connection.logIn(user: login.user, password: login.password, vhost: key.vhost)
             return connection
         } catch {
-            failures[place] = ("\(error)", .now + SourceStreams.reconnectDelay)
+            failures[key] = ("\(error)", .now + SourceStreams.reconnectDelay)
             throw error
         }
     }

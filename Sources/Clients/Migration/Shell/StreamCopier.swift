@@ -103,7 +103,7 @@ actor StreamCopier {
         let listed = try await source.names(in: stream.id)
         var names = listed ?? StreamNames()
         if listed == nil, known[stream.id]?.wasRead == true {
-            names = try await reader.look(for: options.streamClients, in: stream)
+            names = try await reader.query(for: options.streamClients, in: stream)
         }
         // A consumer may move at any time, and has to find an offset then.
         let isStored = step == .prepare || step == .copy || step == .finish && copied != nil
@@ -174,7 +174,7 @@ actor StreamCopier {
         let path = stream.id.path + ["chunks"]
         let listed = try await source.names(in: stream.id)
         var named = listed
-        if named == nil { named = try? await reader.look(for: options.streamClients, in: stream) }
+        if named == nil { named = try? await reader.query(for: options.streamClients, in: stream) }
         let result = StreamProgress(
             .notCopied("not all nodes of Warren are upgraded"),
             hasUnlistedNames: listed == nil && source.hasStreamPlugin)

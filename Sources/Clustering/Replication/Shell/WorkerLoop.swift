@@ -7,7 +7,7 @@ import Synchronization
 
 /// Runs a worker on an event loop of its own, with its timer and its peer connections.
 ///
-/// A lock guards the worker, so that the main loop can access it through `visit`. The worker's loop takes the lock once
+/// A lock guards the worker, so that the main loop can access it through `withShard`. The worker's loop takes the lock once
 /// for each input and each tick, and never waits for the main loop while it holds it.
 final class WorkerLoop: @unchecked Sendable {
     private enum Mail {
@@ -165,10 +165,10 @@ final class WorkerLoop: @unchecked Sendable {
 
 extension WorkerLoop: WorkerPort {
     func post(_ batch: WorkerBatch) {
-        if add(.batch(batch), bytes: batch.byteCount) > Self.mailLimit { visit { _ in } }
+        if add(.batch(batch), bytes: batch.byteCount) > Self.mailLimit { withShard { _ in } }
     }
 
-    func visit<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
+    func withShard<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
         if isVisited { return try body(worker.shard) }
         pause()
         isVisited = true

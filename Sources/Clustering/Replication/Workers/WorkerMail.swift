@@ -8,7 +8,7 @@ package protocol WorkerPort: AnyObject {
     /// Queues a batch. The worker processes batches in order, and then flushes.
     func post(_ batch: WorkerBatch)
     /// Pauses the worker, processes its posted batches, and runs `body` on the caller's thread. Calls can be nested.
-    func visit<Value>(_ body: (Shard) throws -> Value) rethrows -> Value
+    func withShard<Value>(_ body: (Shard) throws -> Value) rethrows -> Value
     /// Keeps the worker from beginning further work until `resume`, without waiting for it. Pauses can be nested.
     func pause()
     func resume()

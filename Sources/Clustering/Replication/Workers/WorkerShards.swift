@@ -74,12 +74,12 @@ package final class WorkerShards {
 
     /// Runs `body` with the shard that a group is assigned to. If that is a worker, it is paused during the call.
     package func withShard<Value>(of group: GroupID, _ body: (Shard) throws -> Value) rethrows -> Value {
-        shard.hosts(group) ? try body(shard) : try ports[layout.shard(of: group) - 1].visit(body)
+        shard.hosts(group) ? try body(shard) : try ports[layout.shard(of: group) - 1].withShard(body)
     }
 
     /// Returns the results of `body` for this shard and each of its workers.
     package func fromAll<Value>(_ body: (Shard) -> Value) -> [Value] {
-        whileStopped { [body(shard)] + ports.map { $0.visit(body) } }
+        whileStopped { [body(shard)] + ports.map { $0.withShard(body) } }
     }
 
     /// Returns the sum over this shard and its workers.

@@ -195,7 +195,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         var input = buffer
         do throws(AMQP10ClientFailure) {
             while let event = try client.nextEvent(from: &input) {
-                take(event)
+                receive(event)
                 if case .ended = state { return }
             }
         } catch {
@@ -217,14 +217,14 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         receivers.first { $0.link === link }
     }
 
-    private func take(_ event: AMQP10ClientEvent) {
+    private func receive(_ event: AMQP10ClientEvent) {
         switch event {
         case .opened: hasBegun = true
         case .attached(let link): receiver(of: link)?.changeCredit()
         case .flow: break
         case .drained(let link): receiver(of: link)?.drained()
-        case .message(let delivery): take(delivery)
-        case .disposition(let disposition): if disposition.role == .receiver { sender.take(disposition) }
+        case .message(let delivery): receive(delivery)
+        case .disposition(let disposition): if disposition.role == .receiver { sender.receive(disposition) }
         case .detached(let link, nil) where receiver(of: link)?.consumer.isCancelled == true:
             receivers.removeAll { $0.link === link }
         case .detached(let link, let error): abort("the link \(link.name) was detached", error)
@@ -238,7 +238,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         }
     }
 
-    private func take(_ delivery: AMQP10ClientEvent.Delivery) {
+    private func receive(_ delivery: AMQP10ClientEvent.Delivery) {
         guard let receiver = receiver(of: delivery.link), let message = try? AMQP10Message(delivery.payload),
             case .data(let body) = message.body, let stamp = MessageStamp(body)
         else { return fail("no invention", "a message is not one that was published") }

@@ -81,7 +81,7 @@ final class SimulatedAMQP10Receiver {
             drainStart = simulation.checker.applied(of: queue.group)
         }
         isDraining = drains
-        simulation.trace.tell("\(name) of \(queue.name) grants \(credit)\(drains ? " and drains" : "")")
+        simulation.trace.log("\(name) of \(queue.name) grants \(credit)\(drains ? " and drains" : "")")
         session.grant(credit, to: link, drains: drains, wantsEcho: random.oneIn(8))
     }
 

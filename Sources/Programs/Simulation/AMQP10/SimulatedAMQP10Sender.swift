@@ -123,7 +123,7 @@ final class SimulatedAMQP10Sender {
 
     // MARK: Outcomes
 
-    func take(_ disposition: Performative.Disposition) {
+    func receive(_ disposition: Performative.Disposition) {
         guard disposition.first <= disposition.last, disposition.last < session.nextDeliveryID else {
             return simulation.fail("confirms", "an AMQP 1.0 disposition names messages that were not sent")
         }

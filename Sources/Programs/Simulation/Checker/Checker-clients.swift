@@ -144,12 +144,12 @@ extension Checker {
             fail("exclusive assignment", "\(process.node) delivered message \(message), which \(group) never gave it")
             return nil
         }
-        simulation.trace.tell("\(process.node) delivered message \(message) of \(group) to '\(consumer.tag)'")
+        simulation.trace.log("\(process.node) delivered message \(message) of \(group) to '\(consumer.tag)'")
         if !isRedelivered && !takesLetters { checkFirstDelivery(message, stamp, by: process, consumer) }
-        let place = Int(message) - 1
-        guard published[place].group == group else { return nil }
-        published[place].isReceived = true
-        published[place].settleableDeliveries += 1
+        let index = Int(message) - 1
+        guard published[index].group == group else { return nil }
+        published[index].isReceived = true
+        published[index].settleableDeliveries += 1
         return message
     }
 
@@ -159,12 +159,12 @@ extension Checker {
     private func checkFirstDelivery(
         _ message: UInt64, _ stamp: MessageStamp, by process: SimulatedProcess, _ consumer: SimulatedConsumer
     ) {
-        let place = Int(message) - 1
-        if published[place].isReceivedFresh {
+        let index = Int(message) - 1
+        if published[index].isReceivedFresh {
             fail("dedup", "message \(message) was delivered twice without the redelivered flag")
         }
-        published[place].isReceivedFresh = true
-        guard let line = published[place].line else { return }
+        published[index].isReceivedFresh = true
+        guard let line = published[index].line else { return }
         if let newest = consumer.newest[line], newest >= stamp.number {
             fail(
                 "FIFO",
@@ -183,9 +183,9 @@ extension Checker {
 
     /// At the end, with all queues empty: where every confirmed message has gone.
     func account() {
-        for place in published.indices where published[place].isConfirmed && !isGone(published[place].group) {
-            let message = published[place]
-            let number = UInt64(place) + 1
+        for index in published.indices where published[index].isConfirmed && !isGone(published[index].group) {
+            let message = published[index]
+            let number = UInt64(index) + 1
             guard let fate = models[message.group]?.fates[number] else {
                 fail("no loss", "confirmed message \(number) is gone")
                 return

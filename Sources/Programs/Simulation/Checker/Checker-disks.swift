@@ -98,7 +98,7 @@ extension Checker {
 
     func synced(_ ticket: UInt64, on store: StoreID) {
         disks[store]?.synced(ticket)
-        lastWords.synced(ticket, on: store, at: simulation.now)
+        removedReplicas.synced(ticket, on: store, at: simulation.now)
     }
 
     /// Whether the entry that the replica has at `index` is on its disk, by itself or covered by a snapshot.
@@ -126,7 +126,7 @@ extension Checker {
         guard let state = process.shard(of: group).replicaState(of: group), state.mayVote,
             !forgetful.contains(process.shard.store)
         else { return }
-        let name = Acknowledger(group: group, term: state.term, copy: copy(of: group, in: process))
+        let name = Acknowledger(group: group, term: state.term, instance: instance(of: group, in: process))
         if let acknowledged = acknowledgements[name], acknowledged >= index {
             fail(
                 "acknowledged entries stay",

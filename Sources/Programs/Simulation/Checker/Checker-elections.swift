@@ -2,7 +2,7 @@ import Primitives
 import Replication
 
 /// A leadership, the newest of its group.
-struct Reign {
+struct LeaderTerm {
     let process: SimulatedProcess
     let term: Term
     let began: Instant
@@ -29,7 +29,7 @@ extension Checker {
 
     /// A replica campaigns because its leader asked it to, which may be long ago if its disk is slow.
     func noteTransfer(to process: SimulatedProcess, _ group: GroupID, in term: Term) {
-        reigns[group]?.movedAt = simulation.now
+        leaderTerms[group]?.movedAt = simulation.now
         guard process.shard(of: group).replicaState(of: group)?.term == term,
             process.shard(of: group).inspector.isReplaying(group),
             process.shard(of: group).replicaState(of: group)?.leader == nil
@@ -40,35 +40,36 @@ extension Checker {
     /// A leader was elected. If the one before was there, up and connected with enough voters to be a majority with it,
     /// for a good while, and did not give up, somebody was disturbed by whom it should not have listened to.
     func checkCause(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
-        let reign = reigns[group]
-        if reign.map({ $0.term > term }) ?? false { return }
-        reigns[group] = Reign(process: process, term: term, began: simulation.now)
+        let leaderTerm = leaderTerms[group]
+        if leaderTerm.map({ $0.term > term }) ?? false { return }
+        leaderTerms[group] = LeaderTerm(process: process, term: term, began: simulation.now)
         let plan = simulation.plan
         let now = max(simulation.now.nanoseconds, Checker.calm.nanoseconds)
         let start = Instant(nanoseconds: now - Checker.calm.nanoseconds)
-        guard let reign, !reign.isOver, !reign.hasRival, reign.process !== process, reign.began <= start,
-            reign.movedAt <= start,
-            plan.rawLoss == 0, plan.clientLoss == 0, simulation.isCalm(reign.process, since: start)
+        guard let leaderTerm, !leaderTerm.isOver, !leaderTerm.hasRival, leaderTerm.process !== process,
+            leaderTerm.began <= start,
+            leaderTerm.movedAt <= start,
+            plan.rawLoss == 0, plan.clientLoss == 0, simulation.isCalm(leaderTerm.process, since: start)
         else { return }
         let voters =
-            reign.process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members.filter {
+            leaderTerm.process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members.filter {
                 $0.role == .voter
             } ?? []
-        guard voters.contains(where: { $0.node == reign.process.node }),
+        guard voters.contains(where: { $0.node == leaderTerm.process.node }),
             !voters.contains(where: { simulation.isSuspect($0.node) })
         else { return }
         let hearing = voters.count { voter in
             guard let other = simulation.process(voter.node), voter.store == other.shard.store else { return false }
             // Before the metadata tell a node of the queue, it has no copy that could hear anybody.
-            let hasCopy = other.shard(of: group).replicaState(of: group).map { $0.lastIndex > .zero } ?? false
-            return other === reign.process
-                || (hasCopy && simulation.isCalm(other, since: start)
-                    && simulation.network.isCalm(voter.node, reign.process.node, since: start))
+            let hasReplica = other.shard(of: group).replicaState(of: group).map { $0.lastIndex > .zero } ?? false
+            return other === leaderTerm.process
+                || (hasReplica && simulation.isCalm(other, since: start)
+                    && simulation.network.isCalm(voter.node, leaderTerm.process.node, since: start))
         }
         if hearing > voters.count / 2 {
             fail(
                 "elections have a cause",
-                "\(process.node) leads \(group) in \(term); \(reign.process.node) led in \(reign.term), and "
+                "\(process.node) leads \(group) in \(term); \(leaderTerm.process.node) led in \(leaderTerm.term), and "
                     + "\(hearing) of \(voters.count) were in contact with it throughout")
         }
     }

@@ -26,14 +26,14 @@ extension Checker {
                 fail("log store", "\(process.node) in \(group): \(reason)")
             }
         case .entryDamaged(let group, let index, _):
-            simulation.trace.tell("\(process.node) found \(index) of \(group) damaged")
+            simulation.trace.log("\(process.node) found \(index) of \(group) damaged")
             simulation.coverage.add(.damagedEntry)
-            if reigns[group]?.process === process { simulation.coverage.add(.damagedLeader) }
+            if leaderTerms[group]?.process === process { simulation.coverage.add(.damagedLeader) }
             if !simulation.isSuspect(process.node) {
                 fail("log store", "\(process.node): damaged \(index) of \(group)")
             }
         case .entryRepaired(let group, let index):
-            simulation.trace.tell("\(process.node) repaired \(index) of \(group)")
+            simulation.trace.log("\(process.node) repaired \(index) of \(group)")
             totals.repairs += 1
             simulation.coverage.add(.repairedEntry)
         case .foreignStore(let node, let store):
@@ -43,25 +43,25 @@ extension Checker {
                 fail("formation", "\(process.node) does not recognize the data directory of \(node)")
             }
         case .storeReplaced(let node, let store):
-            simulation.trace.tell("\(process.node) knows \(node) with \(store)")
+            simulation.trace.log("\(process.node) knows \(node) with \(store)")
         case .wentBack(let node, let store):
-            simulation.trace.tell("\(process.node) detects that \(node) lost writes on \(store)")
+            simulation.trace.log("\(process.node) detects that \(node) lost writes on \(store)")
         case .awaitsSurvivors(let nodes):
             simulation.coverage.add(.awaitedSurvivors)
-            simulation.trace.tell("\(process.node) waits for \(nodes)")
+            simulation.trace.log("\(process.node) waits for \(nodes)")
         case .membersChanged(let group, let index):
-            reigns[group]?.movedAt = simulation.now
+            leaderTerms[group]?.movedAt = simulation.now
             let members = process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members ?? []
             let names = members.map { "\($0.node)/\($0.store) \($0.role)" }.joined(separator: ", ")
-            simulation.trace.tell("\(process.node) has new members of \(group) from \(index) on: \(names)")
+            simulation.trace.log("\(process.node) has new members of \(group) from \(index) on: \(names)")
         case .rejoined(let queues, let time):
             simulation.coverage.add(.rejoin)
-            simulation.trace.tell("\(process.node) has caught up on \(queues) queues after \(time)")
+            simulation.trace.log("\(process.node) has caught up on \(queues) queues after \(time)")
         case .snapshotRefused(let group, let from, let reason):
             fail("snapshot", "\(process.node) in \(group) got from \(from): \(reason)")
         case .snapshotTooLarge(let group): fail("snapshot", "\(process.node): the state of \(group) is too large")
         case .snapshotUnreadable(let group, let reason): fail("snapshot", "\(process.node) in \(group): \(reason)")
-        case .machineReport(let group, let text, _): simulation.trace.tell("\(process.node), \(group): \(text)")
+        case .machineReport(let group, let text, _): simulation.trace.log("\(process.node), \(group): \(text)")
         case .snapshotTaken(let group, let index):
             totals.snapshotsTaken += 1
             simulation.streams?.checker.snapshotDurable(group, at: index, of: process, isInstalled: false)
@@ -71,7 +71,7 @@ extension Checker {
             if process.shard(of: group).inspector.configurations(of: group).first?.index ?? .zero > .zero {
                 simulation.coverage.add(.installedConfiguration)
             }
-        case .recordDamaged(let record): simulation.trace.tell("\(process.node) writes \(record) again")
+        case .recordDamaged(let record): simulation.trace.log("\(process.node) writes \(record) again")
         case .historiesDiverged(let node):
             guard simulation.plan.disks.unwitnessedCopies == nil || simulation.strays.putBack.isEmpty else { break }
             fail("older copies", "\(process.node) and \(node) diverge, although no witness was absent")

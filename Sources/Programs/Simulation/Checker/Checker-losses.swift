@@ -5,13 +5,13 @@ import Topology
 // A majority is lost for good. What only its disks had may be gone, and nothing else.
 extension Checker {
     /// All processes are over, these data directories are lost, and these logs are left.
-    func lostMajority(_ stores: [StoreID], _ remains: Remains) {
+    func lostMajority(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
         givenUp.formUnion(stores)
         for group in configurations.keys { configurations[group] = configurations[group]?.map { leveled($0) } }
-        let broken = committed.keys.sorted().filter { remains.isBroken($0) }
+        let broken = committed.keys.sorted().filter { surviving.isBroken($0) }
         for group in broken {
-            longest[group] = remains.longest(of: group).map { ($0.end.1, $0.end.0) }
-            rewind(group, to: remains.count(of: committed[group] ?? [], in: group))
+            longest[group] = surviving.longest(of: group).map { ($0.end.1, $0.end.0) }
+            rewind(group, to: surviving.count(of: committed[group] ?? [], in: group))
         }
         // Queues that nobody knows to have been declared; others may get their numbers.
         let unborn = Set(committed.keys).union(entries.keys.map(\.group)).filter {
@@ -25,22 +25,23 @@ extension Checker {
         }
         // What only lost disks had may come again with other contents, and the terms of leaders with other leaders.
         let affected = Set(broken + unborn)
-        entries = entries.filter { name, _ in !affected.contains(name.group) || remains.has(name) || isCommitted(name) }
-        unapplied = unapplied.filter { name, _ in !affected.contains(name.group) || remains.has(name) }
+        entries = entries.filter { name, _ in !affected.contains(name.group) || surviving.has(name) || isCommitted(name)
+        }
+        unapplied = unapplied.filter { name, _ in !affected.contains(name.group) || surviving.has(name) }
         leaders = leaders.filter { !affected.contains($0.key.group) }
         acknowledgements = acknowledgements.filter { !affected.contains($0.key.group) }
         uncommitted = []
-        reigns = [:]
+        leaderTerms = [:]
     }
 
     private func isCommitted(_ name: EntryName) -> Bool {
-        let place = Int(name.index.rawValue) - 1
-        return committed[name.group].map { place < $0.count && $0[place].term == name.term } ?? false
+        let index = Int(name.index.rawValue) - 1
+        return committed[name.group].map { index < $0.count && $0[index].term == name.term } ?? false
     }
 
     /// Of a group's committed entries the first `count` are left.
     private func rewind(_ group: GroupID, to count: Int) {
-        simulation.trace.tell("\(group) continues with \(count) of \(committed[group]?.count ?? 0) committed entries")
+        simulation.trace.log("\(group) continues with \(count) of \(committed[group]?.count ?? 0) committed entries")
         let left = (committed[group] ?? []).prefix(count).map { entry in
             // Whoever leads now has to have them.
             Committed(term: entry.term, seenIn: .zero, checksum: entry.checksum)
@@ -63,19 +64,19 @@ extension Checker {
     }
 
     /// Messages that are gone were confirmed for nothing. Those that are in their queue again may be delivered anew.
-    func forgetMessages(lostWith remains: Remains) {
-        if letterGroups.contains(where: remains.isBroken) { hasLostLetters = true }
-        for place in published.indices {
-            let message = published[place]
+    func forgetMessages(lostWith surviving: SurvivingReplicas) {
+        if letterGroups.contains(where: surviving.isBroken) { hasLostLetters = true }
+        for index in published.indices {
+            let message = published[index]
             let isGone = topology.queue(group: message.group) == nil || simulation.abandoned.contains(message.group)
-            guard isGone || remains.isBroken(message.group) else { continue }
-            guard !isGone, let fate = models[message.group]?.fates[UInt64(place) + 1] else {
-                published[place].isConfirmed = false
+            guard isGone || surviving.isBroken(message.group) else { continue }
+            guard !isGone, let fate = models[message.group]?.fates[UInt64(index) + 1] else {
+                published[index].isConfirmed = false
                 // Its publisher may still have it, and send it again.
-                published[place].isReceivedFresh = false
+                published[index].isReceivedFresh = false
                 continue
             }
-            if fate == nil { published[place].isReceivedFresh = false }
+            if fate == nil { published[index].isReceivedFresh = false }
         }
     }
 

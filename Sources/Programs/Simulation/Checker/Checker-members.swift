@@ -6,24 +6,24 @@ import Topology
 // Who may be counted: elections, commits and configurations, by stores.
 extension Checker {
     /// Which copy of a group a process has.
-    func copy(of group: GroupID, in process: SimulatedProcess) -> Copy {
+    func instance(of group: GroupID, in process: SimulatedProcess) -> ReplicaInstance {
         let store = process.shard.store
-        return Copy(store: store, since: copies[StoredReplica(store: store, group: group)] ?? 0)
+        return ReplicaInstance(store: store, since: instances[StoredReplica(store: store, group: group)] ?? 0)
     }
 
     func acknowledged(_ reply: AppendReply, by process: SimulatedProcess, in group: GroupID) {
         guard reply.isAccepted, reply.mayVote else { return }
-        let name = Acknowledger(group: group, term: reply.term, copy: copy(of: group, in: process))
+        let name = Acknowledger(group: group, term: reply.term, instance: instance(of: group, in: process))
         acknowledgements[name] = max(acknowledgements[name] ?? .zero, reply.index)
     }
 
     /// What a copy had said before it was given up counts where it arrives; the one after it has no voice yet.
-    func heard(_ item: PeerPayloadItem, from copy: Copy, to node: NodeID) {
+    func heard(_ item: PeerPayloadItem, from instance: ReplicaInstance, to node: NodeID) {
         switch item.raftMessage {
         case .voteReply(let reply) where reply.isGranted:
-            votes[Ballot(group: item.group, term: reply.term, voter: copy)] = node
+            votes[Ballot(group: item.group, term: reply.term, voter: instance)] = node
         case .appendReply(let reply) where reply.isAccepted && reply.mayVote:
-            let name = Acknowledger(group: item.group, term: reply.term, copy: copy)
+            let name = Acknowledger(group: item.group, term: reply.term, instance: instance)
             acknowledgements[name] = max(acknowledgements[name] ?? .zero, reply.index)
         default: break
         }
@@ -31,25 +31,29 @@ extension Checker {
 
     func created(_ group: GroupID, _ bytes: Bytes, _ process: SimulatedProcess) {
         let since = (try? GroupDescriptor(decoding: bytes))?.revision ?? 0
-        copies[StoredReplica(store: process.shard.store, group: group)] = since
+        instances[StoredReplica(store: process.shard.store, group: group)] = since
         // A start that tells of the past may make an empty one in the place of one that was given up; nobody hears it.
-        let copy = copy(of: group, in: process)
-        for ballot in votes.keys where ballot.group == group && ballot.voter == copy { votes[ballot] = nil }
+        let instance = instance(of: group, in: process)
+        for ballot in votes.keys where ballot.group == group && ballot.voter == instance { votes[ballot] = nil }
     }
 
     /// A copy goes with its queue, or when the group goes on without it. What it acknowledged counts for no other.
     func checkRemoval(of group: GroupID, _ process: SimulatedProcess) {
-        let copy = copy(of: group, in: process)
+        let instance = instance(of: group, in: process)
         // One that a start made while it told of the past has said nothing that counts.
         guard process.shard.topology.queue(group: group)?.isTransient == false,
             // Nor is anything of a queue needed that was deleted since.
             !topology.isDeleted(group),
-            acknowledgements.keys.contains(where: { $0.group == group && $0.copy == copy })
+            acknowledgements.keys.contains(where: { $0.group == group && $0.instance == instance })
         else { return }
-        if let member = configurations[group]?.last?.descriptor.member(process.node), Copy(member) == copy {
+        if let member = configurations[group]?.last?.descriptor.member(process.node),
+            ReplicaInstance(member) == instance
+        {
             fail("removal", "\(process.node) removes its replica of \(group) while it is a \(member.role)")
-        } else if hasAllCommitted(process.shard.store, group), !isKept(group, by: { Copy($0) != copy }) {
-            let others = (configurations[group]?.last?.descriptor.members ?? []).filter { Copy($0) != copy }
+        } else if hasAllCommitted(process.shard.store, group), !isKept(group, by: { ReplicaInstance($0) != instance }) {
+            let others = (configurations[group]?.last?.descriptor.members ?? []).filter {
+                ReplicaInstance($0) != instance
+            }
             // The group had let it go before all the others were lost for good.
             guard !others.allSatisfy({ givenUp.contains($0.store) }) else { return simulation.abandon(group) }
             fail(
@@ -68,9 +72,10 @@ extension Checker {
     func checkElection(_ process: SimulatedProcess, _ state: ReplicaState, in term: Term) {
         guard state.term == term else { return }
         let voters = voters(process, of: state.group)
-        let own = copy(of: state.group, in: process)
+        let own = instance(of: state.group, in: process)
         let count = voters.count { voter in
-            Copy(voter) == own || votes[Ballot(group: state.group, term: term, voter: Copy(voter))] == process.node
+            ReplicaInstance(voter) == own
+                || votes[Ballot(group: state.group, term: term, voter: ReplicaInstance(voter))] == process.node
         }
         if count < voters.count / 2 + 1 {
             fail("election", "\(process.node) leads \(state.group) in \(term) by \(count) of \(voters.count) votes")
@@ -84,10 +89,10 @@ extension Checker {
             state.configurationIndex <= state.commit || state.configurationIndex == before.configurationIndex
         else { return }
         let voters = voters(process, of: state.group)
-        let own = copy(of: state.group, in: process)
+        let own = instance(of: state.group, in: process)
         let holders = voters.filter { voter in
-            if Copy(voter) == own { return isOnDisk(process, state.group, state.commit) }
-            let name = Acknowledger(group: state.group, term: state.term, copy: Copy(voter))
+            if ReplicaInstance(voter) == own { return isOnDisk(process, state.group, state.commit) }
+            let name = Acknowledger(group: state.group, term: state.term, instance: ReplicaInstance(voter))
             return acknowledgements[name] ?? .zero >= state.commit
         }
         if holders.count < voters.count / 2 + 1 {
@@ -145,7 +150,8 @@ extension Checker {
         for member in leveled(later).descriptor.voters where !earlier.descriptor.voters.contains(member) {
             // What a copy says right after another on its directory was given up is taken for that one's word.
             let hasSpoken = acknowledgements.contains { name, index in
-                name.group == state.group && name.term == state.term && name.copy.store == member.store && index > .zero
+                name.group == state.group && name.term == state.term && name.instance.store == member.store
+                    && index > .zero
             }
             if !hasSpoken {
                 fail("promotion", "\(member) of \(state.group) becomes a voter with an empty log")
@@ -156,8 +162,8 @@ extension Checker {
     /// Who was told of a lost majority has some of its members for learners; others go by the entries.
     func leveled(_ configuration: GroupConfiguration) -> GroupConfiguration {
         var next = configuration
-        for place in next.descriptor.members.indices where givenUp.contains(next.descriptor.members[place].store) {
-            next.descriptor.members[place].role = .learner
+        for index in next.descriptor.members.indices where givenUp.contains(next.descriptor.members[index].store) {
+            next.descriptor.members[index].role = .learner
         }
         return next
     }
@@ -181,16 +187,18 @@ extension Checker {
         configurations[group]?.append(found)
         simulation.coverage.add(.configurationChange)
         let learners = known.descriptor.members.filter { $0.role == .learner }
-        if learners.contains(where: { found.descriptor.voters.contains(Checker.Copy($0)) }) {
+        if learners.contains(where: { found.descriptor.voters.contains(Checker.ReplicaInstance($0)) }) {
             simulation.coverage.add(.promotion)
         }
     }
 }
 
-extension Checker.Copy {
+extension Checker.ReplicaInstance {
     init(_ member: GroupDescriptor.Member) { self.init(store: member.store, since: member.since) }
 }
 
 extension GroupDescriptor {
-    fileprivate var voters: [Checker.Copy] { members.filter { $0.role == .voter }.map { Checker.Copy($0) } }
+    fileprivate var voters: [Checker.ReplicaInstance] {
+        members.filter { $0.role == .voter }.map { Checker.ReplicaInstance($0) }
+    }
 }

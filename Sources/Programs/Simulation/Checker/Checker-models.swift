@@ -17,7 +17,7 @@ extension Checker {
         takeovers.check(entry, model, in: simulation)
         model.apply(entry) { message($0, in: group, takesLetters: takesLetters) }
         if entry.index.rawValue % 256 == 0 { model.compareAll() }
-        simulation.trace.tell(
+        simulation.trace.log(
             "\(group), \(topology.queue(group: group)?.name ?? "deleted"), \(entry.index): \(entry.commands)")
         if let fault = model.fault { fail(fault.invariant, fault.detail) }
         checkType(model, of: group)

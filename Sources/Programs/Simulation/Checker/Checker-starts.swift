@@ -13,11 +13,11 @@ extension Checker {
             forgetPromises(of: store.storeID)
         }
         disks[store.storeID] = DiskLog(store)
-        lastWords.restarted(on: store.storeID)
+        removedReplicas.restarted(on: store.storeID)
         seen = seen.filter { $0.key.node != node }
         for group in store.groups {
             guard let created = group.created.flatMap({ try? GroupDescriptor(decoding: $0) }) else { continue }
-            copies[StoredReplica(store: store.storeID, group: group.group)] = created.revision
+            instances[StoredReplica(store: store.storeID, group: group.group)] = created.revision
         }
         // Nothing that it has forgotten may count for anybody.
         if !forgetful.contains(store.storeID) { checkPromises(of: node, store) }
@@ -49,8 +49,9 @@ extension Checker {
             if found.term < promise.term {
                 fail("durable ⊇ acknowledged", "\(node) spoke in \(promise.term) of \(group), recovered \(found.term)")
             }
-            let copy = Copy(store: store.storeID, since: copies[StoredReplica(store: store.storeID, group: group)] ?? 0)
-            if let vote = votes[Ballot(group: group, term: found.term, voter: copy)], found.vote != vote {
+            let instance = ReplicaInstance(
+                store: store.storeID, since: instances[StoredReplica(store: store.storeID, group: group)] ?? 0)
+            if let vote = votes[Ballot(group: group, term: found.term, voter: instance)], found.vote != vote {
                 fail("vote uniqueness", "\(node) forgot its vote for \(vote) in \(found.term) of \(group)")
             }
             guard promise.acknowledged > .zero, noted.lostThrough == .zero, found.mayVote else { continue }

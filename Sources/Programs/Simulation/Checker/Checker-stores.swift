@@ -21,7 +21,7 @@ extension Checker {
 
     /// Whether anything that was said on the data directory has counted for the metadata.
     func hasCounted(_ store: StoreID) -> Bool {
-        acknowledgements.keys.contains { $0.group == .topology && $0.copy.store == store }
+        acknowledgements.keys.contains { $0.group == .topology && $0.instance.store == store }
             || votes.keys.contains { $0.group == .topology && $0.voter.store == store }
     }
 
@@ -40,11 +40,11 @@ extension Checker {
     }
 
     /// A data directory was restored while its only witness was down, and these logs are left for the others.
-    func restoredWithoutWitness(_ store: StoreID, _ remains: Remains) {
+    func restoredWithoutWitness(_ store: StoreID, _ surviving: SurvivingReplicas) {
         forgetPromises(of: store)
         votes = votes.filter { $0.key.voter.store != store }
-        lostMajority([], remains)
-        forgetMessages(lostWith: remains)
+        lostMajority([], surviving)
+        forgetMessages(lostWith: surviving)
     }
 
     // MARK: Processes
@@ -82,9 +82,9 @@ extension Checker {
             guard !leader.shard.stores.isRetired(process.store, of: process.node) else { continue }
             for group in shard.replicaGroups {
                 guard let state = shard.replicaState(of: group), state.role == .leader else { continue }
-                let since = copies[StoredReplica(store: process.store, group: group)] ?? 0
-                let copy = Copy(store: process.store, since: since)
-                acknowledgements[Acknowledger(group: group, term: state.term, copy: copy)] = nil
+                let since = instances[StoredReplica(store: process.store, group: group)] ?? 0
+                let instance = ReplicaInstance(store: process.store, since: since)
+                acknowledgements[Acknowledger(group: group, term: state.term, instance: instance)] = nil
             }
         }
     }

@@ -15,7 +15,7 @@ final class Checker {
     }
 
     /// A copy of a group in a data directory. What it promised binds no other, on its node or in its place.
-    struct Copy: Hashable {
+    struct ReplicaInstance: Hashable {
         var store: StoreID
         /// See `QueueReplica.since`.
         var since: UInt64
@@ -24,13 +24,13 @@ final class Checker {
     struct Ballot: Hashable {
         var group: GroupID
         var term: Term
-        var voter: Copy
+        var voter: ReplicaInstance
     }
 
     struct Acknowledger: Hashable {
         var group: GroupID
         var term: Term
-        var copy: Copy
+        var instance: ReplicaInstance
     }
 
     struct EntryName: Hashable {
@@ -90,8 +90,8 @@ final class Checker {
     var unapplied: [EntryName: Entry] = [:]
     var promises: [StoredReplica: Promise] = [:]
     /// Which of a node's copies of a group a data directory has; see `QueueReplica.since`.
-    var copies: [StoredReplica: UInt64] = [:]
-    var lastWords = LastWords()
+    var instances: [StoredReplica: UInt64] = [:]
+    var removedReplicas = RemovedReplicas()
     /// Data directories that were put back to an older copy.
     var forgetful: Set<StoreID> = []
     /// Data directories that were not in their machine at some time.
@@ -115,7 +115,7 @@ final class Checker {
     /// What is on the disks of the logs; see `DiskLog`.
     var disks: [StoreID: DiskLog] = [:]
     /// By group, the newest leadership and what has moved it.
-    var reigns: [GroupID: Reign] = [:]
+    var leaderTerms: [GroupID: LeaderTerm] = [:]
     var removed: Set<GroupID> = []
     var models: [GroupID: QueueModel] = [:]
     var topology = Topology()
@@ -181,8 +181,8 @@ final class Checker {
                 lowerPromise(StoredReplica(store: process.shard.store, group: group), below: from)
             case .groupCreated(let group, let bytes): created(group, bytes, process)
             case .groupRemoved(let group, _):
-                lastWords.gaveUp(
-                    copy(of: group, in: process),
+                removedReplicas.gaveUp(
+                    instance(of: group, in: process),
                     StoredReplica(store: process.shard.store, group: group), ticket: output.ticket)
                 checkRemoval(of: group, process)
                 forget(group, at: process)
@@ -193,8 +193,8 @@ final class Checker {
             // What a copy said last says nothing of the one that was made in its place since.
             for item in PeerPayloadItem.items(of: payload) where item.kind == .raft {
                 let replica = StoredReplica(store: process.shard.store, group: item.group)
-                if let copy = lastWords.speaker(replica, at: simulation.now), !isOwnWord(item, of: process) {
-                    heard(item, from: copy, to: to)
+                if let instance = removedReplicas.speaker(replica, at: simulation.now), !isOwnWord(item, of: process) {
+                    heard(item, from: instance, to: to)
                     continue
                 }
                 sent(item, from: process, to: to, truncated: truncated[item.group])
@@ -227,7 +227,7 @@ final class Checker {
     private func forget(_ group: GroupID, at process: SimulatedProcess) {
         removed.insert(group)
         promises[StoredReplica(store: process.shard.store, group: group)] = nil
-        copies[StoredReplica(store: process.shard.store, group: group)] = nil
+        instances[StoredReplica(store: process.shard.store, group: group)] = nil
         seen[Replica(node: process.node, group: group)] = nil
     }
 
@@ -273,7 +273,7 @@ final class Checker {
         guard let message = item.raftMessage else {
             return fail("peer protocol", "\(process.node) sent a message that cannot be decoded")
         }
-        simulation.trace.tell("\(process.node) to \(node), \(item.group): \(message)")
+        simulation.trace.log("\(process.node) to \(node), \(item.group): \(message)")
         let replica = StoredReplica(store: process.shard.store, group: item.group)
         var revealed = Term.zero
         switch message {
@@ -281,7 +281,7 @@ final class Checker {
         case .vote(let vote):
             revealed = vote.term
             voted(item.group, vote.term, voter: process, for: process.node)
-            reigns[item.group]?.challenged(in: vote.term, at: simulation.now)
+            leaderTerms[item.group]?.challenged(in: vote.term, at: simulation.now)
             if vote.isTransfer { noteTransfer(to: process, item.group, in: vote.term) }
         case .voteReply(let reply):
             revealed = reply.term
@@ -300,12 +300,14 @@ final class Checker {
             }
         case .timeoutNow(let term):
             revealed = term
-            reigns[item.group]?.movedAt = simulation.now
+            leaderTerms[item.group]?.movedAt = simulation.now
             simulation.coverage.add(.transfer)
         case .leaderGone(let term):
             revealed = term
             // A replica in doubt has the group go on in another term.
-            if let reign = reigns[item.group], reign.term < term { reigns[item.group]?.movedAt = simulation.now }
+            if let latest = leaderTerms[item.group], latest.term < term {
+                leaderTerms[item.group]?.movedAt = simulation.now
+            }
         }
         // What was waiting for the disk when the group was deleted promises nothing.
         guard process.shard(of: item.group).replicaState(of: item.group) != nil else { return }
@@ -313,7 +315,7 @@ final class Checker {
     }
 
     private func voted(_ group: GroupID, _ term: Term, voter: SimulatedProcess, for candidate: NodeID) {
-        let ballot = Ballot(group: group, term: term, voter: copy(of: group, in: voter))
+        let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: voter))
         if let known = votes[ballot], known != candidate {
             fail("vote uniqueness", "\(voter.node) voted for \(known) and for \(candidate) in \(term) of \(group)")
         }
@@ -322,7 +324,7 @@ final class Checker {
 
     func becameLeader(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
         totals.elections += 1
-        simulation.trace.tell("\(process.node) leads \(group) in \(term)")
+        simulation.trace.log("\(process.node) leads \(group) in \(term)")
         checkCause(process, group, term)
         let name = GroupTerm(group: group, term: term)
         if let known = leaders[name] {
@@ -334,8 +336,8 @@ final class Checker {
         checkElection(process, state, in: term)
         checkFirstLeader(process, group, in: term)
         let base = Int(process.shard(of: group).inspector.base(of: group).rawValue)
-        for (place, entry) in (committed[group] ?? []).enumerated() where place >= base && entry.seenIn < term {
-            let index = LogIndex(UInt64(place) + 1)
+        for (position, entry) in (committed[group] ?? []).enumerated() where position >= base && entry.seenIn < term {
+            let index = LogIndex(UInt64(position) + 1)
             let own = process.shard(of: group).inspector.term(of: group, at: index)
             guard own == entry.term else {
                 fail(
@@ -375,7 +377,7 @@ final class Checker {
         if let before {
             checkCommit(process, state, from: before)
             if before.role == .leader, state.role != .leader, state.term == before.term {
-                reigns[group]?.resigned(process.node, in: state.term)
+                leaderTerms[group]?.resigned(process.node, in: state.term)
             }
         }
         if state.applied > state.commit { fail("apply after commit", "\(process.node) in \(group)") }
@@ -389,13 +391,13 @@ final class Checker {
         var index = max(before?.commit ?? .zero, base).next
         while index <= state.commit {
             let term = process.shard(of: group).inspector.term(of: group, at: index) ?? .zero
-            let place = Int(index.rawValue) - 1
-            if place < list.count {
-                if list[place].term != term {
+            let position = Int(index.rawValue) - 1
+            if position < list.count {
+                if list[position].term != term {
                     fail(
                         "state machine safety",
                         "\(process.node) commits \(index) of \(term) in \(group), committed was that of "
-                            + "\(list[place].term)")
+                            + "\(list[position].term)")
                 }
             } else {
                 list.append(Committed(term: term, seenIn: state.term))

@@ -4,9 +4,9 @@ import Replication
 
 /// Copies that were given up, and may be heard still: what they had said waits for the disk, until the record of their
 /// removal is there, too.
-struct LastWords {
+struct RemovedReplicas {
     private struct Removal {
-        var copy: Checker.Copy
+        var instance: Checker.ReplicaInstance
         var ticket: UInt64
         /// The record is on the disk.
         var ended: Instant?
@@ -18,16 +18,16 @@ struct LastWords {
     private var open: [Checker.StoredReplica] = []
 
     /// - Parameter ticket: of the records of the tick.
-    mutating func gaveUp(_ copy: Checker.Copy, _ replica: Checker.StoredReplica, ticket: UInt64) {
-        removals[replica] = Removal(copy: copy, ticket: ticket)
+    mutating func gaveUp(_ instance: Checker.ReplicaInstance, _ replica: Checker.StoredReplica, ticket: UInt64) {
+        removals[replica] = Removal(instance: instance, ticket: ticket)
         open.append(replica)
     }
 
     /// Whose word it is that leaves a data directory for a group's members; nil for the copy that is there.
-    func speaker(_ replica: Checker.StoredReplica, at now: Instant) -> Checker.Copy? {
+    func speaker(_ replica: Checker.StoredReplica, at now: Instant) -> Checker.ReplicaInstance? {
         guard let removal = removals[replica] else { return nil }
         // The disk's answer takes a pass of the loop, and nobody has heard of the next copy that soon.
-        return removal.ended.map { now - $0 < .milliseconds(1) } ?? true ? removal.copy : nil
+        return removal.ended.map { now - $0 < .milliseconds(1) } ?? true ? removal.instance : nil
     }
 
     /// What was handed to a data directory's disk up to `ticket` is there.

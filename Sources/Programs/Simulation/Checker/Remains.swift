@@ -3,9 +3,9 @@ import Primitives
 import Replication
 
 /// What is left of the groups when most disks are lost for good: by it the checker knows what may be gone.
-struct Remains {
+struct SurvivingReplicas {
     /// A voter's copy of a group, on a disk that is left.
-    struct Copy {
+    struct SurvivingReplica {
         var node: NodeID
         var found: RecoveredGroup
         var losses: GroupLosses
@@ -16,7 +16,7 @@ struct Remains {
 
     /// The nodes whose disks are left.
     let survivors: [NodeID]
-    private var copies: [GroupID: [Copy]] = [:]
+    private var replicas: [GroupID: [SurvivingReplica]] = [:]
     /// What the disks have of each group, be it of use or not.
     private var groups: [GroupID: [RecoveredGroup]] = [:]
     /// All that is left of the logs, whoever has it.
@@ -36,7 +36,7 @@ struct Remains {
                     entries.insert(Checker.EntryName(group: group.group, index: entry.index, term: entry.term))
                 }
                 guard let losses = GroupLosses(group, store: contents.storeID, lost: lost) else { continue }
-                copies[group.group, default: []].append(Copy(node: node, found: group, losses: losses))
+                replicas[group.group, default: []].append(SurvivingReplica(node: node, found: group, losses: losses))
             }
         }
     }
@@ -44,20 +44,20 @@ struct Remains {
     /// Whether some copy of the group has to go on without a majority of the members that it knows, or none is left: a
     /// member that had not begun one begins with nothing.
     func isBroken(_ group: GroupID) -> Bool {
-        hasOlderCopy || copies[group]?.contains { $0.losses.quorumState != .goesOn } ?? (groups[group] == nil)
+        hasOlderCopy || replicas[group]?.contains { $0.losses.quorumState != .goesOn } ?? (groups[group] == nil)
     }
 
     func has(_ name: Checker.EntryName) -> Bool { entries.contains(name) }
 
     /// The copy with the longest log, of those that could lead: it has everything committed that any of them has.
-    func longest(of group: GroupID) -> Copy? {
-        copies[group]?.filter { $0.losses.quorumState != .isDamaged }.max { $0.end < $1.end }
+    func longest(of group: GroupID) -> SurvivingReplica? {
+        replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.max { $0.end < $1.end }
     }
 
     /// Whether the longest copy finds those whose votes it needs.
     func canGoOn(_ group: GroupID) -> Bool {
         guard let longest = longest(of: group) else { return false }
-        let whole = copies[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
+        let whole = replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
         let heard = longest.losses.survivors.count { whole.contains($0) }
         // After losses the survivors are a bare majority.
         return longest.losses.quorumState == .needsRecovery

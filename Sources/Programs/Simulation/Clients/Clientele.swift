@@ -5,16 +5,16 @@ import Replication
 import Topology
 
 /// Who is connected to one process: publishers and consumers of all queues, and who declares what is missing.
-final class Clientele {
+final class ClientPool {
     unowned let process: SimulatedProcess
     var simulation: Simulation { process.simulation }
     var random: SeededRandom
     private var connections: [SimulatedConnection] = []
     private var connectionClients: [any SimulatedConnectionClient] = []
-    private var users: [QueueUser] = []
+    private var users: [QueueWorkload] = []
     private var movers: [QueueMover] = []
     /// Declares and deletes.
-    private var steward: SimulatedChannel?
+    private var adminChannel: SimulatedChannel?
     /// Questions for counts that are not answered.
     private var openCounts = 0
     private var ticks: UInt64 = 0
@@ -48,14 +48,14 @@ final class Clientele {
 
     /// Whether every question and every publish was answered.
     var isSettled: Bool {
-        openCounts == 0 && steward?.isSettled ?? true && users.allSatisfy(\.isSettled)
+        openCounts == 0 && adminChannel?.isSettled ?? true && users.allSatisfy(\.isSettled)
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
             && connectionClients.allSatisfy(\.isSettled)
     }
     /// What is not settled, in words.
     var unsettled: String {
         let counts = openCounts > 0 ? ["\(openCounts) counts"] : []
-        let changes = steward?.isSettled ?? true ? [] : ["a change of the metadata"]
+        let changes = adminChannel?.isSettled ?? true ? [] : ["a change of the metadata"]
         let held = connections.contains(where: \.socket.isBlocked) ? ["a connection is not read"] : []
         let publishers = connections.allSatisfy(\.isConfirmed) ? [] : ["a publisher to a new queue"]
         let closing = connectionClients.allSatisfy(\.isSettled) ? [] : ["a connection does not finish closing"]
@@ -70,7 +70,7 @@ final class Clientele {
             && connectionClients.allSatisfy(\.socket.hasReadAll)
     }
 
-    func forget(_ user: QueueUser) { users.removeAll { $0 === user } }
+    func forget(_ user: QueueWorkload) { users.removeAll { $0 === user } }
     func forget(_ mover: QueueMover) { movers.removeAll { $0 === mover } }
 
     private var isServing: Bool { process.isAnnounced && process.broker.oldestTopology.user("guest") != nil }
@@ -115,7 +115,7 @@ final class Clientele {
     private var queues: [QueueRecord] {
         // Of some queues others take care, as long as anything happens there.
         process.broker.oldestTopology.queues(vhost: "/").filter {
-            $0.name != Clientele.passing && $0.type != .stream && !LinkRoute.isQueue($0.name)
+            $0.name != ClientPool.passing && $0.type != .stream && !LinkRoute.isQueue($0.name)
                 && !LeasedQueues.contains($0)
                 && !TransactionWorkload.reserves($0.name, isDraining: simulation.isDraining)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
@@ -131,7 +131,7 @@ final class Clientele {
         simulation.countOperation()
         if simulation.plan.isMoved(queue.name) { move(queue) }
         let present = users.filter { $0.isOpen && $0.queue.group == queue.group }
-        if present.count < Clientele.usersPerQueue {
+        if present.count < ClientPool.usersPerQueue {
             open(queue)
         } else if random.next(below: 1_000) < simulation.plan.reads {
             readCounts(of: queue)
@@ -141,11 +141,11 @@ final class Clientele {
     }
 
     /// Connects a new user of `queue`; nil before the node serves clients.
-    @discardableResult func open(_ queue: QueueRecord, speaksSTOMP: Bool = false) -> QueueUser? {
+    @discardableResult func open(_ queue: QueueRecord, speaksSTOMP: Bool = false) -> QueueWorkload? {
         let client =
             speaksSTOMP ? openSTOMPClient() : choosesAMQP10(for: queue) ? openAMQP10Client(queue) : openAMQPClient()
         guard let client else { return nil }
-        let user = QueueUser(self, client, queue)
+        let user = QueueWorkload(self, client, queue)
         users.append(user)
         return user
     }
@@ -215,62 +215,62 @@ final class Clientele {
 
     /// Declares what is missing; the last queue only in the middle of the run.
     private func declareQueues() {
-        if !(steward?.isOpen ?? false) { steward = openChannel() }
-        guard let steward, steward.isSettled else { return }
+        if !(adminChannel?.isOpen ?? false) { adminChannel = openChannel() }
+        guard let adminChannel, adminChannel.isSettled else { return }
         let plan = simulation.plan
         let topology = process.shard.topology
         if plan.hasDeadLetters {
             guard topology.queue(QueueHabits.letters, vhost: "/") != nil,
                 !topology.bindings(source: QueueHabits.letters, vhost: "/").isEmpty
-            else { return declareLetters(steward) }
+            else { return declareLetters(adminChannel) }
         }
         for number in 1...plan.queues {
             let name = "q\(number)"
             guard topology.queue(name, vhost: "/") == nil else { continue }
             if number == plan.queues && number > 1 && !simulation.isHalfway { continue }
-            declare(name, plan.habits(of: name).arguments, steward)
+            declare(name, plan.habits(of: name).arguments, adminChannel)
         }
         if plan.policies != nil && topology.queue(PolicyRounds.queue, vhost: "/") == nil {
-            declare(PolicyRounds.queue, QueueHabits.plain.arguments, steward)
+            declare(PolicyRounds.queue, QueueHabits.plain.arguments, adminChannel)
         }
-        if plan.hasPair && !isPairBound && topology.queue("q2", vhost: "/") != nil { bindPair(steward) }
+        if plan.hasPair && !isPairBound && topology.queue("q2", vhost: "/") != nil { bindPair(adminChannel) }
         guard simulation.hasFaults, simulation.options.scenario == nil, random.oneIn(20) else { return }
         // A queue that comes and goes: its group is created and removed again and again.
-        if topology.queue(Clientele.passing, vhost: "/") != nil {
-            steward.ask(.queueDelete(QueueDelete(queue: Clientele.passing))) { _ in }
+        if topology.queue(ClientPool.passing, vhost: "/") != nil {
+            adminChannel.ask(.queueDelete(QueueDelete(queue: ClientPool.passing))) { _ in }
         } else if process.shard.topologyApplied.rawValue % 2 == 0 {
-            declare(Clientele.passing, [:], steward)
+            declare(ClientPool.passing, [:], adminChannel)
         } else {
             // This node has it alone.
-            steward.ask(.queueDeclare(QueueDeclare(queue: Clientele.passing, autoDelete: true))) { _ in }
+            adminChannel.ask(.queueDeclare(QueueDeclare(queue: ClientPool.passing, autoDelete: true))) { _ in }
         }
         simulation.countOperation()
     }
 
     /// Where dead letters go, before anything can die.
-    private func declareLetters(_ steward: SimulatedChannel) {
+    private func declareLetters(_ adminChannel: SimulatedChannel) {
         let name = QueueHabits.letters
-        steward.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
-        declare(name, QueueHabits.plain.arguments, steward)
-        steward.ask(.queueBind(QueueBind(queue: name, exchange: name))) { _ in }
+        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
+        declare(name, QueueHabits.plain.arguments, adminChannel)
+        adminChannel.ask(.queueBind(QueueBind(queue: name, exchange: name))) { _ in }
     }
 
     /// As far as this node knows: one that is not heard may send messages by the bindings that it knows of.
-    var isPairBound: Bool { process.broker.oldestTopology.bindings(source: Clientele.pair, vhost: "/").count == 2 }
+    var isPairBound: Bool { process.broker.oldestTopology.bindings(source: ClientPool.pair, vhost: "/").count == 2 }
 
-    private func bindPair(_ steward: SimulatedChannel) {
-        let name = Clientele.pair
-        steward.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
-        steward.ask(.queueBind(QueueBind(queue: "q1", exchange: name))) { _ in }
-        steward.ask(.queueBind(QueueBind(queue: "q2", exchange: name))) { _ in }
+    private func bindPair(_ adminChannel: SimulatedChannel) {
+        let name = ClientPool.pair
+        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
+        adminChannel.ask(.queueBind(QueueBind(queue: "q1", exchange: name))) { _ in }
+        adminChannel.ask(.queueBind(QueueBind(queue: "q2", exchange: name))) { _ in }
     }
 
-    private func declare(_ name: String, _ arguments: FieldTable, _ steward: SimulatedChannel) {
+    private func declare(_ name: String, _ arguments: FieldTable, _ adminChannel: SimulatedChannel) {
         var arguments = arguments
-        if let copies = simulation.plan.copies(of: name) {
-            arguments["x-quorum-initial-group-size"] = .int64(Int64(copies))
+        if let replicas = simulation.plan.replicaCount(of: name) {
+            arguments["x-quorum-initial-group-size"] = .int64(Int64(replicas))
         }
-        steward.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
+        adminChannel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
         simulation.countOperation()
     }
 }

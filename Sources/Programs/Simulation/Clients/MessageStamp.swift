@@ -25,9 +25,9 @@ struct MessageStamp: Hashable {
         buffer.storeBytes(of: message, toByteOffset: 0, as: UInt64.self)
         buffer.storeBytes(of: publisher, toByteOffset: 8, as: UInt64.self)
         buffer.storeBytes(of: number, toByteOffset: 16, as: UInt64.self)
-        for place in MessageStamp.size..<buffer.count {
+        for index in MessageStamp.size..<buffer.count {
             buffer.storeBytes(
-                of: UInt8(truncatingIfNeeded: message &+ UInt64(place)), toByteOffset: place, as: UInt8.self)
+                of: UInt8(truncatingIfNeeded: message &+ UInt64(index)), toByteOffset: index, as: UInt8.self)
         }
     }
 }
@@ -39,7 +39,7 @@ extension MessageStamp {
         message = body.loadUnaligned(fromByteOffset: 0, as: UInt64.self)
         publisher = body.loadUnaligned(fromByteOffset: 8, as: UInt64.self)
         number = body.loadUnaligned(fromByteOffset: 16, as: UInt64.self)
-        for place in MessageStamp.size..<body.count
-        where body[place] != UInt8(truncatingIfNeeded: message &+ UInt64(place)) { return nil }
+        for index in MessageStamp.size..<body.count
+        where body[index] != UInt8(truncatingIfNeeded: message &+ UInt64(index)) { return nil }
     }
 }

@@ -14,13 +14,13 @@ final class SimulatedAMQPClient: SimulatedClient {
 
     init(_ channel: SimulatedChannel) {
         self.channel = channel
-        channel.onNews = { [self] in take($0) }
+        channel.onMethod = { [self] in receive($0) }
         channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
     }
 
     var isOpen: Bool { channel.isOpen }
     var unconfirmed: [UInt64] { publishes.map(\.message) }
-    var pendingRequest: String? { channel.openQuestion }
+    var pendingRequest: String? { channel.pendingRequest }
 
     func publish(_ message: OutgoingMessage) {
         var properties = BasicProperties()
@@ -88,7 +88,7 @@ final class SimulatedAMQPClient: SimulatedClient {
 
     // MARK: Receiving
 
-    private func take(_ heard: HeardMethod) {
+    private func receive(_ heard: ReceivedMethod) {
         switch heard.method {
         case .basicAck(let ack): answer(ack.deliveryTag, multiple: ack.multiple, isStored: true)
         case .basicNack(let nack): answer(nack.deliveryTag, multiple: nack.multiple, isStored: false)

@@ -2,7 +2,7 @@ import AMQP
 import Primitives
 
 /// A method, and the message that came with it if there was one.
-struct HeardMethod {
+struct ReceivedMethod {
     var method: Method
     var body = Bytes()
     var headers: FieldTable?
@@ -14,14 +14,14 @@ final class SimulatedChannel {
     let number: UInt16
     private(set) var isOpen = true
     /// What was asked and is not answered, in order.
-    private var questions = Ring<(asked: Method, answer: (HeardMethod) -> Void)>()
+    private var requests = Ring<(asked: Method, answer: (ReceivedMethod) -> Void)>()
     /// The method whose content is on its way, and how much of it there will be.
-    private var pending: (heard: HeardMethod, size: Int)?
+    private var pending: (heard: ReceivedMethod, size: Int)?
     private var body = ByteWriter()
-    /// Somebody who is no `QueueUser` waits for confirms.
+    /// Somebody who is no `QueueWorkload` waits for confirms.
     var isAwaitingConfirms = false
     /// Gets what nobody asked for.
-    var onNews: (HeardMethod) -> Void = { _ in }
+    var onMethod: (ReceivedMethod) -> Void = { _ in }
 
     init(_ connection: SimulatedConnection, number: UInt16) {
         self.connection = connection
@@ -31,18 +31,18 @@ final class SimulatedChannel {
     /// The process that the channel is connected to.
     var process: SimulatedProcess { connection.process }
     /// Everything that was asked is answered.
-    var isSettled: Bool { questions.isEmpty }
+    var isSettled: Bool { requests.isEmpty }
     /// The first thing that was asked and is not answered.
-    var openQuestion: String? { questions.first?.asked.name }
+    var pendingRequest: String? { requests.first?.asked.name }
 
     func send(_ method: Method) {
         if isOpen { connection.send(method, channel: number) }
     }
 
     /// Says something that is answered; never, when the channel ends before.
-    func ask(_ method: Method, _ answer: @escaping (HeardMethod) -> Void) {
+    func ask(_ method: Method, _ answer: @escaping (ReceivedMethod) -> Void) {
         guard isOpen else { return }
-        questions.append((method, answer))
+        requests.append((method, answer))
         send(method)
     }
 
@@ -62,16 +62,16 @@ final class SimulatedChannel {
     /// Nothing comes of it any more.
     func end() {
         isOpen = false
-        questions.removeAll()
-        onNews = { _ in }
+        requests.removeAll()
+        onMethod = { _ in }
         connection.forget(self)
     }
 
     // MARK: Frames
 
-    func take(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+    func receive(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         switch type {
-        case .method: take(HeardMethod(method: try Method(payload: payload)))
+        case .method: receive(ReceivedMethod(method: try Method(payload: payload)))
         case .header:
             let header = try ContentHeader(payload: payload)
             let properties = try BasicProperties(decoding: header.properties)
@@ -89,25 +89,25 @@ final class SimulatedChannel {
         guard var heard = pending?.heard, body.count == pending?.size else { return }
         pending = nil
         heard.body = body.take()
-        tell(heard)
+        report(heard)
     }
 
-    private func take(_ heard: HeardMethod) {
+    private func receive(_ heard: ReceivedMethod) {
         switch heard.method {
         case .basicDeliver, .basicGetOk, .basicReturn: pending = (heard, -1)
         case .channelClose:
-            let tell = onNews
+            let handler = onMethod
             send(.channelCloseOk(ChannelCloseOk()))
             end()
-            tell(heard)
-        default: tell(heard)
+            handler(heard)
+        default: report(heard)
         }
     }
 
-    private func tell(_ heard: HeardMethod) {
+    private func report(_ heard: ReceivedMethod) {
         switch heard.method {
-        case .basicDeliver, .basicReturn, .basicAck, .basicNack, .basicCancel: onNews(heard)
-        default: questions.popFirst()?.answer(heard)
+        case .basicDeliver, .basicReturn, .basicAck, .basicNack, .basicCancel: onMethod(heard)
+        default: requests.popFirst()?.answer(heard)
         }
     }
 }

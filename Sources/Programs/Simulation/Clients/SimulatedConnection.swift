@@ -33,7 +33,7 @@ final class SimulatedConnection {
     /// Whether more channels can be opened.
     var isOpen: Bool { socket.isConnected && lastChannel < SimulatedConnection.channelLimit }
     var isUnused: Bool { channels.isEmpty && socket.hasReadAll }
-    /// Whether no channel waits for confirms, apart from those of a `QueueUser`.
+    /// Whether no channel waits for confirms, apart from those of a `QueueWorkload`.
     var isConfirmed: Bool { !channels.contains(where: \.isAwaitingConfirms) }
 
     /// Closes the socket without the closing handshake.
@@ -77,7 +77,7 @@ final class SimulatedConnection {
         var offset = 0
         do throws(AMQPError) {
             while let frame = try parser.next(buffer, at: &offset) {
-                try take(frame, UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
+                try receive(frame, UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
             }
         } catch {
             process.simulation.fail("frames", "\(process.node) wrote an invalid frame: \(error.replyText)")
@@ -85,10 +85,10 @@ final class SimulatedConnection {
         if offset != buffer.count { process.simulation.fail("frames", "\(process.node) wrote half a frame") }
     }
 
-    private func take(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+    private func receive(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         if frame.channel > 0 {
             // Frames for a closed channel are dropped.
-            try channels.first { $0.number == frame.channel }?.take(frame.type, payload)
+            try channels.first { $0.number == frame.channel }?.receive(frame.type, payload)
         } else if frame.type == .method, case .connectionClose(let close) = try Method(payload: payload) {
             process.simulation.fail("frames", "\(process.node) closed a connection: \(close.replyText)")
         }

@@ -179,25 +179,25 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
     private func decode(_ buffer: UnsafeRawBufferPointer) {
         var offset = 0
         do throws(STOMPSyntaxError) {
-            while let frame = try parser.next(buffer, at: &offset) { take(frame) }
+            while let frame = try parser.next(buffer, at: &offset) { receive(frame) }
         } catch {
             return fail("frames", "wrote an invalid frame: \(error.text)")
         }
         if offset != buffer.count { fail("frames", "wrote half a frame") }
     }
 
-    private func take(_ frame: STOMPFrame) {
+    private func receive(_ frame: STOMPFrame) {
         if case .ended = state { return fail("frames", "wrote \(frame.command.name) after its last frame") }
         switch frame.command {
         case .connected where frame.string("version") == version.rawValue: requests.removeAll { $0.receipt == nil }
-        case .receipt: takeReceipt(frame.string("receipt-id") ?? "")
-        case .message: takeMessage(frame)
-        case .error: takeError(frame)
+        case .receipt: handleReceipt(frame.string("receipt-id") ?? "")
+        case .message: handleMessage(frame)
+        case .error: handleError(frame)
         default: fail("frames", "wrote an unexpected \(frame.command.name)")
         }
     }
 
-    private func takeReceipt(_ id: String) {
+    private func handleReceipt(_ id: String) {
         if let index = requests.firstIndex(where: { $0.receipt == id }) {
             guard requests.remove(at: index).command == .disconnect, case .disconnecting(let done) = state else {
                 return
@@ -220,7 +220,7 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
         onEvent(.answered(messages: messages, isStored: true))
     }
 
-    private func takeMessage(_ frame: STOMPFrame) {
+    private func handleMessage(_ frame: STOMPFrame) {
         let consumer = String((frame.string("subscription") ?? "").dropFirst(Self.idPrefix.count))
         lastDelivery += 1
         if modes[consumer] != .automatic {
@@ -235,7 +235,7 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
         onEvent(.delivered(message, consumer: consumer))
     }
 
-    private func takeError(_ frame: STOMPFrame) {
+    private func handleError(_ frame: STOMPFrame) {
         state = .ended
         let reason: ClientEvent.CloseReason =
             switch frame.string("message") {

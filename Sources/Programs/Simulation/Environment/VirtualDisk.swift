@@ -104,13 +104,13 @@ final class VirtualDisk: Disk, @unchecked Sendable {
 
     private func put(_ parts: [Bytes], count: Int, in file: File, at offset: Int) {
         files[file.number].prepare(offset..<offset + count)
-        var place = offset
+        var position = offset
         files[file.number].bytes.withUnsafeMutableBytes { bytes in
             for part in parts {
                 part.withUnsafeBytes { source in
-                    UnsafeMutableRawBufferPointer(rebasing: bytes[place...]).copyMemory(from: source)
+                    UnsafeMutableRawBufferPointer(rebasing: bytes[position...]).copyMemory(from: source)
                 }
-                place += part.count
+                position += part.count
             }
         }
     }
@@ -193,11 +193,11 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     }
 
     private func shows(_ file: File, at offset: Int, _ parts: [Bytes]) -> Bool {
-        var place = offset
+        var position = offset
         for part in parts {
-            let range = place..<place + part.count
+            let range = position..<position + part.count
             guard contents(file, range).elementsEqual(part.toArray()) else { return false }
-            place = range.upperBound
+            position = range.upperBound
         }
         return true
     }
@@ -269,9 +269,9 @@ final class VirtualDisk: Disk, @unchecked Sendable {
 
     /// Other bytes stand in the file, on the platter, too; it does not grow.
     func impose(_ bytes: [UInt8], on file: File, at offset: Int, except spared: Range<Int>? = nil) {
-        for (place, byte) in zip(offset..., bytes) where place < files[file.number].bytes.count {
-            if spared?.contains(place) ?? false { continue }
-            files[file.number].bytes[place] = byte
+        for (position, byte) in zip(offset..., bytes) where position < files[file.number].bytes.count {
+            if spared?.contains(position) ?? false { continue }
+            files[file.number].bytes[position] = byte
         }
     }
 

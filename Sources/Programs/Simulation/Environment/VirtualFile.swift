@@ -83,8 +83,8 @@ struct VirtualFile {
             default: kept = Int(random.next(below: UInt64(end - start) + 1))
             }
             if kept < end - start { lost += 1 }
-            for place in start + kept..<end {
-                bytes[place] = place - start < sector.before.count ? sector.before[place - start] : 0
+            for index in start + kept..<end {
+                bytes[index] = index - start < sector.before.count ? sector.before[index - start] : 0
             }
             if kept > 0 { longest = max(longest, start + kept) }
         }

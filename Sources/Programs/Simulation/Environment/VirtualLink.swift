@@ -8,7 +8,7 @@ import Replication
 /// Like a TCP connection it keeps the order and loses nothing until it breaks; then each end learns of it in its own
 /// time, and what was on its way arrives up to that moment or not at all. Two processes with the same number of workers
 /// also have a connection for each of them. These break together with the main one, but overtake it and each other.
-final class VirtualLink {
+final class VirtualPeerLink {
     let ends: [SimulatedProcess]
     /// The end has been told of the link.
     var isUp = [false, false]

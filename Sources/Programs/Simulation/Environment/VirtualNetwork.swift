@@ -10,8 +10,8 @@ final class VirtualNetwork {
 
     private unowned let simulation: Simulation
     private let size: Int
-    /// By pair; see `place`.
-    private var links: [VirtualLink?]
+    /// By pair; see `pairIndex`.
+    private var peerLinks: [VirtualPeerLink?]
     /// By ordered pair: the number of partitions that silence this direction.
     private var cuts: [Int]
     /// By pair: how many reasons there are for which no connection can be made.
@@ -24,25 +24,25 @@ final class VirtualNetwork {
         self.simulation = simulation
         self.size = size
         self.random = random
-        links = Array(repeating: nil, count: size * size)
+        peerLinks = Array(repeating: nil, count: size * size)
         cuts = Array(repeating: 0, count: size * size)
         severances = cuts
         slowness = Array(repeating: 1, count: size * size)
         disturbances = Array(repeating: .zero, count: size * size)
     }
 
-    private func place(_ from: NodeID, _ to: NodeID) -> Int {
+    private func pairIndex(_ from: NodeID, _ to: NodeID) -> Int {
         Int(from.rawValue - 1) * size + Int(to.rawValue - 1)
     }
 
-    private func pair(_ a: NodeID, _ b: NodeID) -> Int { place(min(a, b), max(a, b)) }
+    private func pair(_ a: NodeID, _ b: NodeID) -> Int { pairIndex(min(a, b), max(a, b)) }
 
-    func isCut(_ from: NodeID, _ to: NodeID) -> Bool { cuts[place(from, to)] > 0 }
+    func isCut(_ from: NodeID, _ to: NodeID) -> Bool { cuts[pairIndex(from, to)] > 0 }
 
     func delay(_ from: NodeID, _ to: NodeID) -> Interval {
         let plan = simulation.plan
         let base = plan.latency.nanoseconds + random.next(below: plan.jitter.nanoseconds + 1)
-        return Interval(nanoseconds: base * slowness[place(from, to)])
+        return Interval(nanoseconds: base * slowness[pairIndex(from, to)])
     }
 
     // MARK: Connecting
@@ -58,20 +58,20 @@ final class VirtualNetwork {
         guard let lower = simulation.process(a), let upper = simulation.process(b), !lower.isPaused, !upper.isPaused,
             !lower.isEnding, !upper.isEnding, !isCut(a, b), !isCut(b, a), !isSevered(a, b)
         else { return }
-        if let old = links[pair(a, b)], old.ends[0] === lower, old.ends[1] === upper,
+        if let old = peerLinks[pair(a, b)], old.ends[0] === lower, old.ends[1] === upper,
             !old.isClosed[0] && !old.isClosed[1]
         {
             return
         }
         if random.oneIn(3) || !admit(lower, upper) { return }
-        let link = VirtualLink(lower, upper)
-        links[pair(a, b)] = link
+        let link = VirtualPeerLink(lower, upper)
+        peerLinks[pair(a, b)] = link
         for end in 0...1 {
             let wait = delay(a, b) + delay(b, a) + Interval(nanoseconds: random.next(below: 2_000_000))
             link.lastArrival[end] = simulation.now + wait
             for shard in 0...link.ends[end].workers.count { link.shardArrivals[end][shard] = simulation.now + wait }
             let report = link.ends[1 - end].bootstrap
-            link.ends[end].loop(after: wait) { [process = link.ends[end]] in process.linkUp(link, report) }
+            link.ends[end].loop(after: wait) { [process = link.ends[end]] in process.peerLinkUp(link, report) }
         }
     }
 
@@ -87,7 +87,7 @@ final class VirtualNetwork {
 
     // MARK: Sending
 
-    func send(_ payload: Bytes, from sender: SimulatedProcess, shard: Int, over link: VirtualLink) {
+    func send(_ payload: Bytes, from sender: SimulatedProcess, shard: Int, over link: VirtualPeerLink) {
         guard !link.isBroken else { return }
         let end = 1 - link.end(of: sender)
         if simulation.plant == .leadershipNotClaimed {
@@ -123,17 +123,17 @@ final class VirtualNetwork {
     }
 
     /// Sends a ping, which is an empty payload.
-    func ping(_ connection: Int, from sender: SimulatedProcess, over link: VirtualLink) {
+    func ping(_ connection: Int, from sender: SimulatedProcess, over link: VirtualPeerLink) {
         if !link.isBroken { forward(Bytes(), to: 1 - link.end(of: sender), shard: connection, over: link) }
     }
 
-    private func forward(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualLink) {
+    private func forward(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualPeerLink) {
         let receiver = link.ends[end]
         let sender = link.ends[1 - end]
         link.bytes[end] += payload.count
         if link.bytes[end] > simulation.plan.backedUpBytes && !link.isBackedUp[end] {
             link.isBackedUp[end] = true
-            sender.linkBackedUp(receiver.node, link)
+            sender.peerLinkBackedUp(receiver.node, link)
         }
         guard !link.dropped.contains(link.connection(of: shard)) else {
             return sender.loop(after: VirtualNetwork.userTimeout) { [unowned self] in
@@ -147,7 +147,7 @@ final class VirtualNetwork {
         arrive(payload, at: simulation.now + delay(sender.node, receiver.node), end: end, shard: shard, over: link)
     }
 
-    private func arrive(_ payload: Bytes, at time: Instant, end: Int, shard: Int, over link: VirtualLink) {
+    private func arrive(_ payload: Bytes, at time: Instant, end: Int, shard: Int, over link: VirtualPeerLink) {
         var time = time
         // One of several connections is held up now and then.
         if link.route(of: link.ends[end]) != nil && random.oneIn(32) {
@@ -160,20 +160,20 @@ final class VirtualNetwork {
             link.bytes[end] -= payload.count
             if link.isBackedUp[end] && link.bytes[end] <= simulation.plan.backedUpBytes / 2 {
                 link.isBackedUp[end] = false
-                link.ends[1 - end].linkDrained(link.ends[end].node, link)
+                link.ends[1 - end].peerLinkDrained(link.ends[end].node, link)
             }
             deliver(payload, end: end, shard: shard, over: link)
         }
     }
 
     /// A message on its own, past others.
-    private func straggle(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualLink) {
+    private func straggle(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualPeerLink) {
         guard !link.dropped.contains(link.connection(of: shard)) else { return }
         let wait = Interval(nanoseconds: random.next(below: random.oneIn(4) ? 400_000_000 : 10_000_000))
         link.ends[end].loop(after: wait) { [unowned self] in deliver(payload, end: end, shard: shard, over: link) }
     }
 
-    private func deliver(_ payload: Bytes, end: Int, shard: Int, over link: VirtualLink) {
+    private func deliver(_ payload: Bytes, end: Int, shard: Int, over link: VirtualPeerLink) {
         guard link.isUp[end], !link.isClosed[end], !link.isBroken || link.deliversLeftovers[end] else { return }
         let receiver = link.ends[end]
         link.arrivals[end][link.connection(of: shard), default: 0] += 1
@@ -189,7 +189,7 @@ final class VirtualNetwork {
 
     /// The connection between two nodes breaks.
     func reset(_ a: NodeID, _ b: NodeID) {
-        guard let link = links[pair(a, b)], !link.isBroken else { return }
+        guard let link = peerLinks[pair(a, b)], !link.isBroken else { return }
         let isSuspect = random.oneIn(2)
         abandon(link)
         for end in 0...1 { notify(link, end, isReset: isSuspect) }
@@ -198,7 +198,7 @@ final class VirtualNetwork {
     /// Silently drops all further packets of the connection that a shard uses, like a forgetful firewall.
     /// Heartbeats, the other connections and new ones still work.
     func dropConnection(_ a: NodeID, _ b: NodeID, shard: Int) {
-        guard let link = links[pair(a, b)], link.isUsable else { return }
+        guard let link = peerLinks[pair(a, b)], link.isUsable else { return }
         link.dropped.insert(link.connection(of: shard % link.ends[0].shards.count))
         simulation.trace.note(a, "dropped connection", UInt64(b.rawValue), UInt64(shard))
         simulation.coverage.add(.droppedConnection)
@@ -206,7 +206,7 @@ final class VirtualNetwork {
     }
 
     /// Counts both nodes as disturbed for as long as they use the link.
-    private func disturbEnds(of link: VirtualLink) {
+    private func disturbEnds(of link: VirtualPeerLink) {
         guard link.isUsable else { return }
         let next = simulation.now + .milliseconds(100)
         for process in link.ends { simulation.disturbed(process.node, until: next) }
@@ -215,7 +215,8 @@ final class VirtualNetwork {
 
     /// When everything that was sent so far has arrived.
     var busyUntil: Instant {
-        links.compactMap { $0 }.filter { !$0.isBroken }.map { max($0.lastArrival[0], $0.lastArrival[1]) }.max() ?? .zero
+        peerLinks.compactMap { $0 }.filter { !$0.isBroken }.map { max($0.lastArrival[0], $0.lastArrival[1]) }.max()
+            ?? .zero
     }
 
     /// Every connection breaks: what a lossy one has swallowed, TCP would not have.
@@ -225,7 +226,7 @@ final class VirtualNetwork {
         }
     }
 
-    private func abandon(_ link: VirtualLink) {
+    private func abandon(_ link: VirtualPeerLink) {
         link.isBroken = true
         for end in 0...1 {
             link.deliversLeftovers[end] = random.oneIn(2)
@@ -234,13 +235,13 @@ final class VirtualNetwork {
     }
 
     /// An end gave the link up; the other one is told if it can be.
-    func close(_ link: VirtualLink, by end: Int) {
-        link.ends[end].linkDown(link)
+    func close(_ link: VirtualPeerLink, by end: Int) {
+        link.ends[end].peerLinkDown(link)
         if !link.isBroken { abandon(link) }
         notify(link, 1 - end, isReset: false)
     }
 
-    private func notify(_ link: VirtualLink, _ end: Int, isReset: Bool) {
+    private func notify(_ link: VirtualPeerLink, _ end: Int, isReset: Bool) {
         let process = link.ends[end]
         let far = link.ends[1 - end]
         guard !isCut(far.node, process.node) else {
@@ -254,14 +255,14 @@ final class VirtualNetwork {
         let time = max(simulation.now + wait, link.deliversLeftovers[end] ? link.lastArrival[end] : .zero)
         process.loop(at: time) {
             if isReset && link.isUp[end] && !link.isClosed[end] { process.peerReset(far.node, far.shard.incarnation) }
-            process.linkDown(link)
+            process.peerLinkDown(link)
         }
     }
 
     /// A process is gone. Its kernel closes its connections, unless the machine is gone too.
     func lost(_ process: SimulatedProcess, isMachine: Bool) {
         for other in 1...UInt16(size) where NodeID(other) != process.node {
-            guard let link = links[pair(process.node, NodeID(other))], link.ends.contains(where: { $0 === process })
+            guard let link = peerLinks[pair(process.node, NodeID(other))], link.ends.contains(where: { $0 === process })
             else { continue }
             if !link.isBroken { abandon(link) }
             let end = 1 - link.end(of: process)
@@ -273,29 +274,29 @@ final class VirtualNetwork {
     // MARK: Partitions and slowness
 
     func cut(_ from: NodeID, _ to: NodeID) {
-        cuts[place(from, to)] += 1
+        cuts[pairIndex(from, to)] += 1
         disturbed(from, to)
     }
 
     /// When something was wrong between two nodes at last, by pair.
     private func disturbed(_ a: NodeID, _ b: NodeID) {
         let heartbeat = simulation.process(a)?.heartbeats.outbound[b]?.lastArrival ?? .zero
-        let message = links[pair(a, b)]?.lastArrival.max() ?? .zero
+        let message = peerLinks[pair(a, b)]?.lastArrival.max() ?? .zero
         disturbances[pair(a, b)] = max(disturbances[pair(a, b)], simulation.now, heartbeat, message)
     }
 
     /// Whether two nodes have been connected since `start`, and nothing was wrong between them.
     func isCalm(_ a: NodeID, _ b: NodeID, since start: Instant) -> Bool {
-        guard let link = links[pair(a, b)], link.isUsable, link.isUp[0], link.isUp[1], !isCut(a, b), !isCut(b, a),
-            slowness[place(a, b)] == 1, slowness[place(b, a)] == 1
+        guard let link = peerLinks[pair(a, b)], link.isUsable, link.isUp[0], link.isUp[1], !isCut(a, b), !isCut(b, a),
+            slowness[pairIndex(a, b)] == 1, slowness[pairIndex(b, a)] == 1
         else { return false }
         return link.began <= start && disturbances[pair(a, b)] <= start
     }
 
     func heal(_ from: NodeID, _ to: NodeID) {
-        cuts[place(from, to)] -= 1
+        cuts[pairIndex(from, to)] -= 1
         disturbed(from, to)
-        guard cuts[place(from, to)] == 0, let link = links[pair(from, to)] else { return }
+        guard cuts[pairIndex(from, to)] == 0, let link = peerLinks[pair(from, to)] else { return }
         let end = from < to ? 1 : 0
         let held = link.held[end]
         link.held[end] = []
@@ -320,7 +321,7 @@ final class VirtualNetwork {
     func isSevered(_ a: NodeID, _ b: NodeID) -> Bool { severances[pair(a, b)] > 0 }
 
     func setSlowness(_ factor: UInt64, _ from: NodeID, _ to: NodeID) {
-        slowness[place(from, to)] = factor
+        slowness[pairIndex(from, to)] = factor
         disturbed(from, to)
     }
 
@@ -330,7 +331,7 @@ final class VirtualNetwork {
                 while isCut(NodeID(a), NodeID(b)) { heal(NodeID(a), NodeID(b)) }
                 while isSevered(NodeID(a), NodeID(b)) { join(NodeID(a), NodeID(b)) }
                 setSlowness(1, NodeID(a), NodeID(b))
-                if links[pair(NodeID(a), NodeID(b))]?.dropped.isEmpty == false { reset(NodeID(a), NodeID(b)) }
+                if peerLinks[pair(NodeID(a), NodeID(b))]?.dropped.isEmpty == false { reset(NodeID(a), NodeID(b)) }
             }
         }
     }

@@ -59,16 +59,16 @@ struct DiskDamage {
     private func damageEntry() {
         guard let process = simulation.process(node) else { return }
         let atlas = simulation.atlas(of: node)
-        var choice: [(EntryLocation, FaultAtlas.Place)] = []
+        var choice: [(EntryLocation, FaultAtlas.FrameSite)] = []
         for group in process.replicaGroups {
             for location in process.shard(of: group).inspector.locations(of: group) {
-                guard let place = atlas.place(of: Int(location.offset), in: location.segment), atlas.mayDamage(place)
+                guard let site = atlas.site(of: Int(location.offset), in: location.segment), atlas.mayDamage(site)
                 else { continue }
-                choice.append((location, place))
+                choice.append((location, site))
             }
         }
-        guard let (location, place) = simulation.pick(choice) else { return }
-        simulation.setAtlas(of: node) { $0.damageFrame(place) }
+        guard let (location, site) = simulation.pick(choice) else { return }
+        simulation.setAtlas(of: node) { $0.damageFrame(site) }
         let start = Int(location.offset)
         harm(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
     }
@@ -83,9 +83,9 @@ struct DiskDamage {
 
     private func damageFrame() {
         let atlas = simulation.atlas(of: node)
-        guard let place = simulation.pick(atlas.frames) else { return }
-        simulation.setAtlas(of: node) { $0.damageFrame(place) }
-        harm(FaultAtlas.name(of: atlas.segments[place.segment].number), atlas.range(of: place))
+        guard let site = simulation.pick(atlas.frames) else { return }
+        simulation.setAtlas(of: node) { $0.damageFrame(site) }
+        harm(FaultAtlas.name(of: atlas.segments[site.segment].number), atlas.range(of: site))
     }
 
     /// Damages a part of a range that one frame, footer or copy has to itself.
@@ -96,7 +96,7 @@ struct DiskDamage {
         let length = min(range.upperBound - start, 1 + Int(simulation.random.next(below: 2_048)))
         let effect = simulation.plan.hasUnreadableSectors ? simulation.pick(Effect.allCases) ?? .flipped : .flipped
         simulation.trace.note(node, "damage", UInt64(file.number), UInt64(start))
-        simulation.trace.tell("\(node): \(effect) \(length) of \(name) at \(start)")
+        simulation.trace.log("\(node): \(effect) \(length) of \(name) at \(start)")
         switch effect {
         case .flipped:
             let byte = disk.contents(file, start..<start + 1)
@@ -121,12 +121,12 @@ struct DiskDamage {
     /// page cache has given it up and the next write attests it.
     func misdirect(_ write: Misdirection, next: Range<Int>?) {
         let atlas = simulation.atlas(of: node)
-        guard node == simulation.damagedNode, let place = atlas.place(of: write.range.lowerBound, in: write.segment),
-            atlas.mayDamage(place), disk.find(FaultAtlas.name(of: write.segment)) == write.file
+        guard node == simulation.damagedNode, let site = atlas.site(of: write.range.lowerBound, in: write.segment),
+            atlas.mayDamage(site), disk.find(FaultAtlas.name(of: write.segment)) == write.file
         else { return }
         let bytes = disk.contents(write.file, write.range)
         simulation.setVolume(of: node) { $0.isSuspect = true }
-        simulation.setAtlas(of: node) { $0.damageFrame(place) }
+        simulation.setAtlas(of: node) { $0.damageFrame(site) }
         disk.impose(write.before, on: write.file, at: write.range.lowerBound)
         simulation.coverage.add(.misdirectedWrite)
         simulation.trace.note(node, "misdirected", UInt64(write.segment), UInt64(write.range.lowerBound))

@@ -24,7 +24,7 @@ struct FaultAtlas {
     }
 
     /// A frame of which the atlas knows.
-    struct Place: Hashable {
+    struct FrameSite: Hashable {
         var segment: Int
         var frame: Int
     }
@@ -52,34 +52,34 @@ struct FaultAtlas {
 
     mutating func retired(_ segment: UInt32) { segments.removeAll { $0.number == segment } }
 
-    func place(of offset: Int, in segment: UInt32) -> Place? {
+    func site(of offset: Int, in segment: UInt32) -> FrameSite? {
         guard let position = segments.firstIndex(where: { $0.number == segment }),
             let frame = segments[position].frames.firstIndex(where: { $0.range.contains(offset) })
         else { return nil }
-        return Place(segment: position, frame: frame)
+        return FrameSite(segment: position, frame: frame)
     }
 
-    func range(of place: Place) -> Range<Int> { segments[place.segment].frames[place.frame].range }
+    func range(of site: FrameSite) -> Range<Int> { segments[site.segment].frames[site.frame].range }
 
     // MARK: What may be damaged
 
     /// Whether the frame may be damaged, as far as a whole frame goes.
-    func mayDamage(_ place: Place) -> Bool {
-        let segment = segments[place.segment]
+    func mayDamage(_ site: FrameSite) -> Bool {
+        let segment = segments[site.segment]
         guard !segment.isFooterDamaged else { return false }
         // The footer has the identity of everything in the segment.
         if segment.footer != nil { return true }
-        if segment.frames[place.frame].isDamaged { return place.frame + 1 < segment.frames.count }
-        guard place.frame + 1 < segment.frames.count, !segment.frames[place.frame + 1].isDamaged else { return false }
-        if place.frame > 0 { return !segment.frames[place.frame - 1].isDamaged }
+        if segment.frames[site.frame].isDamaged { return site.frame + 1 < segment.frames.count }
+        guard site.frame + 1 < segment.frames.count, !segment.frames[site.frame + 1].isDamaged else { return false }
+        if site.frame > 0 { return !segment.frames[site.frame - 1].isDamaged }
         // The first frame attests the last one of the segment before.
-        return place.segment == 0 || !segments[place.segment - 1].isFooterDamaged
+        return site.segment == 0 || !segments[site.segment - 1].isFooterDamaged
     }
 
     /// All frames that may be damaged.
-    var frames: [Place] {
+    var frames: [FrameSite] {
         segments.indices.flatMap { position in
-            segments[position].frames.indices.map { Place(segment: position, frame: $0) }.filter(mayDamage)
+            segments[position].frames.indices.map { FrameSite(segment: position, frame: $0) }.filter(mayDamage)
         }
     }
 
@@ -96,7 +96,7 @@ struct FaultAtlas {
     /// Segments all of whose frames may be damaged.
     var sealed: [Int] { segments.indices.filter { segments[$0].footer != nil && !segments[$0].isFooterDamaged } }
 
-    mutating func damageFrame(_ place: Place) { segments[place.segment].frames[place.frame].isDamaged = true }
+    mutating func damageFrame(_ site: FrameSite) { segments[site.segment].frames[site.frame].isDamaged = true }
     mutating func damageFrames(of position: Int, in range: Range<Int>) {
         for frame in segments[position].frames.indices
         where segments[position].frames[frame].range.overlaps(range) {

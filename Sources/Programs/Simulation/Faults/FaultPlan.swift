@@ -126,7 +126,7 @@ struct FaultPlan {
     }
 
     /// How many copies a queue is declared with; nil for as many as usual.
-    func copies(of queue: String) -> Int? {
+    func replicaCount(of queue: String) -> Int? {
         guard nodes > 3 else { return nil }
         let isSmall = hasSmallGroups && (!hasLargeGroups || queue.utf8.last.map { $0 % 2 == 0 } ?? true)
         return isSmall ? nil : nodes
@@ -202,7 +202,7 @@ struct FaultPlan {
         if random.oneIn(3) { shard.reconciliationLimit = 1 + Int(random.next(below: 3)) }
         let disks = DiskFaults(&random)
         if plant == nil {
-            take(disks)
+            apply(disks)
         } else {
             // Each bug shows by what there is for it.
             (misnaming, severance, maintenance, readmission, rounds) = (nil, nil, nil, nil, nil)
@@ -251,19 +251,19 @@ struct FaultPlan {
             featureLevel = ClusterFeature.messageTracing.level
         case .dismissedCopyCounts:
             (nodes, hasSmallGroups, hasLargeGroups, readmission) = (5, true, false, .milliseconds(500))
-        case .olderCopyTrusted, .incarnationReused: take(DiskFaults(copies: .milliseconds(500)))
+        case .olderCopyTrusted, .incarnationReused: apply(DiskFaults(copies: .milliseconds(500)))
         case .historiesMerged:
             (nodes, move) = (3, nil)
-            take(DiskFaults(unwitnessedCopies: .seconds(1)))
-        case .awayDiskRetired: take(DiskFaults(away: .milliseconds(500), losesAnother: true))
+            apply(DiskFaults(unwitnessedCopies: .seconds(1)))
+        case .awayDiskRetired: apply(DiskFaults(away: .milliseconds(500), losesAnother: true))
         case .survivorsNotHeard:
             nodes = 5
-            take(DiskFaults(majority: .seconds(5)))
+            apply(DiskFaults(majority: .seconds(5)))
         default: break
         }
     }
 
-    private mutating func take(_ disks: DiskFaults) {
+    private mutating func apply(_ disks: DiskFaults) {
         self.disks = disks
         guard disks.needsOthersWhole else { return }
         (damage, misdirection, diskLoss) = (nil, 0, nil)

@@ -143,10 +143,10 @@ extension RecoveredStore {
     }
 
     /// For a planted bug: an empty log to which a snapshot was on its way has lost its beginning.
-    mutating func takeTransfersForLosses() {
+    mutating func treatTransfersAsLosses() {
         for (position, group) in groups.enumerated() where group.lastIndex == .zero {
-            guard let note = group.configuration.flatMap({ try? ReplicaMetadata(decoding: $0) }) else { continue }
-            groups[position].lostThrough = max(group.lostThrough, note.unverified.transferredThrough)
+            guard let metadata = group.configuration.flatMap({ try? ReplicaMetadata(decoding: $0) }) else { continue }
+            groups[position].lostThrough = max(group.lostThrough, metadata.unverified.transferredThrough)
         }
     }
 }

@@ -59,7 +59,7 @@ extension Simulation {
         chain(retryCycle) { [unowned self] in RetryCycle.turn(self) }
         chain(retryCycle) { [unowned self] in FailingServices.turn(self) }
         chain(plan.stop) { [unowned self] in
-            if let process = process(anyNode) { stop(process, patience: 15) }
+            if let process = process(anyNode) { stop(process, attempts: 15) }
         }
         chain(plan.transfer) { [unowned self] in
             guard let process = process(anyNode) else { return }
@@ -88,16 +88,16 @@ extension Simulation {
     }
 
     /// The process ends in order, as far as that goes: it hands over what it leads first.
-    private func stop(_ process: SimulatedProcess, patience: Int) {
+    private func stop(_ process: SimulatedProcess, attempts: Int) {
         process.loop(after: .milliseconds(20)) { [unowned self] in
             guard hasFaults else { return process.revive() }
-            guard process.shard.balancer.ledGroups > 0, patience > 0 else {
+            guard process.shard.balancer.ledGroups > 0, attempts > 0 else {
                 coverage.add(.orderlyStop)
                 return crash(process.node, isMachine: false)
             }
             process.shard.balancer.handOver(now: now)
             process.setNeedsFlush()
-            stop(process, patience: patience - 1)
+            stop(process, attempts: attempts - 1)
         }
     }
 

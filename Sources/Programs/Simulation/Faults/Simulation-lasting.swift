@@ -6,7 +6,7 @@ import Topology
 // Liveness while one fault lasts. The checks after healing would not notice a cluster that merely waits for it to end.
 extension Simulation {
     /// Cuts one link for a while. Every queue with three voters has to get a leader that all nodes reach.
-    func endureCutLink() {
+    func endureCutPeerLink() {
         guard failure == nil, options.leaderKills == 0, options.scenario == nil, random.oneIn(3), lostNode == nil,
             canSpare([]),
             let a = pick(nodes),
@@ -60,7 +60,7 @@ extension Simulation {
     private func isWholeAmongLiveNodes(_ group: GroupID) -> Bool {
         let live = processes.filter { $0.shard(of: group).replicaState(of: group) != nil }
         guard let descriptor = live.first?.shard(of: group).inspector.configurations(of: group).last?.descriptor,
-            live.count > descriptor.members.count / 2, streams?.copies.areComplete(live, in: group) ?? true
+            live.count > descriptor.members.count / 2, streams?.replicas.areComplete(live, in: group) ?? true
         else { return false }
         return live.allSatisfy { process in
             let shard = process.shard(of: group)

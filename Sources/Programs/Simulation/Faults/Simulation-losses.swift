@@ -61,9 +61,9 @@ extension Simulation {
             guard let contents = try? StoreInspection(disk: disk(of: node)).contents() else { return }
             stores.append((node, contents))
         }
-        let remains = Remains(stores, lost: lost)
+        let surviving = SurvivingReplicas(stores, lost: lost)
         // The cluster's metadata are in doubt there. The others' disks turn out to be whole.
-        guard remains.canGoOn(.topology) else { return }
+        guard surviving.canGoOn(.topology) else { return }
         trace.note(survivors[0], "majority lost", UInt64(lost.count), 0)
         coverage.add(.majorityLoss)
         let gone = lost.sorted().compactMap { volume(of: $0).store }
@@ -72,16 +72,17 @@ extension Simulation {
             keptDown.insert(node)
             scheduler.after(some(.milliseconds(10), .seconds(5))) { [unowned self] in keptDown.remove(node) }
         }
-        for node in survivors.sorted() { tell(node, of: lost) }
-        checker.lostMajority(gone, remains)
+        for node in survivors.sorted() { notify(node, of: lost) }
+        checker.lostMajority(gone, surviving)
         rounds.restart()
-        abandoned.formUnion(checker.topology.groups.filter { !$0.isTransient && !isLeft($0, of: remains) }.map(\.group))
-        checker.forgetMessages(lostWith: remains)
+        abandoned.formUnion(
+            checker.topology.groups.filter { !$0.isTransient && !isLeft($0, of: surviving) }.map(\.group))
+        checker.forgetMessages(lostWith: surviving)
         deleteOrphans()
     }
 
     /// As `RecoverCommand` does it.
-    private func tell(_ node: NodeID, of lost: Set<NodeID>) {
+    private func notify(_ node: NodeID, of lost: Set<NodeID>) {
         var entropy = SeededRandom(seed: random.next())
         do throws(LogStoreFailure) {
             try NodeLog.amend(disk: disk(of: node), randomness: &entropy) { store in
@@ -93,14 +94,14 @@ extension Simulation {
     }
 
     /// Whether a queue goes on. Its copies must be those that the metadata, as they are left, know.
-    private func isLeft(_ queue: QueueRecord, of remains: Remains) -> Bool {
+    private func isLeft(_ queue: QueueRecord, of surviving: SurvivingReplicas) -> Bool {
         let nodes = queue.replicas.map(\.node)
-        if nodes.allSatisfy({ remains.survivors.contains($0) }) { return true }
-        guard let longest = remains.longest(of: queue.group), let copy = queue.replica(on: longest.node) else {
+        if nodes.allSatisfy({ surviving.survivors.contains($0) }) { return true }
+        guard let longest = surviving.longest(of: queue.group), let replica = queue.replica(on: longest.node) else {
             return false
         }
         let since = longest.found.created.flatMap { try? GroupDescriptor(decoding: $0) }?.revision
-        return copy.since == since && remains.canGoOn(queue.group)
+        return replica.since == since && surviving.canGoOn(queue.group)
     }
 
     /// Nothing is left of a queue.

@@ -101,15 +101,15 @@ extension Simulation {
 
     /// Goes on when something is so, or when it takes too long.
     func wait(
-        for limit: Interval, step: Interval = .milliseconds(1), until isSo: @escaping () -> Bool,
+        for limit: Interval, step: Interval = .milliseconds(1), until isMet: @escaping () -> Bool,
         then action: @escaping (_ isSo: Bool) -> Void
-    ) { wait(until: now + limit, step, isSo, action) }
+    ) { wait(until: now + limit, step, isMet, action) }
 
     private func wait(
-        until deadline: Instant, _ step: Interval, _ isSo: @escaping () -> Bool, _ action: @escaping (Bool) -> Void
+        until deadline: Instant, _ step: Interval, _ isMet: @escaping () -> Bool, _ action: @escaping (Bool) -> Void
     ) {
-        let isThere = isSo()
+        let isThere = isMet()
         guard !isThere && now < deadline else { return action(isThere) }
-        scheduler.after(step) { [unowned self] in wait(until: deadline, step, isSo, action) }
+        scheduler.after(step) { [unowned self] in wait(until: deadline, step, isMet, action) }
     }
 }

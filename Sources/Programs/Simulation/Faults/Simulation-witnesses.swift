@@ -53,7 +53,7 @@ extension Simulation {
         strays.stranded = roles.witness
         keptDown.insert(roles.witness)
         let stores = [(node: roles.restored, contents: restored), (node: roles.absent, contents: absent)]
-        checker.restoredWithoutWitness(store, Remains(stores, lost: [roles.witness], hasOlderCopy: true))
+        checker.restoredWithoutWitness(store, SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
         rounds.restart()
         let committed = checker.committed[.topology]?.count ?? 0
         wait(for: .seconds(15)) { [unowned self] in
@@ -80,8 +80,8 @@ extension Simulation {
         // With this bug no histories are exchanged.
         if plant == .historiesMerged { return true }
         let metadata = contents(of: disk(of: witness))?.groups.first { $0.recovered.group == .topology }
-        let note = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }
-        return note?.histories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
+        let stored = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }
+        return stored?.histories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
     }
 
     private func contents(of disk: VirtualDisk) -> StoreContents? {

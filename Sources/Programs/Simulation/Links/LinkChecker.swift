@@ -95,12 +95,12 @@ final class LinkChecker {
         if route.readsStream { simulation.coverage.add(.linkStreamRecord, UInt64(queue.stored.count - before)) }
         if route.component == .upstream { simulation.coverage.add(.linkFederated, UInt64(queue.stored.count - before)) }
         let sent = owed(by: route)
-        for place in before..<queue.stored.count where route.isExact {
-            guard place >= sent.count || sent[sent.startIndex + place] != queue.stored[place] else { continue }
-            let isRepeated = queue.stored[..<place].contains(queue.stored[place])
+        for index in before..<queue.stored.count where route.isExact {
+            guard index >= sent.count || sent[sent.startIndex + index] != queue.stored[index] else { continue }
+            let isRepeated = queue.stored[..<index].contains(queue.stored[index])
             simulation.fail(
                 isRepeated ? "links move once" : "links keep order",
-                "\(name) stored message \(queue.stored[place]) at position \(place)")
+                "\(name) stored message \(queue.stored[index]) at position \(index)")
         }
         return true
     }

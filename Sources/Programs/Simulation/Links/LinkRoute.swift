@@ -40,8 +40,8 @@ struct LinkRoute {
         case .federationUnbindsEarly?: return [all[8]]
         case let plant? where plant.needsShovels: return Array(all[...3])
         default:
-            let places = [0..<2, 2..<4, 4..<8, 8..<10] as [Range<Int>]
-            return places.map { all[$0.lowerBound + Int(random.next(below: UInt64($0.count)))] }
+            let ranges = [0..<2, 2..<4, 4..<8, 8..<10] as [Range<Int>]
+            return ranges.map { all[$0.lowerBound + Int(random.next(below: UInt64($0.count)))] }
         }
     }
 

@@ -113,7 +113,7 @@ final class LinkWorkload {
             if name == route.targets[0] {
                 (arguments["x-max-length"], arguments["x-overflow"]) = (.int64(targetLength), "reject-publish")
             }
-            if let size = simulation.plan.copies(of: name) {
+            if let size = simulation.plan.replicaCount(of: name) {
                 let key =
                     name == route.source && route.readsStream ? "x-initial-cluster-size" : "x-quorum-initial-group-size"
                 arguments[key] = .int64(Int64(size))
@@ -229,7 +229,7 @@ final class LinkWorkload {
     }
 
     private func subscribe(to queue: String, on channel: SimulatedChannel) {
-        channel.onNews = { [unowned channel] heard in
+        channel.onMethod = { [unowned channel] heard in
             guard case .basicDeliver(let delivery) = heard.method else { return }
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
         }

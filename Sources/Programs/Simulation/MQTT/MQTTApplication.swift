@@ -63,8 +63,8 @@ final class MQTTApplication {
 
     private var checker: MQTTChecker { workload.checker }
 
-    private func tell(_ event: @autoclosure () -> String) {
-        simulation.trace.tell(
+    private func log(_ event: @autoclosure () -> String) {
+        simulation.trace.log(
             "MQTT \(habits.name) on \(connection.map { "\($0.process.node)" } ?? "no node") \(event())")
     }
 
@@ -110,7 +110,7 @@ final class MQTTApplication {
                 let new = SimulatedMQTTConnection(socket, version, seed: random.next())
             else { return }
             (connection, attempt) = (new, attempt + 1)
-            new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try take(packet, on: new) }
+            new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try receive(packet, on: new) }
             new.onClose = { [unowned self] in drop() }
             var request = Connect(version, clientID: habits.name)
             // The other sessions are owed every message, even if the clocks jump by a year.
@@ -141,7 +141,7 @@ final class MQTTApplication {
     }
 
     private func drop(closes: Bool = true) {
-        tell("drops its connection")
+        log("drops its connection")
         guard let lost = connection.take() else { return }
         lost.giveUp(closes: closes)
         (awaitsNews, hasSentSubscribe) = (false, false)
@@ -203,7 +203,7 @@ final class MQTTApplication {
         guard !item.isReleased else { return acknowledge(.pubrel, item.packetID, on: connection) }
         var header = PublishHeader(qos: habits.publishes ?? .atLeastOnce)
         (header.packetID, header.isDuplicate, header.retain) = (item.packetID, isDuplicate, habits.retains)
-        tell("publishes \(item.topic) \(item.number) as \(item.packetID)")
+        log("publishes \(item.topic) \(item.number) as \(item.packetID)")
         let content = message(item.topic, item.number, header.qos, retain: habits.retains)
         connection.send { $0.writePublish(content, header, connection.version) }
     }
@@ -214,9 +214,9 @@ final class MQTTApplication {
 
     // MARK: Packets
 
-    private func take(_ packet: Packet, on connection: SimulatedMQTTConnection) throws(MQTTError) {
+    private func receive(_ packet: Packet, on connection: SimulatedMQTTConnection) throws(MQTTError) {
         guard !loses(connection) else { return }
-        if packet.type == .connack || packet.type == .suback { tell("gets \(packet.type.name)") }
+        if packet.type == .connack || packet.type == .suback { log("gets \(packet.type.name)") }
         switch packet.type {
         case .connack: accepted(try Connack(packet, connection.version), connection)
         case .suback:
@@ -282,7 +282,7 @@ final class MQTTApplication {
         guard let index = outgoing.firstIndex(where: { $0.packetID == answer.packetID }) else {
             return simulation.fail("MQTT packets", "\(habits.name) got an unexpected \(answer.type.name)")
         }
-        tell("gets \(answer.type.name) \(answer.reason.rawValue) for \(outgoing[index].number)")
+        log("gets \(answer.type.name) \(answer.reason.rawValue) for \(outgoing[index].number)")
         if answer.type != .pubcomp && !answer.reason.isError {
             checker.acknowledged(outgoing[index].number, on: outgoing[index].topic, isRetained: habits.retains)
         }
@@ -296,7 +296,7 @@ final class MQTTApplication {
             topic: String(decoding: packet.topic, as: UTF8.self),
             number: UInt64(String(decoding: packet.payload.prefix { $0 != 32 }, as: UTF8.self)) ?? 0, qos: packet.qos,
             packetID: packet.packetID, isDuplicate: packet.isDuplicate, isRetained: packet.retain)
-        tell("receives \(delivery.topic) \(delivery.number) as \(delivery.packetID)")
+        log("receives \(delivery.topic) \(delivery.number) as \(delivery.packetID)")
         checker.arrived(delivery, at: habits)
         if packet.qos != .exactlyOnce || unreleased.insert(packet.packetID).inserted {
             checker.delivered(delivery, to: habits, isConnected: connection.socket.isConnected)

@@ -66,7 +66,7 @@ final class MQTTChecker {
     /// The wills of the connections that got their CONNACK packet and have ended.
     private var dueWills: Set<Message> = []
     /// A scenario sets this while its only fault is a cut link, which clients must not notice.
-    var isOnlyOneLinkCut = false
+    var isOnePeerLinkCut = false
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -75,7 +75,7 @@ final class MQTTChecker {
 
     /// Whether the nodes are undisturbed, and their gateways have had time to find each other after a lost link.
     private var isCalm: Bool {
-        guard !isOnlyOneLinkCut else { return true }
+        guard !isOnePeerLinkCut else { return true }
         guard simulation.isUndisturbed else { return false }
         let since = Instant(nanoseconds: simulation.now.nanoseconds - Interval.seconds(1).nanoseconds)
         return simulation.processes.allSatisfy { one in

@@ -8,7 +8,7 @@ struct CommandName: Hashable {
 }
 
 /// The effects of an entry, by what they concern.
-struct EntryNews {
+struct EntryEffects {
     /// What gets were given.
     var gets: [CommandName: Delivery] = [:]
     /// The answers to drains.
@@ -33,16 +33,16 @@ struct EntryNews {
     /// - Parameter applied: the last sequence number of each session before the entry.
     init(_ effects: [QueueEffect], applied: [SessionID: UInt64]) {
         let end = effects.firstIndex { if case .applied = $0 { true } else { false } } ?? 0
-        var place = 0
-        while place < effects.count {
-            defer { place += 1 }
-            switch effects[place] {
+        var index = 0
+        while index < effects.count {
+            defer { index += 1 }
+            switch effects[index] {
             case .outcome(let session, let sequence, .got(let number, _)):
-                if place + 1 < effects.count, case .deliver(let delivery) = effects[place + 1],
+                if index + 1 < effects.count, case .deliver(let delivery) = effects[index + 1],
                     delivery.consumer == ConsumerID(session: session, number: 0), delivery.firstNumber == number
                 {
                     gets[CommandName(session: session, sequence: sequence)] = delivery
-                    place += 1
+                    index += 1
                 }
             case .outcome(let session, let sequence, .rejected), .outcome(let session, let sequence, .consumerRefused):
                 refused.insert(CommandName(session: session, sequence: sequence))
@@ -59,7 +59,7 @@ struct EntryNews {
                 // A copy of a blocked dead letter changes nothing.
                 break
             case .deliver(let delivery):
-                if place < end {
+                if index < end {
                     early.append((gets.count + drains.count, delivery))
                 } else {
                     deliveries.append(delivery)

@@ -39,7 +39,7 @@ extension QueueModel {
 
     /// Whether the queue must give the consumer a message if it has one.
     private func isServed(_ id: ConsumerID) -> Bool {
-        guard let consumer = consumers[id], consumer.isAttached, consumer.room > 0 else { return false }
+        guard let consumer = consumers[id], consumer.isAttached, consumer.capacity > 0 else { return false }
         return !suspended.contains(id.session) && !rules.singleActiveConsumer
             && objection(toGiving: 1, to: consumer) == nil
     }
@@ -52,7 +52,7 @@ extension QueueModel {
     }
 
     /// A consumer with credit can become the single active one without getting a message.
-    mutating func takeActivity(_ changes: [(id: ConsumerID, isActive: Bool)]) {
+    mutating func applyActivity(_ changes: [(id: ConsumerID, isActive: Bool)]) {
         for (id, isActive) in changes.reversed() {
             guard isActive else {
                 if active.id == id { active = ActiveConsumer() }

@@ -40,8 +40,8 @@ extension QueueModel {
             id.number != 0 && other.isAttached && !other.takesDeadLetters && !suspended.contains(id.session)
                 && !isPaused(other)
         }
-        let room = rules.singleActiveConsumer ? 0 : served.values.reduce(0) { $0 + max(0, $1.room) }
-        return waiting > 0 && waiting + count > room ? "ordered retries" : nil
+        let capacity = rules.singleActiveConsumer ? 0 : served.values.reduce(0) { $0 + max(0, $1.capacity) }
+        return waiting > 0 && waiting + count > capacity ? "ordered retries" : nil
     }
 
     /// Checks one message that a consumer is about to get.

@@ -14,7 +14,7 @@ extension QueueModel {
     /// - Parameter due: replaces the queue's delayed retry.
     mutating func requeue(_ position: UInt64, _ reason: ReturnReason, until due: WallTime? = nil) {
         guard var message = live[position] else { return }
-        message.place = .waiting
+        message.location = .waiting
         message.isReturned = true
         if reason.isFailure, version < 4 || message.death == nil { message.failures += 1 }
         if message.death == nil {
@@ -44,14 +44,14 @@ extension QueueModel {
     /// A consumer has rejected the message for good.
     mutating func discard(_ position: UInt64) {
         guard rules.hasDeadLetterExchange, live[position]?.death == nil else { return end(position, as: .discarded) }
-        live[position]?.place = .waiting
+        live[position]?.location = .waiting
         live[position]?.isRejected = true
         live[position]?.death = .rejected
     }
 
     mutating func purge() {
         for (position, message) in live {
-            guard case .waiting = message.place, message.death == nil, !message.isSpent else { continue }
+            guard case .waiting = message.location, message.death == nil, !message.isSpent else { continue }
             // What had expired before, or was beyond the limit, is a dead letter already.
             if message.expiry <= time, wait(of: position) != nil { continue }
             if version >= 2, isDeadLetter(position) { continue }
@@ -89,7 +89,7 @@ extension QueueModel {
         var worst: (position: UInt64, invariant: String, detail: String)?
         for (position, message) in live {
             let wait = wait(of: position)
-            if case .held(let consumer, _) = message.place {
+            if case .held(let consumer, _) = message.location {
                 if wait != .held(consumer) { note("exclusive assignment", "\(consumer) lost it", position, &worst) }
                 continue
             }
@@ -189,7 +189,7 @@ extension QueueModel {
             guard var message = live[position] else {
                 return fail("ack durability", "\(id) was given a message that was settled, dropped or never there")
             }
-            if case .held(let holder, _) = message.place {
+            if case .held(let holder, _) = message.location {
                 return fail("exclusive assignment", "\(id) was given message \(message.stamp.message) of \(holder)")
             }
             check(message, delivery.history)
@@ -199,7 +199,7 @@ extension QueueModel {
             } else if !order.give(message, at: position, isLast: isLast) {
                 fail("FIFO", "message \(message.stamp.message) came late")
             }
-            message.place = .held(id, number: number)
+            message.location = .held(id, number: number)
             message.wasDelivered = true
             if consumer.creditLimit != nil && !message.isMarked {
                 credit.unmarked.insert(.init(tag: consumer.tag, message: message.stamp.message))

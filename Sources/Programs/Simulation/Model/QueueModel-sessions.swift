@@ -143,7 +143,7 @@ extension QueueModel {
         consumer.isExclusive = options.exclusive
         consumer.tag = options.tag
         if options.usesCredit { (consumer.creditLimit, credit.attached[options.tag]) = (0, id) }
-        makeWay(for: id, consumer)
+        preempt(for: id, consumer)
         consumers[id] = consumer
         consumersOf[id.session, default: []].append(id.number)
         guard options.takesDeadLetters else { return }
@@ -157,7 +157,7 @@ extension QueueModel {
 
     /// A consumer that has to be alone, or that finds one who has to be, takes the place of those whose nodes are not
     /// heard.
-    private mutating func makeWay(for id: ConsumerID, _ consumer: Consumer) {
+    private mutating func preempt(for id: ConsumerID, _ consumer: Consumer) {
         guard id.number != 0, !consumer.takesDeadLetters else { return }
         let others = consumers.filter { $0.key.number != 0 && $0.value.isAttached && !$0.value.takesDeadLetters }
         guard consumer.isExclusive || others.contains(where: { $0.value.isExclusive }) else { return }
@@ -191,7 +191,7 @@ extension QueueModel {
 
     private func canTakeOver(_ id: ConsumerID, _ consumer: Consumer) -> Bool {
         id.number != 0 && consumer.isAttached && !consumer.takesDeadLetters && !suspended.contains(id.session)
-            && consumer.room > 0
+            && consumer.capacity > 0
     }
 
     /// Takes messages from their consumer.

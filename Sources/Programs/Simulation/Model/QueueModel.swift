@@ -7,11 +7,11 @@ import QuorumQueue
 /// that decides who gets what. Every decision is checked against the rules.
 struct QueueModel {
     /// Where a message is.
-    enum Place { case waiting, held(ConsumerID, number: UInt64) }
+    enum MessageLocation { case waiting, held(ConsumerID, number: UInt64) }
 
     struct Message {
         var stamp: MessageStamp
-        var place = Place.waiting
+        var location = MessageLocation.waiting
         var wasDelivered = false
         /// Higher ones go first, among those that never left the queue.
         var priority = ReadyOrder.usualPriority
@@ -60,7 +60,7 @@ struct QueueModel {
         var suspect: (number: UInt64, until: UInt64)?
 
         /// How many more messages it may get now.
-        var room: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
+        var capacity: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
     }
 
     /// A process whose clients consume.
@@ -178,7 +178,7 @@ struct QueueModel {
         waits = nil
         isStepwise = false
         order.forgetGiven()
-        var news = EntryNews(effects, applied: sessions)
+        var reported = EntryEffects(effects, applied: sessions)
         let table = MessageTable(entry)
         let bodies = entry.bodies
         entry.headers.withUnsafeBytes { headers in
@@ -191,46 +191,46 @@ struct QueueModel {
                     turn = Turn(session: id, sequence: first)
                     retries.noteHeard(by: id, through: lowWater)
                 case .enqueue(let run):
-                    let accepted = accept(command, &turn, &news.closed)
-                    for place in run.count - accepted..<run.count {
-                        guard let location = table[ordinal + place], let session = turn.session else { continue }
-                        let sequence = turn.sequence - UInt64(run.count - place)
-                        let isRefused = news.refused.contains(CommandName(session: session, sequence: sequence))
+                    let accepted = accept(command, &turn, &reported.closed)
+                    for index in run.count - accepted..<run.count {
+                        guard let location = table[ordinal + index], let session = turn.session else { continue }
+                        let sequence = turn.sequence - UInt64(run.count - index)
+                        let isRefused = reported.refused.contains(CommandName(session: session, sequence: sequence))
                         let isBehindRefusal = checkLetterOrder(run.options, session, sequence, isRefused: isRefused)
                         enqueue(
-                            QueueModel.position(entry.index, ordinal + place), bodies[location.range], run.options,
+                            QueueModel.position(entry.index, ordinal + index), bodies[location.range], run.options,
                             isRefused: isRefused, isBehindRefusal: isBehindRefusal, identify: identify)
                     }
                     ordinal += run.count
                     // A message that waits for its time needs no room.
-                    if run.options.delay ?? 0 == 0 { deliverEarly(&news) }
+                    if run.options.delay ?? 0 == 0 { deliverEarly(&reported) }
                 default:
                     // A command finds delivered what came before it.
                     if version >= 2, command.isOrdered {
-                        deliverEarly(&news)
+                        deliverEarly(&reported)
                         isStepwise = true
                     }
-                    if command.isLeaderOnly { perform(leaders: command, &news.closed) }
-                    guard accept(command, &turn, &news.closed) > 0, let session = turn.session else { continue }
+                    if command.isLeaderOnly { perform(leaders: command, &reported.closed) }
+                    guard accept(command, &turn, &reported.closed) > 0, let session = turn.session else { continue }
                     let name = CommandName(session: session, sequence: turn.sequence - 1)
-                    if news.gets[name] != nil { news.answersDone += 1 }
-                    perform(command, session, get: news.gets[name], isRefused: news.refused.contains(name))
-                    if news.sealed.contains(name) { seal(command) }
-                    if case .credit(let number, _, _) = command, let (through, ready) = news.drains[name] {
+                    if reported.gets[name] != nil { reported.answersDone += 1 }
+                    perform(command, session, get: reported.gets[name], isRefused: reported.refused.contains(name))
+                    if reported.sealed.contains(name) { seal(command) }
+                    if case .credit(let number, _, _) = command, let (through, ready) = reported.drains[name] {
                         replaceSuspendedActive()
-                        deliverEarly(&news)
-                        news.answersDone += 1
+                        deliverEarly(&reported)
+                        reported.answersDone += 1
                         drain(ConsumerID(session: session, number: number), through: through, ready: ready)
                     }
                 }
             }
         }
-        if let delivery = news.early.first?.delivery {
+        if let delivery = reported.early.first?.delivery {
             fail("exclusive assignment", "\(delivery.consumer) was given \(delivery.index), which is not allowed")
         }
         replaceSuspendedActive()
-        for delivery in news.deliveries { deliver(delivery, isLast: true) }
-        takeActivity(news.activity)
+        for delivery in reported.deliveries { deliver(delivery, isLast: true) }
+        applyActivity(reported.activity)
         if hasRules { reconcile() }
         checkCredit()
         let waiting = machine.messagesReady + machine.messagesDelayed + machine.messagesDead
@@ -254,19 +254,19 @@ struct QueueModel {
 
     /// A queue that refuses messages when it is full first gives away what it can. The log does not say when, but what
     /// is possible now was possible then.
-    private mutating func deliverEarly(_ news: inout EntryNews) {
-        if !news.early.isEmpty || hasActiveGivenBack(news) { replaceSuspendedActive() }
-        while let (answers, delivery) = news.early.first, answers <= news.answersDone, isPossible(delivery) {
-            news.early.removeFirst()
+    private mutating func deliverEarly(_ reported: inout EntryEffects) {
+        if !reported.early.isEmpty || hasActiveGivenBack(reported) { replaceSuspendedActive() }
+        while let (answers, delivery) = reported.early.first, answers <= reported.answersDone, isPossible(delivery) {
+            reported.early.removeFirst()
             deliver(delivery, isLast: false)
         }
     }
 
     /// Whether another consumer has taken over from one whose node is not heard, without being given anything: what
     /// that one held may have expired. What it gives back itself in this entry says nothing.
-    private mutating func hasActiveGivenBack(_ news: EntryNews) -> Bool {
+    private mutating func hasActiveGivenBack(_ reported: EntryEffects) -> Bool {
         guard rules.singleActiveConsumer, let id = active.id, suspended.contains(id.session),
-            !news.heard.contains(id.session)
+            !reported.heard.contains(id.session)
         else { return false }
         let held = Array((consumers[id]?.held ?? [:]).values)
         return held.contains { position in wait(of: position).map { $0 != .held(id) } ?? false }
@@ -275,11 +275,11 @@ struct QueueModel {
     private func isPossible(_ delivery: Delivery) -> Bool {
         guard let consumer = consumers[delivery.consumer], consumer.isAttached,
             !suspended.contains(delivery.consumer.session),
-            Int(delivery.count) <= consumer.room, objection(toGiving: Int(delivery.count), to: consumer) == nil,
+            Int(delivery.count) <= consumer.capacity, objection(toGiving: Int(delivery.count), to: consumer) == nil,
             !rules.singleActiveConsumer || active.yields(to: delivery.consumer, of: consumer.priority, rules, consumers)
         else { return false }
         return delivery.ordinals.allSatisfy {
-            guard let message = live[QueueModel.position(delivery.index, $0)], case .waiting = message.place else {
+            guard let message = live[QueueModel.position(delivery.index, $0)], case .waiting = message.location else {
                 return false
             }
             return message.wasDelivered == delivery.history.redelivered
@@ -313,7 +313,7 @@ struct QueueModel {
         if let id = options.publishingID {
             // Sent again: it is dropped, and confirmed.
             if numbered.knows(id) { return }
-            if !isRefused { numbered.take(id) }
+            if !isRefused { numbered.record(id) }
         }
         if takesLetters {
             // Whoever buried it may not have lived to say so.
@@ -359,7 +359,7 @@ struct QueueModel {
     /// version 4 of the machine.
     var oldestNeeded: Message? {
         live.sorted { $0.key < $1.key }.map(\.value).first { message in
-            guard case .held(let consumer, _) = message.place else { return true }
+            guard case .held(let consumer, _) = message.location else { return true }
             if sealConditions.contains(.ignoringHeld) { return message.death != nil }
             return version >= 4 || !(consumers[consumer]?.isAutoAck ?? false)
         }
@@ -369,7 +369,7 @@ struct QueueModel {
     var description: String {
         var holders: [ConsumerID: Int] = [:]
         for message in live.values {
-            if case .held(let consumer, _) = message.place { holders[consumer, default: 0] += 1 }
+            if case .held(let consumer, _) = message.location { holders[consumer, default: 0] += 1 }
         }
         let held = holders.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }.joined(separator: ", ")
         return
@@ -399,7 +399,7 @@ struct NumberedMessages {
         floors[id.publisher].map { id.number <= $0 } ?? false || taken[id.publisher]?.contains(id.number) ?? false
     }
 
-    mutating func take(_ id: PublishingID) {
+    mutating func record(_ id: PublishingID) {
         if hasGaps { taken[id.publisher, default: []].insert(id.number) } else { floors[id.publisher] = id.number }
     }
 

@@ -68,11 +68,11 @@ final class SimulatedBroker {
         for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
     }
 
-    func take(_ news: GatewayEvent) {
-        if case .leaderMessage(let message, let group, let node, _) = news {
-            process.simulation.trace.tell("\(process.node) heard of \(group) from \(node): \(message)")
+    func handle(_ event: GatewayEvent) {
+        if case .leaderMessage(let message, let group, let node, _) = event {
+            process.simulation.trace.log("\(process.node) heard of \(group) from \(node): \(message)")
         }
-        wiring.handle(news)
+        wiring.handle(event)
     }
 }
 

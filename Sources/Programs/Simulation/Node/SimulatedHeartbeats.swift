@@ -56,7 +56,7 @@ extension SimulatedProcess {
         }
         watch { $0.tick(now: now, into: &$1) }
         for peer in peers {
-            guard let link = links[peer], case .suspected(.silence) = liveness.status(of: peer),
+            guard let link = peerLinks[peer], case .suspected(.silence) = liveness.status(of: peer),
                 liveness.silence(of: peer, now: now) >= SimulatedProcess.limits.silentLinkTimeout
             else { continue }
             loop(after: .microseconds(10)) { [unowned self] in
@@ -108,7 +108,7 @@ extension SimulatedProcess {
     /// Passes what the peers' last heartbeats reported on to the shard, as `ReplicationNode` does at every tick.
     func receiveDigests() {
         for peer in peers {
-            let linked = links[peer]?.other(than: self).identity
+            let linked = peerLinks[peer]?.other(than: self).identity
             if let linked, heartbeats.witness.isRewound(linked) { shard.rollbacks.rewound(linked) }
             guard case .up = liveness.status(of: peer), let heartbeat = liveness.report(of: peer) else { continue }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {

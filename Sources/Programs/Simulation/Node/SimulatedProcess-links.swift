@@ -6,7 +6,7 @@ import Replication
 import Topology
 
 /// Why a process is not let in.
-enum LinkRefusal: Hashable {
+enum PeerLinkRefusal: Hashable {
     /// Another data directory has taken the place of its own, and nobody counts on that any more.
     case retired
     /// Its data directory is an older copy of itself, and the others can give it everything anew.
@@ -26,11 +26,11 @@ extension SimulatedProcess {
     // MARK: Admission
 
     /// Why another process is not let in; nil for one that is.
-    func refusal(of far: SimulatedProcess) -> LinkRefusal? {
+    func refusal(of far: SimulatedProcess) -> PeerLinkRefusal? {
         let judgement = judgement(of: far)
         refused[far.shard.store] = judgement == nil ? nil : far.shard.incarnation
         if let judgement { return judgement }
-        if let link = links[far.node], link.other(than: self).shard.store != far.shard.store,
+        if let link = peerLinks[far.node], link.other(than: self).shard.store != far.shard.store,
             case .up = liveness.status(of: far.node)
         {
             return .twice
@@ -40,7 +40,7 @@ extension SimulatedProcess {
     }
 
     /// By `ReplicationNode.refusal(of:)`.
-    private func judgement(of far: SimulatedProcess) -> LinkRefusal? {
+    private func judgement(of far: SimulatedProcess) -> PeerLinkRefusal? {
         let store = far.shard.store
         let isReplaced = simulation.plant == .awayDiskRetired && shard.topology.isReplaced(store, of: far.node)
         if isReplaced || shard.stores.isRetired(store, of: far.node) { return .retired }
@@ -67,9 +67,9 @@ extension SimulatedProcess {
     }
 
     /// The other side does not let this process in.
-    func refused(_ refusal: LinkRefusal, by peer: NodeID) {
+    func refused(_ refusal: PeerLinkRefusal, by peer: NodeID) {
         guard !isEnding else { return }
-        simulation.trace.tell("\(node) is refused by \(peer): \(refusal)")
+        simulation.trace.log("\(node) is refused by \(peer): \(refusal)")
         switch refusal {
         case .retired: end { $0.giveUp($1, refusedBy: peer) }
         case .wentBack: end { $0.setAside($1) }
@@ -108,7 +108,7 @@ extension SimulatedProcess {
     func heed(_ event: ShardEvent) {
         switch event {
         case .foreignStore(let peer, let store), .wentBack(let peer, let store):
-            guard let link = links[peer], link.other(than: self).shard.store == store else { return }
+            guard let link = peerLinks[peer], link.other(than: self).shard.store == store else { return }
             loop(after: .zero) { [unowned self] in simulation.network.close(link, by: link.end(of: self)) }
         case .outrun(let known): outrun(by: known)
         case .historyAbandoned: end { $0.setAside($1) }
@@ -118,16 +118,16 @@ extension SimulatedProcess {
 
     // MARK: Links
 
-    func linkUp(_ link: VirtualLink, _ report: Bytes) {
+    func peerLinkUp(_ link: VirtualPeerLink, _ report: Bytes) {
         let end = link.end(of: self)
         let far = link.ends[1 - end]
         guard !link.isBroken, !link.isClosed[end] else {
             link.isClosed[end] = true
             return
         }
-        if let old = links[far.node] { linkDown(old) }
+        if let old = peerLinks[far.node] { peerLinkDown(old) }
         link.isUp[end] = true
-        links[far.node] = link
+        peerLinks[far.node] = link
         simulation.trace.note(node, "link up", UInt64(far.node.rawValue), 0)
         for connection in link.connections { schedule(ConnectionWatchdog(), for: connection, of: link) }
         meet(far)
@@ -146,7 +146,7 @@ extension SimulatedProcess {
     }
 
     /// Pings a connection and resets the link when it is silent, as `PeerChannelHandler` does.
-    private func schedule(_ watchdog: ConnectionWatchdog, for connection: Int, of link: VirtualLink) {
+    private func schedule(_ watchdog: ConnectionWatchdog, for connection: Int, of link: VirtualPeerLink) {
         loop(after: ConnectionWatchdog.interval) { [unowned self] in
             let end = link.end(of: self)
             guard !link.isClosed[end] else { return }
@@ -171,26 +171,26 @@ extension SimulatedProcess {
             shard.found(members: members, now: now)
             bootstrap = StoreReport(members: members).encoded()
             loop(after: .zero) { [unowned self] in
-                for link in waiting.compactMap({ links[$0] }) {
+                for link in waiting.compactMap({ peerLinks[$0] }) {
                     simulation.network.close(link, by: link.end(of: self))
                 }
             }
         }
     }
 
-    func linkDown(_ link: VirtualLink) {
+    func peerLinkDown(_ link: VirtualPeerLink) {
         let end = link.end(of: self)
         guard !link.isClosed[end] else { return }
         link.isClosed[end] = true
         guard link.isUp[end] else { return }
         let far = link.ends[1 - end].node
-        if links[far] === link { links[far] = nil }
+        if peerLinks[far] === link { peerLinks[far] = nil }
         simulation.trace.note(node, "link down", UInt64(far.rawValue), 0)
         formation?.forget(far)
         hearFrames(of: far, on: link.ends[1 - end].shard.store)
         shard.peerLinkDown(far, now: now)
         shard.workers.peerLinkClosed(to: far)
-        broker.take(.peerLinkReset(far))
+        broker.handle(.peerLinkReset(far))
         setNeedsFlush()
     }
 }

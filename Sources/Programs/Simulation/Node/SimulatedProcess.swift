@@ -32,7 +32,7 @@ final class SimulatedProcess {
 
     var random: SeededRandom
     private(set) var broker: SimulatedBroker!
-    private(set) var clients: Clientele!
+    private(set) var clients: ClientPool!
     var log: NodeLog<VirtualDisk>
     var reader: EntryReader<VirtualDisk>
     private lazy var streamFiles = SimulatedStreamFiles(self)
@@ -42,7 +42,7 @@ final class SimulatedProcess {
     var bootstrap: Bytes
     /// The same of the disk: how far the processes before this one had come with it.
     let found: StoreMark
-    var links: [NodeID: VirtualLink] = [:]
+    var peerLinks: [NodeID: VirtualPeerLink] = [:]
     /// The processes that were linked last.
     var met: [NodeID: PeerIdentity] = [:]
     /// The processes that are not listened to, by their stores.
@@ -116,7 +116,7 @@ final class SimulatedProcess {
             return workers[workers.count - 1]
         }
         broker = SimulatedBroker(self, seed: self.random.next())
-        clients = Clientele(self, random: SeededRandom(seed: self.random.next()))
+        clients = ClientPool(self, random: SeededRandom(seed: self.random.next()))
     }
 
     func start() {
@@ -193,7 +193,7 @@ final class SimulatedProcess {
 
     func crash() {
         isAlive = false
-        links = [:]
+        peerLinks = [:]
         clients.crash()
         broker.crash()
         log.close()
@@ -261,7 +261,7 @@ final class SimulatedProcess {
         if !output.releases.isEmpty { log.release(output.releases) }
         for (peer, payload) in output.payloads {
             simulation.trace.note(node, "send", UInt64(peer.rawValue), UInt64(CRC32C.checksum(payload)))
-            guard let link = links[peer] else { continue }
+            guard let link = peerLinks[peer] else { continue }
             if shard.number > 0 && link.route(of: self).map(workers[shard.number - 1].uses) != true { continue }
             simulation.network.send(payload, from: self, shard: shard.number, over: link)
         }
@@ -275,7 +275,7 @@ final class SimulatedProcess {
         if simulation.streams != nil || simulation.shovels != nil {
             streamFiles.run(queueOutput.streamJobs, of: output.shard)
         }
-        output.forEachEvent(with: queueOutput) { broker.take($0) }
+        output.forEachEvent(with: queueOutput) { broker.handle($0) }
         for event in output.events { heed(event) }
     }
 
@@ -297,7 +297,7 @@ final class SimulatedProcess {
     func ticked() {
         simulation.setVolume(of: node) { $0.knownStores = shard.rollbacks.knownStores }
         if !workers.isEmpty { shard.histories.noteDurable(frame: log.lastFrame) }
-        broker.take(.tick(now))
+        broker.handle(.tick(now))
         clients.tick()
         receiveDigests()
         setNeedsFlush()
@@ -314,21 +314,21 @@ final class SimulatedProcess {
         setNeedsFlush()
     }
 
-    func linkBackedUp(_ peer: NodeID, _ link: VirtualLink) {
+    func peerLinkBackedUp(_ peer: NodeID, _ link: VirtualPeerLink) {
         loop(after: .zero) { [unowned self] in
-            guard links[peer] === link else { return }
+            guard peerLinks[peer] === link else { return }
             shard.setBackedUp(peer, true, now: now)
             if let route = link.route(of: self) { for worker in workers { worker.setBackedUp(route, true) } }
             setNeedsFlush()
         }
     }
 
-    func linkDrained(_ peer: NodeID, _ link: VirtualLink) {
-        guard links[peer] === link else { return }
+    func peerLinkDrained(_ peer: NodeID, _ link: VirtualPeerLink) {
+        guard peerLinks[peer] === link else { return }
         loop(after: .zero) { [unowned self] in
             shard.setBackedUp(peer, false, now: now)
             if let route = link.route(of: self) { for worker in workers { worker.setBackedUp(route, false) } }
-            broker.take(.peerLinkDrained(peer))
+            broker.handle(.peerLinkDrained(peer))
             setNeedsFlush()
         }
     }
@@ -347,23 +347,23 @@ final class SimulatedProcess {
         body(&liveness, &verdicts)
         guard !verdicts.isEmpty else { return }
         loop(after: .microseconds(10)) { [unowned self] in
-            for verdict in verdicts { take(verdict) }
+            for verdict in verdicts { handle(verdict) }
             setNeedsFlush()
         }
     }
 
-    func take(_ verdict: LivenessVerdict) {
+    func handle(_ verdict: LivenessVerdict) {
         switch verdict {
         case .up(let peer, let incarnation):
             simulation.trace.note(node, "up", UInt64(peer.rawValue), UInt64(incarnation.rawValue))
-            if let link = links[peer], link.other(than: self).shard.incarnation < incarnation { linkDown(link) }
+            if let link = peerLinks[peer], link.other(than: self).shard.incarnation < incarnation { peerLinkDown(link) }
             shard.nodeUp(peer, incarnation, now: now)
-            broker.take(.nodeUp(peer))
+            broker.handle(.nodeUp(peer))
         case .suspected(let peer, let reason):
-            simulation.trace.tell("\(node) suspects \(peer): \(reason)")
+            simulation.trace.log("\(node) suspects \(peer): \(reason)")
             simulation.trace.note(node, "suspects", UInt64(peer.rawValue), 0)
             shard.nodeSuspected(peer, hasEnded: reason.isEnd, now: now)
-            broker.take(.nodeDown(peer))
+            broker.handle(.nodeDown(peer))
         case .stalled(let time):
             simulation.trace.note(node, "stalled", time.nanoseconds, 0)
             shard.nodeStalled(now: now)

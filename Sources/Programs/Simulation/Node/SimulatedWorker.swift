@@ -41,7 +41,7 @@ final class SimulatedWorker {
         setNeedsFlush()
     }
 
-    private func takeMail() {
+    private func handleMail() {
         let inputs = mail
         mail = []
         for input in inputs { input(worker) }
@@ -49,13 +49,13 @@ final class SimulatedWorker {
 
     func received(_ payload: Bytes, over route: PeerRoute) {
         guard routes[route.peer.node] == route else { return early.append((route, payload)) }
-        takeMail()
+        handleMail()
         worker.receive(payload, over: route, now: process.now)
         setNeedsFlush()
     }
 
     func setBackedUp(_ route: PeerRoute, _ isBackedUp: Bool) {
-        takeMail()
+        handleMail()
         if worker.setBackedUp(route, isBackedUp, now: process.now) { setNeedsFlush() }
     }
 
@@ -72,7 +72,7 @@ final class SimulatedWorker {
 
     func flush(isTimerDue: Bool = false) {
         guard process.isAlive else { return }
-        takeMail()
+        handleMail()
         process.plantBugs(in: shard)
         if isTimerDue { shard.tick(now: process.now) }
         let output = worker.route(process.flush(shard))
@@ -80,7 +80,7 @@ final class SimulatedWorker {
         for work in output.work { process.start(work, of: shard) }
         if let report = output.report {
             lastReport = max(lastReport, process.now + delay())
-            process.loop(at: lastReport) { [unowned process] in process.take(report) }
+            process.loop(at: lastReport) { [unowned process] in process.handle(report) }
         }
         if !output.routes.isEmpty { receiveEarly() }
         if shard.hasPostponedWork { setNeedsFlush() }
@@ -111,8 +111,8 @@ final class SimulatedWorker {
 extension SimulatedWorker: WorkerPort {
     func post(_ batch: WorkerBatch) { add { [unowned process] in $0.handle(batch, now: process.now) } }
 
-    func visit<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
-        takeMail()
+    func withShard<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
+        handleMail()
         return try body(shard)
     }
 
@@ -141,12 +141,12 @@ extension SimulatedProcess {
     }
 
     /// The main loop handles the report of a worker.
-    func take(_ report: WorkerReport) {
-        let news = shard.workers.handle(report, frame: log.lastFrame, now: now)
-        start(news.output, of: shard)
-        deliver(news.output, news.output.workerQueues)
-        for peer in news.drained { broker.take(.peerLinkDrained(peer)) }
-        for (peer, reason) in news.resets { simulation.fail("peer protocol", "\(node) resets \(peer): \(reason)") }
+    func handle(_ report: WorkerReport) {
+        let events = shard.workers.handle(report, frame: log.lastFrame, now: now)
+        start(events.output, of: shard)
+        deliver(events.output, events.output.workerQueues)
+        for peer in events.drained { broker.handle(.peerLinkDrained(peer)) }
+        for (peer, reason) in events.resets { simulation.fail("peer protocol", "\(node) resets \(peer): \(reason)") }
         setNeedsFlush()
     }
 }

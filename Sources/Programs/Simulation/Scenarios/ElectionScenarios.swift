@@ -51,7 +51,7 @@ struct ElectionScenarios {
         let before = elections
         let groups = UInt64(simulation.expectedGroups.count)
         try fault()
-        var lastTrouble = simulation.now
+        var lastUnhealthy = simulation.now
         try script.wait(
             "all groups have a leader, and no running node is suspected", invariant: Self.overload,
             within: .seconds(5) + work(perGroup: Self.workPerGroup), step: .milliseconds(250)
@@ -62,8 +62,8 @@ struct ElectionScenarios {
             let running = simulation.processes
             let areInContact = running.allSatisfy { one in running.allSatisfy { $0 === one || one.shard.isUp($0.node) }
             }
-            if !areInContact || simulation.leaderlessGroup != nil { lastTrouble = simulation.now }
-            return simulation.now - lastTrouble >= .seconds(2)
+            if !areInContact || simulation.leaderlessGroup != nil { lastUnhealthy = simulation.now }
+            return simulation.now - lastUnhealthy >= .seconds(2)
         }
     }
 

@@ -124,7 +124,7 @@ struct MemberScenarios {
 extension RecoveredGroup {
     /// Whether a snapshot transfer has begun to write to this log, and has not ended.
     var hasPartOfTransfer: Bool {
-        guard let note = configuration.flatMap({ try? ReplicaMetadata(decoding: $0) }) else { return false }
-        return note.unverified.transferredThrough > snapshot?.index ?? .zero
+        guard let metadata = configuration.flatMap({ try? ReplicaMetadata(decoding: $0) }) else { return false }
+        return metadata.unverified.transferredThrough > snapshot?.index ?? .zero
     }
 }

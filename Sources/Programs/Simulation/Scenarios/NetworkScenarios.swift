@@ -40,9 +40,9 @@ struct NetworkScenarios {
             try script.sleep(.seconds(1))
             let before = simulation.mqtt?.news ?? 0
             try script.sleep(.seconds(1))
-            simulation.mqtt?.checker.isOnlyOneLinkCut = true
+            simulation.mqtt?.checker.isOnePeerLinkCut = true
             try script.sleep(.seconds(3))
-            simulation.mqtt?.checker.isOnlyOneLinkCut = false
+            simulation.mqtt?.checker.isOnePeerLinkCut = false
             simulation.coverage.add(.mqttAcrossCut, UInt64((simulation.mqtt?.news ?? 0) - before))
             simulation.network.healAll()
         }

@@ -52,7 +52,7 @@ struct Script {
                 "expected within \(limit.nanoseconds / 1_000_000) ms: \(aim)")
             try sleep(step)
         }
-        simulation.trace.tell("after \((simulation.now - start).nanoseconds / 1_000_000) ms, \(aim)")
+        simulation.trace.log("after \((simulation.now - start).nanoseconds / 1_000_000) ms, \(aim)")
     }
 
     /// Waits until all nodes are in contact, and every group has its leader and its voters.

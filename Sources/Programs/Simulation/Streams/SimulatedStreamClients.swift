@@ -25,7 +25,7 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
 
     init(_ channel: SimulatedChannel, _ application: StreamApplication) {
         (self.channel, self.application) = (channel, application)
-        channel.onNews = { [weak self] in self?.take($0) }
+        channel.onMethod = { [weak self] in self?.receive($0) }
         guard application.role == .consumer else {
             channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
             return
@@ -50,11 +50,11 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     }
 
     func close() {
-        channel.onNews = { _ in }
+        channel.onMethod = { _ in }
         if channel.process.isAlive { channel.close {} }
     }
 
-    private func take(_ heard: HeardMethod) {
+    private func receive(_ heard: ReceivedMethod) {
         switch heard.method {
         case .basicAck(let ack):
             for tag in numbers.keys.sorted() where tag == ack.deliveryTag || ack.multiple && tag < ack.deliveryTag {
@@ -124,7 +124,7 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
             var offset = 0
             do throws(DecodingFailure) {
                 while let frame = try StreamFrame(in: buffer, at: offset) {
-                    try take(frame)
+                    try receive(frame)
                     offset += frame.size
                 }
             } catch {
@@ -134,7 +134,7 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
         }
     }
 
-    private func take(_ frame: StreamFrame) throws(DecodingFailure) {
+    private func receive(_ frame: StreamFrame) throws(DecodingFailure) {
         switch frame.key {
         case .publishConfirm:
             let confirms = try StreamConfirmFrame(frame)
@@ -148,11 +148,11 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
                 application.received(message, at: offset)
             }
             send(.credit(subscription: 0, chunks: 1))
-        default: take(try StreamServerFrame(frame))
+        default: receive(try StreamServerFrame(frame))
         }
     }
 
-    private func take(_ frame: StreamServerFrame) {
+    private func receive(_ frame: StreamServerFrame) {
         switch frame {
         case .tune:
             send(.tune(frameMax: 0, heartbeat: 0))

@@ -25,9 +25,9 @@ final class SimulatedStreamFiles {
         let plan = process.simulation.plan
         let time = if case .sync = job.work { plan.sync } else { plan.write }
         process.thread(after: process.scaled(time)) { [unowned self] in
-            let copies = process.simulation.streams?.copies
-            if case .remove = job.work { copies?.willRemove(job.group, on: process.node) }
-            if case .trim(let offset) = job.work { copies?.willTrim(job.group, before: offset, on: process.node) }
+            let replicas = process.simulation.streams?.replicas
+            if case .remove = job.work { replicas?.willRemove(job.group, on: process.node) }
+            if case .trim(let offset) = job.work { replicas?.willTrim(job.group, before: offset, on: process.node) }
             let result = job.run(on: store)
             waiting.popFirst()
             process.loop(after: .microseconds(5)) { [unowned process] in

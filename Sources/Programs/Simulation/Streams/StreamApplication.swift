@@ -18,7 +18,7 @@ final class StreamApplication {
     private let number: UInt64
     private let speaksAMQP: Bool
     private var random: SeededRandom
-    private var link: (process: SimulatedProcess, client: any SimulatedStreamClient)?
+    private var connection: (process: SimulatedProcess, client: any SimulatedStreamClient)?
     private var published: [MessageStamp] = []
     /// Names the messages that have to stay in order. Without deduplication, that holds only within a connection.
     private var line: UInt64
@@ -43,10 +43,10 @@ final class StreamApplication {
     /// The name under which a stream deduplicates its messages.
     var reference: String { "publisher-\(number)" }
 
-    var node: NodeID? { link?.process.node }
+    var node: NodeID? { connection?.process.node }
 
     var unfinishedWork: String? {
-        guard link != nil else { return "a client of \(stream) is not connected" }
+        guard connection != nil else { return "a client of \(stream) is not connected" }
         if let first = unconfirmed.first { return "message \(first) of \(reference) to \(stream) is not confirmed" }
         guard role == .consumer || isActiveMember,
             let group = simulation.checker.topology.queue(stream, vhost: "/")?.group,
@@ -59,7 +59,7 @@ final class StreamApplication {
     func start() {
         simulation.scheduler.after(.milliseconds(5 + random.next(below: 120))) { [unowned self] in
             let processes = simulation.processes
-            if let process = link?.process
+            if let process = connection?.process
                 ?? (processes.isEmpty ? nil : processes[Int(random.next(below: UInt64(processes.count)))])
             {
                 process.loop(after: .zero) { [unowned self, unowned process] in turn(on: process) }
@@ -69,9 +69,9 @@ final class StreamApplication {
     }
 
     private func turn(on process: SimulatedProcess) {
-        guard let link else { return connect(to: process) }
-        guard link.process === process else { return }
-        guard link.client.isOpen else { return disconnect() }
+        guard let connection else { return connect(to: process) }
+        guard connection.process === process else { return }
+        guard connection.client.isOpen else { return disconnect() }
         guard !simulation.isDraining, !staysConnected else { return }
         simulation.countOperation()
         if random.oneIn(role == .publisher ? 200 : 40) {
@@ -79,7 +79,7 @@ final class StreamApplication {
             // Reading again from the start reaches the files.
             if random.oneIn(2) { nextOffset = 0 }
         } else if role == .publisher && unconfirmed.count < 200 {
-            publish(with: link.client)
+            publish(with: connection.client)
         }
     }
 
@@ -92,19 +92,19 @@ final class StreamApplication {
             ? process.clients.openChannel().map { SimulatedAMQPStreamClient($0, self) }
             : process.clients.openSocket().flatMap { SimulatedStreamProtocolClient($0, self) }
         guard let client else { return }
-        link = (process, client)
+        connection = (process, client)
         if !unconfirmed.isEmpty { client.publish(unconfirmed.map { message(published[Int($0) - 1]) }) }
     }
 
     private func disconnect() {
-        link?.client.close()
-        link = nil
+        connection?.client.close()
+        connection = nil
         isActiveMember = false
         // Without deduplication, a message that may have been stored is not sent again.
         if speaksAMQP { (unconfirmed, line) = ([], line + (1 << 32)) }
     }
 
-    func crashed(_ process: SimulatedProcess) { if link?.process === process { disconnect() } }
+    func crashed(_ process: SimulatedProcess) { if connection?.process === process { disconnect() } }
 
     // MARK: Messages
 
@@ -131,11 +131,11 @@ final class StreamApplication {
     }
 
     /// Whether the process belongs to a history that the cluster has left.
-    private var isStranded: Bool { link?.process.node == simulation.strays.stranded }
+    private var isStranded: Bool { connection?.process.node == simulation.strays.stranded }
 
     func confirmed(_ number: UInt64) {
-        guard let place = unconfirmed.firstIndex(of: number) else { return }
-        unconfirmed.remove(at: place)
+        guard let index = unconfirmed.firstIndex(of: number) else { return }
+        unconfirmed.remove(at: index)
         // A deleted stream confirms what it has not stored.
         if simulation.abandoned.isEmpty { workload.checker.confirmed(published[Int(number) - 1]) }
     }

@@ -10,7 +10,7 @@ final class StreamChecker {
     private unowned let simulation: Simulation
     private(set) var models: [GroupID: StreamModel] = [:]
     /// Where each message of a stream is, by its number.
-    private var places: [UInt64: (group: GroupID, offset: UInt64)] = [:]
+    private var positions: [UInt64: (group: GroupID, offset: UInt64)] = [:]
     /// The newest message of each publisher in each stream.
     private var newest: [GroupID: [UInt64: UInt64]] = [:]
     /// The data directories whose stream files were damaged at some time.
@@ -51,7 +51,7 @@ final class StreamChecker {
     /// Forgets a group whose entries are lost or will be applied again.
     func forget(_ group: GroupID) {
         (models[group], newest[group]) = (nil, nil)
-        places = places.filter { $0.value.group != group }
+        positions = positions.filter { $0.value.group != group }
     }
 
     private func appended(_ message: Bytes, at offset: UInt64, in group: GroupID) {
@@ -62,7 +62,7 @@ final class StreamChecker {
             fail("stream order", "message \(stamp.message) is repeated or out of order at \(offset) of \(group)")
         }
         newest[group]?[stamp.publisher] = stamp.number
-        places[stamp.message] = (group, offset)
+        positions[stamp.message] = (group, offset)
     }
 
     /// The newest chunk that a trim removes must have been beyond a limit.
@@ -84,7 +84,7 @@ final class StreamChecker {
 
     func confirmed(_ stamp: MessageStamp) {
         simulation.coverage.add(.streamConfirm)
-        if places[stamp.message] == nil { fail("confirm after commit", "message \(stamp.message) is in no stream") }
+        if positions[stamp.message] == nil { fail("confirm after commit", "message \(stamp.message) is in no stream") }
     }
 
     /// A consumer has received a message.
@@ -92,11 +92,15 @@ final class StreamChecker {
     /// - Parameter expected: the offset after its previous message, or the one that it subscribed at.
     func delivered(_ message: Bytes, at offset: UInt64, expected: UInt64) {
         simulation.coverage.add(.streamDelivery)
-        guard let stamp = MessageStamp(endOf: message), let place = places[stamp.message], place.offset == offset else {
+        guard let stamp = MessageStamp(endOf: message), let position = positions[stamp.message],
+            position.offset == offset
+        else {
             return fail("stream contents", "a consumer got another message at offset \(offset)")
         }
-        guard offset < expected || offset > max(expected, models[place.group]?.status.firstOffset ?? 0) else { return }
-        fail("stream offsets", "a consumer of \(place.group) got offset \(offset) instead of \(expected)")
+        guard offset < expected || offset > max(expected, models[position.group]?.status.firstOffset ?? 0) else {
+            return
+        }
+        fail("stream offsets", "a consumer of \(position.group) got offset \(offset) instead of \(expected)")
     }
 
     // MARK: Files

@@ -4,7 +4,7 @@ import StreamLog
 import Topology
 
 /// Knows which nodes hold which records, and checks that Warren never deletes the last intact copy of one.
-final class StreamCopies {
+final class StreamReplicaChecker {
     private unowned let simulation: Simulation
     private unowned let checker: StreamChecker
     /// The entries that the logs of each data directory held when its last process ended.

@@ -13,7 +13,7 @@ final class StreamWorkload {
 
     private unowned let simulation: Simulation
     let checker: StreamChecker
-    let copies: StreamCopies
+    let replicas: StreamReplicaChecker
     private var random: SeededRandom
     private var arguments: [(name: String, table: FieldTable)] = []
     private var applications: [StreamApplication] = []
@@ -23,7 +23,7 @@ final class StreamWorkload {
     init(_ simulation: Simulation) {
         self.simulation = simulation
         checker = StreamChecker(simulation)
-        copies = StreamCopies(simulation, checker)
+        replicas = StreamReplicaChecker(simulation, checker)
         random = SeededRandom(seed: simulation.options.seed ^ 0x57_0FF5)
         historyBytes = 1_024 << random.next(below: 12)
         let limits: [FieldTable] = [
@@ -38,15 +38,15 @@ final class StreamWorkload {
             if simulation.options.scenario == .trimmedStream {
                 table["x-stream-max-segment-size-bytes"] = .int64(4_096)
             }
-            if simulation.plan.copies(of: name) == nil { table["x-initial-cluster-size"] = .int64(3) }
+            if simulation.plan.replicaCount(of: name) == nil { table["x-initial-cluster-size"] = .int64(3) }
             arguments.append((name, table))
             var roles: [StreamApplication.Role] = [.publisher, .publisher, .consumer, .consumer]
             if index == 0 { roles += [.groupMember, .groupMember] }
-            for (place, role) in roles.enumerated() {
+            for (position, role) in roles.enumerated() {
                 applications.append(
                     StreamApplication(
                         simulation, self, number: UInt64(applications.count), stream: name, role: role,
-                        speaksAMQP: role != .groupMember && place.isMultiple(of: 2), seed: random.next()))
+                        speaksAMQP: role != .groupMember && position.isMultiple(of: 2), seed: random.next()))
             }
         }
     }
@@ -87,7 +87,7 @@ final class StreamWorkload {
 
     /// The clients of a process have lost their connections.
     func crashed(_ process: SimulatedProcess) {
-        copies.crashed(process)
+        replicas.crashed(process)
         for application in applications { application.crashed(process) }
     }
 
@@ -125,7 +125,7 @@ final class StreamWorkload {
             guard let leader = simulation.pick(members) else { return }
             // Readers and the scrub find most damage within a second, which is too soon to meet a removal by chance.
             if members.count < record.members.count { damage(simulation.damagedNode, in: record.group) }
-            simulation.trace.tell("\(name) is to have the members \(members)")
+            simulation.trace.log("\(name) is to have the members \(members)")
             _ = process.propose(.setQueueMembers(record.id, members, preferredLeader: leader))
         }
     }
@@ -145,7 +145,7 @@ final class StreamWorkload {
         else { return }
         checker.damagedStores.insert(store)
         simulation.coverage.add(.streamDamage)
-        simulation.trace.tell("\(node) has damage in \(name)")
+        simulation.trace.log("\(node) has damage in \(name)")
         let start = Int(random.next(below: UInt64(disk.count(of: file))))
         let range = start..<min(disk.count(of: file), start + 1 + Int(random.next(below: 1_024)))
         switch random.next(below: 4) {
@@ -159,7 +159,7 @@ final class StreamWorkload {
     /// Where streams shrink to one member, damage must leave a copy on a member that is not leaving.
     private func canSpare(_ node: NodeID, in group: GroupID) -> Bool {
         simulation.options.streamMemberChanges == nil
-            || copies.lastCopies(of: group, on: node, among: simulation.members(of: group)).isEmpty
+            || replicas.lastCopies(of: group, on: node, among: simulation.members(of: group)).isEmpty
     }
 
     // MARK: The final phase

@@ -144,11 +144,11 @@ final class AMQP10MoverConnection: MoverConnection {
                 let frame = try? AMQP10Frame(UnsafeRawBufferPointer(rebasing: rest[..<size]))
             else { return simulation.fail("frames", "\(socket.process.node) wrote an invalid frame to a mover") }
             offset += size
-            take(frame)
+            receive(frame)
         }
     }
 
-    private func take(_ frame: AMQP10Frame) {
+    private func receive(_ frame: AMQP10Frame) {
         switch frame {
         case .transfer(let transfer, let payload, _):
             guard let id = transfer.deliveryID, let message = try? AMQP10Message(payload),
@@ -164,7 +164,7 @@ final class AMQP10MoverConnection: MoverConnection {
             guard disposition.role == .receiver, channel == self.channel(of: .coordinator),
                 disposition.first == control?.id, let commits = control.take()?.commits
             else { return }
-            takeAnswer(disposition.state, commits: commits)
+            handleAnswer(disposition.state, commits: commits)
         case .performative(.detach(let handle, _, let error), _):
             if error?.condition == "amqp:link:detach-forced" { simulation.coverage.add(.moveTimeout) }
             isImpaired = true
@@ -174,7 +174,7 @@ final class AMQP10MoverConnection: MoverConnection {
         }
     }
 
-    private func takeAnswer(_ state: DeliveryState?, commits: Bool) {
+    private func handleAnswer(_ state: DeliveryState?, commits: Bool) {
         switch state {
         case .declared(let id)?:
             transaction = id

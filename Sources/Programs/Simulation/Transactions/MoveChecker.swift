@@ -39,7 +39,7 @@ final class MoveChecker {
     /// After a successful commit, every message and every acknowledgement of the transaction has taken effect.
     func ended(_ move: Move, _ outcome: TransactionOutcome) {
         move.outcome = outcome
-        simulation.trace.tell("the move of \(move.jobs) to \(move.results) is \(outcome)")
+        simulation.trace.log("the move of \(move.jobs) to \(move.results) is \(outcome)")
         if outcome == .failed { simulation.coverage.add(.moveRefusedByQueue) }
         guard outcome == .committed else { return }
         if let result = move.results.first(where: { !isStored($0) }) {

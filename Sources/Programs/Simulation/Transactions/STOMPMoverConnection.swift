@@ -58,13 +58,13 @@ final class STOMPMoverConnection: MoverConnection {
     private func decode(_ buffer: UnsafeRawBufferPointer) {
         var offset = 0
         do throws(STOMPSyntaxError) {
-            while let frame = try parser.next(buffer, at: &offset) { take(frame) }
+            while let frame = try parser.next(buffer, at: &offset) { receive(frame) }
         } catch {
             simulation.fail("frames", "\(socket.process.node) wrote an invalid frame to a mover: \(error.text)")
         }
     }
 
-    private func take(_ frame: STOMPFrame) {
+    private func receive(_ frame: STOMPFrame) {
         switch (frame.command, frame.string("receipt-id")) {
         case (.message, _):
             let (id, isRedelivered) = (frame.string("ack") ?? "", frame.string("redelivered") == "true")

@@ -70,7 +70,7 @@ final class TransactionWorkload {
         if movers.count(where: \.isOpen) < Self.moverCount { connect(to: process) }
         guard !simulation.isDraining, channel.isSettled else { return }
         simulation.countOperation()
-        if random.oneIn(2) { publishJob(on: channel) } else { takeResult(on: channel) }
+        if random.oneIn(2) { publishJob(on: channel) } else { getResult(on: channel) }
     }
 
     private func declare(_ names: [String], on channel: SimulatedChannel) {
@@ -78,7 +78,7 @@ final class TransactionWorkload {
             var arguments = QueueHabits.plain.arguments
             if name == Self.jobs { arguments["x-consumer-timeout"] = .int64(Int64(Self.consumerTimeout)) }
             if name == Self.targets[0] { (arguments["x-max-length"], arguments["x-overflow"]) = (8, "reject-publish") }
-            if let size = simulation.plan.copies(of: name) {
+            if let size = simulation.plan.replicaCount(of: name) {
                 arguments["x-quorum-initial-group-size"] = .int64(Int64(size))
             }
             channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
@@ -108,7 +108,7 @@ final class TransactionWorkload {
         }
     }
 
-    private func takeResult(on channel: SimulatedChannel) {
+    private func getResult(on channel: SimulatedChannel) {
         for queue in Self.targets.compactMap(self.queue) {
             channel.ask(.basicGet(BasicGet(queue: queue.name))) { [unowned simulation, unowned channel] heard in
                 guard case .basicGetOk(let got) = heard.method else { return }

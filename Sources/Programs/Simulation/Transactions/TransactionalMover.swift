@@ -26,7 +26,7 @@ final class TransactionalMover {
 
     init(_ connection: any MoverConnection, _ workload: TransactionWorkload, seed: UInt64) {
         (self.connection, self.workload, random) = (connection, workload, SeededRandom(seed: seed))
-        connection.onEvent = { [unowned self] in if !hasLeft { take($0) } }
+        connection.onEvent = { [unowned self] in if !hasLeft { handle($0) } }
     }
 
     /// Whether both the client and the broker have ended the connection.
@@ -57,7 +57,7 @@ final class TransactionalMover {
         connection.gateway.disconnected()
     }
 
-    private func take(_ event: MoverEvent) {
+    private func handle(_ event: MoverEvent) {
         switch event {
         case .delivered(let delivery, let isRedelivered, let body):
             guard let queue = workload.queue(TransactionWorkload.jobs),

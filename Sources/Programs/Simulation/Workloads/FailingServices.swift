@@ -83,7 +83,7 @@ enum FailingServices {
     }
 
     private static func consume(_ queue: String, _ channel: SimulatedChannel, _ simulation: Simulation) {
-        channel.onNews = { [unowned channel, unowned simulation] heard in
+        channel.onMethod = { [unowned channel, unowned simulation] heard in
             guard case .basicDeliver(let delivery) = heard.method,
                 let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) })
             else { return }

@@ -50,7 +50,7 @@ final class FreshQueues {
 
     private func replace(_ name: String, _ channel: SimulatedChannel) {
         guard let old = simulation.checker.topology.queue(name, vhost: "/")?.group else { return }
-        simulation.trace.tell("\(name), \(old), is to be replaced")
+        simulation.trace.log("\(name), \(old), is to be replaced")
         simulation.checker.deleted(old)
         channel.ask(.queueDelete(QueueDelete(queue: name))) { _ in }
         channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
@@ -105,22 +105,22 @@ final class FreshQueues {
         // Before all nodes know how to seal a queue, a condition is judged by the counts of a moment ago.
         let knowSeals = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }
         let isConditional = !simulation.random.oneIn(3) && knowSeals
-        simulation.trace.tell("\(name), \(group), is to be deleted" + (isConditional ? " if it is empty" : ""))
+        simulation.trace.log("\(name), \(group), is to be deleted" + (isConditional ? " if it is empty" : ""))
         if isConditional {
             checker.beginDeletion(of: group)
         } else {
             names.removeAll { $0 == name }
             checker.deleted(group)
         }
-        channel.onNews = { heard in
+        channel.onMethod = { heard in
             if case .channelClose(let close) = heard.method, close.replyCode == ReplyCode.preconditionFailed.rawValue {
-                self.simulation.trace.tell("\(name) is kept: \(close.replyText)")
+                self.simulation.trace.log("\(name) is kept: \(close.replyText)")
                 checker.keptFromDeletion(group)
             }
         }
         channel.ask(.queueDelete(QueueDelete(queue: name, ifEmpty: isConditional))) { [unowned self] _ in
             names.removeAll { $0 == name }
-            simulation.trace.tell("\(name) is deleted")
+            simulation.trace.log("\(name) is deleted")
             checker.checkGone(group, name)
             if isConditional {
                 checker.checkDeletion(of: group)

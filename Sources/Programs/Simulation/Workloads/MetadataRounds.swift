@@ -31,7 +31,7 @@ final class MetadataRounds {
     private var change: Change?
 
     /// What was not applied for so long has been given up by its node.
-    private static let patience = Interval.seconds(12)
+    private static let timeout = Interval.seconds(12)
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -41,7 +41,7 @@ final class MetadataRounds {
     func turn() {
         if let change {
             let isAlive = simulation.process(change.request.node)?.shard.incarnation == change.request.incarnation
-            if !isAlive || simulation.now - change.since >= MetadataRounds.patience { restart() }
+            if !isAlive || simulation.now - change.since >= MetadataRounds.timeout { restart() }
             return
         }
         let topology = simulation.checker.topology

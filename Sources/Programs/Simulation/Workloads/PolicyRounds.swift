@@ -8,7 +8,7 @@ import Topology
 /// obeys it, whoever leads the queue.
 final class PolicyRounds {
     static let queue = "ruled"
-    private static let patience = Interval.seconds(12)
+    private static let timeout = Interval.seconds(12)
 
     private unowned let simulation: Simulation
     /// Nil when nobody knows.
@@ -22,7 +22,7 @@ final class PolicyRounds {
 
     func turn() {
         let checker = simulation.checker!
-        if let since = changingSince, simulation.now - since >= PolicyRounds.patience { changingSince = nil }
+        if let since = changingSince, simulation.now - since >= PolicyRounds.timeout { changingSince = nil }
         guard changingSince == nil, let process = simulation.process(simulation.anyNode),
             let queue = checker.topology.queue(PolicyRounds.queue, vhost: "/")
         else { return }
@@ -34,7 +34,7 @@ final class PolicyRounds {
         }
         // One that nobody hears of was given back with its channel.
         rejected.removeAll { message, at in
-            checker.hasDied(message, in: queue.group) || simulation.now - at >= PolicyRounds.patience
+            checker.hasDied(message, in: queue.group) || simulation.now - at >= PolicyRounds.timeout
         }
         process.loop(after: .zero) { [unowned self] in
             if isSet == true && !simulation.random.oneIn(4) {

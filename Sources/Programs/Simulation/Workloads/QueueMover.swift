@@ -6,23 +6,23 @@ import Topology
 /// A client that moves messages from one queue to another, each in a transaction: a copy is published there, the
 /// original acknowledged here.
 final class QueueMover {
-    private unowned let clientele: Clientele
+    private unowned let pool: ClientPool
     private let channel: SimulatedChannel
     private let target: QueueRecord
     private let publisher: UInt64
-    private var simulation: Simulation { clientele.simulation }
+    private var simulation: Simulation { pool.simulation }
     private var checker: Checker { simulation.checker }
 
     /// Messages that wait to be moved.
     private var waiting: [(tag: UInt64, message: UInt64)] = []
     private var isCommitting = false
 
-    init(_ clientele: Clientele, _ channel: SimulatedChannel, from source: QueueRecord, to target: QueueRecord) {
-        self.clientele = clientele
+    init(_ pool: ClientPool, _ channel: SimulatedChannel, from source: QueueRecord, to target: QueueRecord) {
+        self.pool = pool
         self.channel = channel
         self.target = target
-        publisher = clientele.simulation.checker.newPublisher(of: target.group)
-        channel.onNews = { [unowned self] in take($0, source) }
+        publisher = pool.simulation.checker.newPublisher(of: target.group)
+        channel.onMethod = { [unowned self] in handle($0, source) }
         channel.ask(.txSelect(TxSelect())) { _ in }
         channel.ask(.basicQos(BasicQos(prefetchCount: 16))) { _ in }
         channel.ask(.basicConsume(BasicConsume(queue: source.name, consumerTag: "mover"))) { _ in }
@@ -31,21 +31,21 @@ final class QueueMover {
     var isOpen: Bool { channel.isOpen }
     var isSettled: Bool { channel.isSettled && waiting.isEmpty }
 
-    private func take(_ heard: HeardMethod, _ source: QueueRecord) {
+    private func handle(_ heard: ReceivedMethod, _ source: QueueRecord) {
         switch heard.method {
         case .basicDeliver(let deliver):
             let consumer = SimulatedConsumer("mover", prefetch: 16)
             checker.delivered(
-                source.group, by: clientele.process, consumer, isRedelivered: deliver.redelivered, heard.body)
+                source.group, by: pool.process, consumer, isRedelivered: deliver.redelivered, heard.body)
             guard let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) }),
                 let message = checker.message(stamp, in: source.group, takesLetters: false)
             else { return }
             waiting.append((deliver.deliveryTag, message))
-            let wait = Interval(nanoseconds: clientele.random.next(below: 20_000_000))
-            clientele.process.loop(after: wait) { [weak self] in self?.move() }
+            let wait = Interval(nanoseconds: pool.random.next(below: 20_000_000))
+            pool.process.loop(after: wait) { [weak self] in self?.move() }
         case .basicCancel: checker.expectGone(source.group, "the mover of \(source.name) was cancelled")
         case .channelClose(let close):
-            clientele.forget(self)
+            pool.forget(self)
             // The target is full: nothing was taken here.
             guard close.replyCode != ReplyCode.internalError.rawValue, !close.replyText.contains("partial tx") else {
                 return
@@ -59,8 +59,8 @@ final class QueueMover {
     private func move() {
         guard channel.isOpen, !isCommitting, !waiting.isEmpty else { return }
         isCommitting = true
-        let count = min(waiting.count, Int(1 + clientele.random.next(below: 4)))
-        let isTakenBack = !simulation.isDraining && clientele.random.oneIn(8)
+        let count = min(waiting.count, Int(1 + pool.random.next(below: 4)))
+        let isTakenBack = !simulation.isDraining && pool.random.oneIn(8)
         var copies: [UInt64] = []
         for (tag, message) in waiting.prefix(count) {
             let stamp = checker.newMessage(publisher, PublishOptions())

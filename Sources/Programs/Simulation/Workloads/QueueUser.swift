@@ -4,13 +4,13 @@ import QuorumQueue
 import Topology
 
 /// A workload that publishes to one queue and consumes from it, through a `SimulatedClient` of any protocol.
-final class QueueUser: CustomStringConvertible {
-    private unowned let clientele: Clientele
+final class QueueWorkload: CustomStringConvertible {
+    private unowned let pool: ClientPool
     private let client: any SimulatedClient
     let queue: QueueRecord
     private let habits: QueueHabits
     private let publisher: UInt64
-    private var simulation: Simulation { clientele.simulation }
+    private var simulation: Simulation { pool.simulation }
 
     private var consumers: [SimulatedConsumer] = []
     private var lastConsumer = 0
@@ -21,13 +21,13 @@ final class QueueUser: CustomStringConvertible {
 
     private static let window = 64
 
-    init(_ clientele: Clientele, _ client: any SimulatedClient, _ queue: QueueRecord) {
-        self.clientele = clientele
+    init(_ pool: ClientPool, _ client: any SimulatedClient, _ queue: QueueRecord) {
+        self.pool = pool
         self.client = client
         self.queue = queue
-        habits = clientele.simulation.plan.habits(of: queue.name)
-        publisher = clientele.simulation.checker.newPublisher(of: queue.group)
-        client.onEvent = { [unowned self] in take($0) }
+        habits = pool.simulation.plan.habits(of: queue.name)
+        publisher = pool.simulation.checker.newPublisher(of: queue.group)
+        client.onEvent = { [unowned self] in handle($0) }
     }
 
     var isOpen: Bool { client.isOpen }
@@ -43,7 +43,7 @@ final class QueueUser: CustomStringConvertible {
 
     func operate() {
         // Only AMQP 0-9-1 has gets, purges and a prefetch limit for a whole channel.
-        switch (clientele.random.next(below: 1_000), client as? SimulatedAMQPClient) {
+        switch (pool.random.next(below: 1_000), client as? SimulatedAMQPClient) {
         case (600..<790, _) where isSource: publish()
         case (600..<700, _): if attached.count < 2 { consume() } else { publish() }
         case (700..<760, let amqp?) where !isServedAlone: get(amqp)
@@ -62,32 +62,32 @@ final class QueueUser: CustomStringConvertible {
     private var attached: [SimulatedConsumer] { consumers.filter { !$0.isCancelled } }
 
     private func publish() {
-        guard client.unconfirmed.count < QueueUser.window else { return }
-        for place in 0..<1 + clientele.random.next(below: 3) {
-            if place > 0 { simulation.countOperation() }
+        guard client.unconfirmed.count < QueueWorkload.window else { return }
+        for index in 0..<1 + pool.random.next(below: 3) {
+            if index > 0 { simulation.countOperation() }
             publishOne()
         }
     }
 
     func publishOne() {
-        let options = habits.publishers.options(&clientele.random)
-        let second = queue.name == "q1" && clientele.isPairBound && clientele.random.oneIn(4)
+        let options = habits.publishers.options(&pool.random)
+        let second = queue.name == "q1" && pool.isPairBound && pool.random.oneIn(4)
         let others = second ? [simulation.checker.topology.queue("q2", vhost: "/")?.group].compactMap(\.self) : []
         let stamp = simulation.checker.newMessage(publisher, options, andTo: others)
-        var message = OutgoingMessage(stamp, exchange: others.isEmpty ? "" : Clientele.pair, routingKey: queue.name)
+        var message = OutgoingMessage(stamp, exchange: others.isEmpty ? "" : ClientPool.pair, routingKey: queue.name)
         message.options = options
         message.isNumbered = habits.publishers.hasNumbers
-        let limit = clientele.random.oneIn(8) ? simulation.plan.largestPadding : 64
-        message.size += Int(clientele.random.next(below: limit))
-        message.isMandatory = clientele.random.oneIn(4)
-        for _ in 0..<(message.isNumbered && clientele.random.oneIn(4) ? 2 : 1) { client.publish(message) }
+        let limit = pool.random.oneIn(8) ? simulation.plan.largestPadding : 64
+        message.size += Int(pool.random.next(below: limit))
+        message.isMandatory = pool.random.oneIn(4)
+        for _ in 0..<(message.isNumbered && pool.random.oneIn(4) ? 2 : 1) { client.publish(message) }
     }
 
     private func consume() {
         lastConsumer += 1
-        let consumer = SimulatedConsumer("c\(lastConsumer)", prefetch: Int(1 + clientele.random.next(below: 20)))
-        consumer.isAutoAck = clientele.random.oneIn(10)
-        consumer.hasPriority = clientele.random.oneIn(8)
+        let consumer = SimulatedConsumer("c\(lastConsumer)", prefetch: Int(1 + pool.random.next(below: 20)))
+        consumer.isAutoAck = pool.random.oneIn(10)
+        consumer.hasPriority = pool.random.oneIn(8)
         consumer.isExclusive = habits.isExclusive
         consumers.append(consumer)
         client.subscribe(consumer, to: queue.name)
@@ -95,8 +95,8 @@ final class QueueUser: CustomStringConvertible {
 
     private func get(_ amqp: SimulatedAMQPClient) {
         let consumer = SimulatedConsumer("", prefetch: 1)
-        consumer.isAutoAck = clientele.random.oneIn(2)
-        amqp.get(from: queue.name, isAutoAck: consumer.isAutoAck) { [unowned self] in take($0, for: consumer) }
+        consumer.isAutoAck = pool.random.oneIn(2)
+        amqp.get(from: queue.name, isAutoAck: consumer.isAutoAck) { [unowned self] in handle($0, for: consumer) }
     }
 
     private func cancel() {
@@ -106,7 +106,7 @@ final class QueueUser: CustomStringConvertible {
     }
 
     private func setPrefetch(_ amqp: SimulatedAMQPClient) {
-        let prefetch = Int(1 + clientele.random.next(below: 30))
+        let prefetch = Int(1 + pool.random.next(below: 30))
         for consumer in consumers { consumer.prefetch = max(consumer.prefetch, prefetch) }
         amqp.setChannelPrefetch(prefetch)
     }
@@ -123,7 +123,7 @@ final class QueueUser: CustomStringConvertible {
 
     private func end() {
         releaseDeliveries()
-        clientele.forget(self)
+        pool.forget(self)
     }
 
     private func releaseDeliveries() {
@@ -131,7 +131,7 @@ final class QueueUser: CustomStringConvertible {
         deliveries = []
     }
 
-    private func take(_ event: ClientEvent) {
+    private func handle(_ event: ClientEvent) {
         switch event {
         case .answered(let messages, let isStored):
             if isStored { for message in messages { simulation.checker.confirmed(message) } }
@@ -140,7 +140,7 @@ final class QueueUser: CustomStringConvertible {
             guard let consumer = consumers.first(where: { $0.tag == tag }) else {
                 return simulation.fail("consumers", "\(queue.name) sends messages to '\(tag)'")
             }
-            take(delivery, for: consumer)
+            handle(delivery, for: consumer)
         case .requeued(let tags): forgetDeliveries(tags, areRequeued: true)
         case .cancelled(let tag):
             consumers.first { $0.tag == tag }?.isCancelled = true
@@ -155,9 +155,9 @@ final class QueueUser: CustomStringConvertible {
         }
     }
 
-    private func take(_ delivery: IncomingMessage, for consumer: SimulatedConsumer) {
+    private func handle(_ delivery: IncomingMessage, for consumer: SimulatedConsumer) {
         let message = simulation.checker.delivered(
-            queue.group, by: clientele.process, consumer, isRedelivered: delivery.isRedelivered, delivery.body)
+            queue.group, by: pool.process, consumer, isRedelivered: delivery.isRedelivered, delivery.body)
         guard !consumer.isAutoAck else { return }
         deliveries.append((delivery.tag, consumer, message))
         // A single active consumer whose node was unreachable has lost what it still holds here, and may get as much
@@ -171,11 +171,11 @@ final class QueueUser: CustomStringConvertible {
     }
 
     private func settleLater(_ tag: UInt64) {
-        var wait = clientele.random.next(below: clientele.random.oneIn(20) ? 1_500_000_000 : 30_000_000)
+        var wait = pool.random.next(below: pool.random.oneIn(20) ? 1_500_000_000 : 30_000_000)
         if simulation.isDraining { wait /= 16 }
-        let choice = clientele.random.next(below: 100)
-        let isCumulative = clientele.random.oneIn(4)
-        clientele.process.loop(after: Interval(nanoseconds: wait)) { [weak self] in
+        let choice = pool.random.next(below: 100)
+        let isCumulative = pool.random.oneIn(4)
+        pool.process.loop(after: Interval(nanoseconds: wait)) { [weak self] in
             self?.settle(tag, choice, isCumulative: isCumulative)
         }
     }

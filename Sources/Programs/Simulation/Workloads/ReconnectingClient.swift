@@ -4,14 +4,14 @@ import Topology
 /// An application that outlives the node to which it is connected. It connects to another node, subscribes again, and
 /// replaces every message that was left unconfirmed with a new one.
 ///
-/// Each connection is a `QueueUser`, so all checks of clients apply. In the final phase the application must be
+/// Each connection is a `QueueWorkload`, so all checks of clients apply. In the final phase the application must be
 /// connected, and the broker must have answered all of its messages.
 final class ReconnectingClient {
     private unowned let simulation: Simulation
     private let queue: String
     private let speaksSTOMP: Bool
     private var random: SeededRandom
-    private weak var user: QueueUser?
+    private weak var user: QueueWorkload?
     /// The node of the current or the most recent connection.
     private var node: NodeID?
     private var hasLostNode = false
@@ -41,7 +41,7 @@ final class ReconnectingClient {
         random = SeededRandom(seed: seed)
     }
 
-    /// What the final phase still has to wait for. The current connection's `Clientele` reports its open requests.
+    /// What the final phase still has to wait for. The current connection's `ClientPool` reports its open requests.
     var unfinishedWork: String? {
         hasLostNode ? "a client of \(queue) has not reconnected, and has \(resendCount) messages to send again" : nil
     }

@@ -35,7 +35,7 @@ struct StatusCommand: NodeCommand {
 
     @OptionGroup var format: FormatOption
 
-    func validate() throws { try QueuePage.Wish.validate(number: page, size: pageSize) }
+    func validate() throws { try QueuePage.Paging.validate(number: page, size: pageSize) }
 
     var concernsOneNode: Bool { recovery }
     var explainsItsView: Bool { true }
@@ -46,7 +46,7 @@ struct StatusCommand: NodeCommand {
             print(format.isJSON ? report.json.description : report.text)
             return report.isCaughtUp
         }
-        let request = QueuePage.Wish(number: page ?? 1, size: pageSize)
+        let request = QueuePage.Paging(number: page ?? 1, size: pageSize)
         var report = try await ClusterReport(
             client, showing: format.isJSON && page == nil ? .allQueues : .page(request))
         try await report.addHealth(client)
@@ -56,7 +56,7 @@ struct StatusCommand: NodeCommand {
     }
 }
 
-extension QueuePage.Wish {
+extension QueuePage.Paging {
     /// Refuses what `--page` and `--page-size` cannot be.
     static func validate(number: Int?, size: Int) throws {
         guard number ?? 1 >= 1 else { throw ValidationError("--page must be at least 1.") }

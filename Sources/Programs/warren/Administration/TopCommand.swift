@@ -44,19 +44,19 @@ struct TopCommand: NodeCommand {
         guard interval >= 0.1 && interval <= 3_600 else {
             throw ValidationError("--interval must be between 0.1 and 3600 seconds.")
         }
-        try QueuePage.Wish.validate(number: page, size: pageSize)
+        try QueuePage.Paging.validate(number: page, size: pageSize)
     }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         let start = ContinuousClock.now
         var view = TopView(order: sort, page: page ?? 1)
-        let printed = page.map { QueuePage.Wish(number: $0, size: pageSize, order: sort) }
-        let first = once || !Terminal.isInteractive ? printed : view.wish(height: Terminal.size.height)
-        view.take(try await TopSample(client, first, clock: start))
+        let printed = page.map { QueuePage.Paging(number: $0, size: pageSize, order: sort) }
+        let first = once || !Terminal.isInteractive ? printed : view.pageRequest(height: Terminal.size.height)
+        view.update(try await TopSample(client, first, clock: start))
         guard !once, let terminal = Terminal() else {
             // Rates need two looks.
             try? await Task.sleep(for: .seconds(interval))
-            view.take(try await TopSample(client, printed, clock: start))
+            view.update(try await TopSample(client, printed, clock: start))
             for line in view.lines(width: .max, height: .max) { print(line.text) }
             return true
         }
@@ -86,7 +86,7 @@ struct TopCommand: NodeCommand {
         let listener = Task { for await signal in signals { sink.yield(signal == .sigwinch ? .resized : .end) } }
         defer { listener.cancel() }
         var keys = TopKeys()
-        var asked: QueuePage.Wish?
+        var asked: QueuePage.Paging?
         // Nil while a look is under way.
         var pause: Task<Void, Never>? = rest(sink)
         // Only now it is known how many lines the nodes leave to the queues.
@@ -94,21 +94,21 @@ struct TopCommand: NodeCommand {
         for await event in events {
             switch event {
             case .sample(let sample):
-                view.take(sample)
+                view.update(sample)
                 pause = rest(sink)
             case .failure(let reason):
-                view.trouble = reason
+                view.lastError = reason
                 pause = rest(sink)
             case .due: asked = nil
             case .key(let byte):
-                guard let command = keys.take(byte) else { continue }
+                guard let command = keys.handle(byte) else { continue }
                 if command == .quit { return }
-                view.obey(command, height: Terminal.size.height)
+                view.handle(command, height: Terminal.size.height)
             case .resized: break
             case .end: return
             }
             let size = Terminal.size
-            let request = view.wish(height: size.height)
+            let request = view.pageRequest(height: size.height)
             if pause != nil, request != asked {
                 pause?.cancel()
                 pause = nil
@@ -128,7 +128,7 @@ struct TopCommand: NodeCommand {
     }
 
     private static func fetchSample(
-        _ client: ManagementClient, _ request: QueuePage.Wish, since start: ContinuousClock.Instant
+        _ client: ManagementClient, _ request: QueuePage.Paging, since start: ContinuousClock.Instant
     ) async -> Event {
         do throws(ManagementFailure) {
             return .sample(try await TopSample(client, request, clock: start))

@@ -1,7 +1,7 @@
 import ArgumentParser
 import LocalCluster
 
-extension NetworkScope.Way: ExpressibleByArgument {}
+extension NetworkScope.TrafficDirection: ExpressibleByArgument {}
 
 /// Which of a node's connections a network fault affects, and for how long.
 struct NetworkFaultOptions: ParsableArguments {
@@ -9,9 +9,9 @@ struct NetworkFaultOptions: ParsableArguments {
     var from: String?
 
     @Option(
-        defaultAsFlag: NetworkScope.Way.out,
+        defaultAsFlag: NetworkScope.TrafficDirection.out,
         help: ArgumentHelp("Affect only what the node sends (out), or only what it receives (in).", valueName: "way"))
-    var oneWay: NetworkScope.Way?
+    var oneWay: NetworkScope.TrafficDirection?
 
     @Option(
         name: .customLong("for"), help: "Heal after this time, or on Ctrl-C. By default it lasts until you heal it.")
@@ -20,7 +20,8 @@ struct NetworkFaultOptions: ParsableArguments {
     /// - Parameter whole: the word that stands for the whole cluster.
     func scope(of target: String, whole: String, in cluster: Cluster) async throws -> NetworkScope {
         guard target == whole else {
-            return try NetworkScope(cluster.member(named: target), peer: from.map(cluster.member(named:)), way: oneWay)
+            return try NetworkScope(
+                cluster.member(named: target), peer: from.map(cluster.member(named:)), direction: oneWay)
         }
         guard from == nil, oneWay == nil else { throw ValidationError("--from and --one-way do not go with \(whole)") }
         try await cluster.refreshMembership()
@@ -117,7 +118,7 @@ struct DelayCommand: LocalSubcommand {
         let relay = RelayControl(cluster)
         try await relay.insert()
         try options.inject("delay", in: cluster, "\(scope.traffic) are \(effect)") {
-            try relay.delay(scope, by: LinkCondition(delay: by, jitter: jitter, loss: loss / 100))
+            try relay.delay(scope, by: NetworkCondition(delay: by, jitter: jitter, loss: loss / 100))
         } end: {
             try relay.endDelay(of: scope)
         }

@@ -98,7 +98,7 @@ struct HoldFaultCommand: LocalSubcommand {
         let node = try cluster.node(named: node)
         switch fault {
         case .partition:
-            let scope = try NetworkScope(node, peer: nil, way: nil)
+            let scope = try NetworkScope(node, peer: nil, direction: nil)
             let (partitioner, name) = (Partitioner(cluster), "\(node.number)/failover")
             try await partitioner.prepare()
             try HeldFault.hold("failover", in: cluster) { _ in

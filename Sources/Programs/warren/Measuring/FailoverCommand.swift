@@ -322,7 +322,7 @@ struct FailoverCommand: MeasuringCommand {
         options.trials = trials
         options.idleQueues = queues - 1
         options.faultCommand = faultCommand
-        options.patience = patience
+        options.silenceTimeout = patience
         options.observer = nodes.map { FailoverObserver(addresses: $0.addresses, user: user, password: password) }
         options.bodySize = size
         options.interval = Interval(nanoseconds: UInt64(interval * 1e6))

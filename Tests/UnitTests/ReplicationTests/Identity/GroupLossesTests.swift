@@ -29,11 +29,11 @@ import Topology
         try [GroupID.topology, queue].map { id in
             var group = group(id, of: count)
             let losses = try #require(GroupLossesTests.losses(group, on: node, lost))
-            guard case .configuration(let named, let note) = losses.record else {
+            guard case .configuration(let named, let metadata) = losses.record else {
                 throw DecodingFailure.invalid("record")
             }
             #expect(named == id && losses.quorumState == .needsRecovery)
-            group.configuration = note
+            group.configuration = metadata
             return group
         }
     }
@@ -78,12 +78,12 @@ import Topology
 
     /// The record is on disks: this text never changes.
     @Test func theNoteIsFrozen() throws {
-        var note = ReplicaMetadata(.none)
-        note.losses = [.init(node: NodeID(3), store: StoreID(high: 1, low: 2), role: .learner)]
-        let bytes = note.encoded()
+        var metadata = ReplicaMetadata(.none)
+        metadata.losses = [.init(node: NodeID(3), store: StoreID(high: 1, low: 2), role: .learner)]
+        let bytes = metadata.encoded()
         let tail: [UInt8] = [1, 3, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]
         #expect(bytes.toArray() == [4] + [UInt8](repeating: 0, count: 18) + tail)
-        #expect(try ReplicaMetadata(decoding: bytes) == note)
+        #expect(try ReplicaMetadata(decoding: bytes) == metadata)
         for count in 0..<bytes.count {
             #expect(throws: DecodingFailure.self) { try ReplicaMetadata(decoding: bytes[0..<count]) }
         }
@@ -93,18 +93,18 @@ import Topology
     @Test func anotherNodeCanBeGivenUpLater() throws {
         var group = GroupLossesTests.group(.topology, of: 3)
         let lost = GroupLossesTests.nodes(2...3)
-        func note(_ lost: Set<NodeID>) throws -> ReplicaMetadata {
+        func metadata(_ lost: Set<NodeID>) throws -> ReplicaMetadata {
             let losses = try #require(GroupLossesTests.losses(group, on: 1, lost))
-            guard case .configuration(_, let note) = losses.record else { throw DecodingFailure.invalid("record") }
-            group.configuration = note
-            return try ReplicaMetadata(decoding: note)
+            guard case .configuration(_, let metadata) = losses.record else { throw DecodingFailure.invalid("record") }
+            group.configuration = metadata
+            return try ReplicaMetadata(decoding: metadata)
         }
-        let first = try note(lost)
+        let first = try metadata(lost)
         #expect(GroupLossesTests.losses(group, on: 1, lost) == nil)
-        let second = try note(GroupLossesTests.nodes(2...4))
+        let second = try metadata(GroupLossesTests.nodes(2...4))
         #expect(second.losses.prefix(2) == first.losses[...] && second.losses.map(\.node).last == NodeID(4))
         // Those before stay, also where they are not named again.
-        #expect(try note([NodeID(5)]).losses.prefix(3) == second.losses[...])
+        #expect(try metadata([NodeID(5)]).losses.prefix(3) == second.losses[...])
     }
 
     // MARK: Going on
@@ -165,10 +165,10 @@ import Topology
     @Test func whoLostAnEarlierDiskIsHeardAsWell() throws {
         func told(_ id: GroupID, of count: Int, _ lost: Set<NodeID>) throws -> RecoveredGroup {
             var group = GroupLossesTests.group(id, of: count)
-            guard case .configuration(_, let note) = GroupLossesTests.losses(group, on: 1, lost)?.record else {
+            guard case .configuration(_, let metadata) = GroupLossesTests.losses(group, on: 1, lost)?.record else {
                 throw DecodingFailure.invalid("record")
             }
-            group.configuration = note
+            group.configuration = metadata
             return group
         }
         let lost = GroupLossesTests.nodes(2...3)

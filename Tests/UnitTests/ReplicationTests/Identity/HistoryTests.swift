@@ -161,8 +161,8 @@ import Topology
         #expect(witness.merged(with: history([(10, 4, 40, 90)])) == nil, "the same incarnation twice")
         let many = history((1...100).map { ($0, $0 - 1, 1, 1) })
         #expect(many[store].count == StartHistories.startLimit)
-        var note = ReplicaMetadata(.none)
-        note.histories = many
-        #expect((try? ReplicaMetadata(decoding: note.encoded())) == note)
+        var metadata = ReplicaMetadata(.none)
+        metadata.histories = many
+        #expect((try? ReplicaMetadata(decoding: metadata.encoded())) == metadata)
     }
 }

@@ -63,10 +63,10 @@ import Testing
     }
 
     @Test func otherVersionsAndCountsAreRefused() {
-        for (place, values) in [(0, [0, 2, 255]), (3, [0, 8, 255])] {
+        for (index, values) in [(0, [0, 2, 255]), (3, [0, 8, 255])] {
             for value in values {
                 var bytes = descriptor.encoded().toArray()
-                bytes[place] = UInt8(value)
+                bytes[index] = UInt8(value)
                 #expect(throws: DecodingFailure.self) { try GroupDescriptor(decoding: Bytes(bytes)) }
             }
         }

@@ -249,29 +249,29 @@ import Topology
     // MARK: Notes
 
     private static func descriptor(_ stores: UInt64...) -> GroupDescriptor {
-        let members = stores.enumerated().map { place, store in
-            GroupDescriptor.Member(node: NodeID(UInt16(place) + 1), store: StoreID(high: 0, low: store))
+        let members = stores.enumerated().map { index, store in
+            GroupDescriptor.Member(node: NodeID(UInt16(index) + 1), store: StoreID(high: 0, low: store))
         }
         return GroupDescriptor(members: members, preferredLeader: NodeID(1))
     }
 
-    private func note() -> ReplicaMetadata {
-        var note = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(7)))
+    private func metadata() -> ReplicaMetadata {
+        var metadata = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(7)))
         for (index, term, store) in [(5, 1, 50), (10, 3, 51), (20, 3, 52)] as [(UInt64, UInt64, UInt64)] {
-            note.configurations.append(
+            metadata.configurations.append(
                 ReplicaMetadata.Configuration(
                     index: LogIndex(index), term: Term(term), descriptor: MemberTests.descriptor(store)))
         }
-        return note
+        return metadata
     }
 
     @Test func notesRoundTrip() throws {
-        var note = note()
-        #expect(try ReplicaMetadata(decoding: note.encoded()) == note)
-        note.installation = ReplicaMetadata.Installation(
+        var metadata = metadata()
+        #expect(try ReplicaMetadata(decoding: metadata.encoded()) == metadata)
+        metadata.installation = ReplicaMetadata.Installation(
             snapshot: LogIndex(30), index: .zero, descriptor: MemberTests.descriptor(1, 2))
-        let bytes = note.encoded()
-        #expect(try ReplicaMetadata(decoding: bytes) == note)
+        let bytes = metadata.encoded()
+        #expect(try ReplicaMetadata(decoding: bytes) == metadata)
         for count in 0..<bytes.count {
             #expect(throws: DecodingFailure.self) { try ReplicaMetadata(decoding: bytes[0..<count]) }
         }
@@ -287,22 +287,22 @@ import Topology
 
     /// What counts of a note is what the log has, and everything that a snapshot covers.
     @Test func aNoteCountsAsFarAsTheLogHasItsEntries() {
-        let note = note()
-        func indices(_ note: ReplicaMetadata, base: UInt64, terms: [UInt64: UInt64]) -> [LogIndex] {
-            note.configurations(base: LogIndex(base)) { terms[$0.rawValue].map { Term($0) } }.map(\.index)
+        let metadata = metadata()
+        func indices(_ metadata: ReplicaMetadata, base: UInt64, terms: [UInt64: UInt64]) -> [LogIndex] {
+            metadata.configurations(base: LogIndex(base)) { terms[$0.rawValue].map { Term($0) } }.map(\.index)
         }
         let all = [LogIndex(5), LogIndex(10), LogIndex(20)]
-        #expect(indices(note, base: 0, terms: [5: 1, 10: 3, 20: 3]) == all)
-        #expect(indices(note, base: 7, terms: [10: 3, 20: 3]) == all)
+        #expect(indices(metadata, base: 0, terms: [5: 1, 10: 3, 20: 3]) == all)
+        #expect(indices(metadata, base: 7, terms: [10: 3, 20: 3]) == all)
         // The last one was never written, or another entry has taken its place.
-        #expect(indices(note, base: 7, terms: [10: 3]) == all.dropLast())
-        #expect(indices(note, base: 7, terms: [10: 3, 20: 4]) == all.dropLast())
+        #expect(indices(metadata, base: 7, terms: [10: 3]) == all.dropLast())
+        #expect(indices(metadata, base: 7, terms: [10: 3, 20: 4]) == all.dropLast())
         // It was covered by a snapshot when it was noted, and an older one is left: the log has it.
-        var covered = note
+        var covered = metadata
         covered.configurations[1].term = .zero
         #expect(indices(covered, base: 7, terms: [10: 3, 20: 3]) == all)
         #expect(indices(covered, base: 7, terms: [:]) == [LogIndex(5)])
-        var installing = note
+        var installing = metadata
         installing.installation = ReplicaMetadata.Installation(
             snapshot: LogIndex(15), index: LogIndex(12), descriptor: MemberTests.descriptor(60))
         // Before the snapshot's mark is there, and after it.

@@ -5,15 +5,15 @@ import Testing
 import Topology
 
 /// Whether a node's copy of the metadata is as new as what others were told.
-@Suite struct CertaintyTests {
+@Suite struct FreshnessTests {
     @Test func everyNodeCanTellThatItsCopyIsNew() {
         let nodes = ToyNodes.registered()
         for node in 1...3 as ClosedRange<UInt16> {
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v\(node)")), now: nodes.now)
             nodes.settle()
-            let question = nodes[node].metadataQueries.confirmMetadata(now: nodes.now)
+            let request = nodes[node].metadataQueries.confirmMetadata(now: nodes.now)
             nodes.advance(milliseconds: 20)
-            #expect(nodes.metadataAnswers[question] == true, "node \(node)")
+            #expect(nodes.metadataAnswers[request] == true, "node \(node)")
             #expect(nodes[node].topology.virtualHost("v\(node)") != nil)
         }
     }
@@ -22,11 +22,11 @@ import Topology
     @Test func aNodeThatIsCutOffCannotTell() {
         let nodes = ToyNodes.registered()
         nodes.cut(NodeID(3))
-        let question = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
         nodes.advance(milliseconds: 1_500)
-        #expect(nodes.metadataAnswers[question] == nil)
+        #expect(nodes.metadataAnswers[request] == nil)
         nodes.advance(milliseconds: 1_000)
-        #expect(nodes.metadataAnswers[question] == false)
+        #expect(nodes.metadataAnswers[request] == false)
         // Who asks then need not wait as long.
         let next = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
         nodes.advance(milliseconds: 200)
@@ -47,12 +47,12 @@ import Topology
         nodes.register()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         nodes.settle()
-        let question = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
         nodes.settle()
-        #expect(nodes.metadataAnswers[question] == nil)
+        #expect(nodes.metadataAnswers[request] == nil)
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 500)
-        #expect(nodes.metadataAnswers[question] == true)
+        #expect(nodes.metadataAnswers[request] == true)
         #expect(nodes[3].topology.virtualHost("v") != nil)
     }
 
@@ -63,9 +63,9 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 50)
         #expect(nodes.topology(of: 1)?.role == .leader)
-        let question = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
         nodes.settle()
-        #expect(nodes.metadataAnswers[question] == true)
+        #expect(nodes.metadataAnswers[request] == true)
         let others = nodes[3].metadataQueries.awaitFollowers(now: nodes.now)
         nodes.advance(milliseconds: 50)
         #expect(nodes.metadataAnswers[others] == true)
@@ -73,9 +73,9 @@ import Topology
 
     @Test func anAnswerWaitsForTheOtherCopies() {
         let nodes = ToyNodes.registered()
-        let question = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
+        let request = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
         nodes.advance(milliseconds: 20)
-        #expect(nodes.metadataAnswers[question] == true)
+        #expect(nodes.metadataAnswers[request] == true)
         // One that is not heard is not waited for.
         nodes.cut(NodeID(3))
         let next = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)

@@ -12,16 +12,16 @@ import Topology
 
     /// Node 3 had acknowledged up to `lost`, and its store holds nothing of it.
     private func nodes(_ configuration: ShardConfiguration = ShardConfiguration()) -> ToyNodes {
-        var group = group(note: nil, mayVote: false)
+        var group = group(metadata: nil, mayVote: false)
         group.lostThrough = LostLogTests.lost
         return founded([group], configuration)
     }
 
-    private func group(note: Bytes?, mayVote: Bool) -> RecoveredGroup {
+    private func group(metadata: Bytes?, mayVote: Bool) -> RecoveredGroup {
         RecoveredGroup(
             group: .topology, term: Term(1), vote: NodeID(1),
             created: GroupDescriptor(members: ToyNodes.members, preferredLeader: NodeID(1)).encoded(),
-            configuration: note, snapshot: nil, entries: [], mayVote: mayVote, mayLead: mayVote)
+            configuration: metadata, snapshot: nil, entries: [], mayVote: mayVote, mayLead: mayVote)
     }
 
     private func founded(
@@ -59,7 +59,7 @@ import Topology
         nodes.advance(milliseconds: 2_000)
     }
 
-    private func notes(_ nodes: ToyNodes) throws -> [LogIndex] {
+    private func storedMetadata(_ nodes: ToyNodes) throws -> [LogIndex] {
         try (nodes.records[NodeID(3)] ?? []).compactMap { record in
             guard case .configuration(.topology, let bytes) = record else { return nil }
             return try ReplicaMetadata(decoding: bytes).unverified.lostThrough
@@ -68,7 +68,7 @@ import Topology
 
     @Test func itVotesWhenAllItMayHaveAcknowledgedIsCommitted() throws {
         let nodes = nodes()
-        #expect(try notes(nodes) == [LostLogTests.lost])
+        #expect(try storedMetadata(nodes) == [LostLogTests.lost])
         propose(4, nodes)
         nodes.advance(milliseconds: 100)
         let before = try #require(nodes.topology(of: 3)?.applied)
@@ -81,7 +81,7 @@ import Topology
         propose(12, nodes)
         nodes.advance(milliseconds: 1_000)
         #expect(try #require(nodes.topology(of: 3)?.applied) >= LostLogTests.lost)
-        #expect(try notes(nodes) == [LostLogTests.lost, .zero])
+        #expect(try storedMetadata(nodes) == [LostLogTests.lost, .zero])
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.topology(of: 2)?.isServing == true || nodes.topology(of: 3)?.isServing == true)
@@ -130,7 +130,7 @@ import Topology
         nodes.advance(milliseconds: 2_500)
         let state = try #require(nodes.topology(of: 3))
         #expect(state.mayVote && state.commit < LostLogTests.lost && state.term > term)
-        #expect(try notes(nodes) == [LostLogTests.lost, .zero])
+        #expect(try storedMetadata(nodes) == [LostLogTests.lost, .zero])
         // Nothing of what was there may join what comes.
         let truncations = (nodes.records[NodeID(3)] ?? []).compactMap { record -> LogIndex? in
             if case .truncate(.topology, let from) = record { from } else { nil }
@@ -167,7 +167,7 @@ import Topology
         let nodes = ToyNodes(groups: [
             NodeID(3): [
                 group(
-                    note: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(100))).encoded(),
+                    metadata: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(100))).encoded(),
                     mayVote: true)
             ]
         ])
@@ -188,16 +188,16 @@ import Topology
 
     /// Entries without their beginning are a transfer's only where one is noted.
     @Test(arguments: [UnverifiedLogRange.none, UnverifiedLogRange(transferredThrough: LogIndex(9))])
-    func strayEntriesCostTheVoteUnlessATransferLeftThem(doubt: UnverifiedLogRange) {
-        var found = group(note: ReplicaMetadata(doubt).encoded(), mayVote: true)
+    func strayEntriesCostTheVoteUnlessATransferLeftThem(unverified: UnverifiedLogRange) {
+        var found = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
         found.strayThrough = LogIndex(6)
-        #expect(ToyNodes(groups: [NodeID(3): [found]]).topology(of: 3)?.mayVote == (doubt != .none))
+        #expect(ToyNodes(groups: [NodeID(3): [found]]).topology(of: 3)?.mayVote == (unverified != .none))
     }
 
     /// The new leader has brought its whole log, and ends before it can tell of a commit: nobody else can be elected.
     @Test func aLogThatALeaderHasGoneOverMayLeadWithoutACommit() throws {
         var found = group(
-            note: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(1))).encoded(), mayVote: true)
+            metadata: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(1))).encoded(), mayVote: true)
         (found.term, found.vote) = (.zero, nil)
         let nodes = ToyNodes(groups: [NodeID(3): [found]])
         nodes.found()
@@ -226,8 +226,8 @@ import Topology
         nodes.found()
         comeAndGo(nodes)
         let snapshot = try #require(nodes.topologySnapshot(of: NodeID(3)))
-        func restart(_ doubt: UnverifiedLogRange) throws -> (state: ReplicaState, doubts: [UnverifiedLogRange]) {
-            var group = group(note: ReplicaMetadata(doubt).encoded(), mayVote: true)
+        func restart(_ unverified: UnverifiedLogRange) throws -> (state: ReplicaState, doubts: [UnverifiedLogRange]) {
+            var group = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
             group.snapshot = snapshot
             let store = RecoveredStore(
                 storeID: ToyNodes.store(NodeID(3)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
@@ -243,10 +243,10 @@ import Topology
             }
             return (try #require(shard.replicaState(of: .topology)), doubts)
         }
-        for doubt in [
+        for unverified in [
             UnverifiedLogRange(transferredThrough: snapshot.index), UnverifiedLogRange(lostThrough: snapshot.index),
         ] {
-            let (state, doubts) = try restart(doubt)
+            let (state, doubts) = try restart(unverified)
             #expect(state.mayVote && state.isJoined && doubts == [.none])
         }
         let (state, doubts) = try restart(UnverifiedLogRange(lostThrough: snapshot.index.next))
@@ -264,7 +264,7 @@ import Topology
         let name = try declareQueue(ledBy: NodeID(1), nodes)
         comeAndGo(nodes)
         let queue = try #require(nodes[3].topology.queue("q", vhost: name)?.group)
-        var topology = group(note: nil, mayVote: false)
+        var topology = group(metadata: nil, mayVote: false)
         topology.created = nil
         topology.snapshot = nodes.topologySnapshot(of: NodeID(3))
         let store = RecoveredStore(
@@ -281,18 +281,18 @@ import Topology
 
     /// Its entries are needed where they stand, and nowhere else.
     @Test func aLogWithoutItsRecordOfCreationCanBeMoved() {
-        func place(_ segment: UInt32, _ index: UInt64) -> EntryLocation {
+        func location(_ segment: UInt32, _ index: UInt64) -> EntryLocation {
             EntryLocation(
                 group: .topology, index: LogIndex(index), term: Term(1), segment: segment, offset: 0, length: 100,
                 checksum: 0)
         }
-        var found = group(note: nil, mayVote: true)
+        var found = group(metadata: nil, mayVote: true)
         found.created = nil
-        found.entries = [place(1, 1), place(1, 2)]
+        found.entries = [location(1, 1), location(1, 2)]
         let nodes = ToyNodes(groups: [NodeID(3): [found]])
-        #expect(nodes[3].lifecycle.isLive([place(1, 1), place(1, 2), place(2, 1)]) == [true, true, false])
-        nodes[3].lifecycle.relocated([Relocation(from: place(1, 1), to: place(2, 1))], now: nodes.now)
-        #expect(nodes[3].lifecycle.isLive([place(1, 1), place(1, 2), place(2, 1)]) == [false, true, true])
+        #expect(nodes[3].lifecycle.isLive([location(1, 1), location(1, 2), location(2, 1)]) == [true, true, false])
+        nodes[3].lifecycle.relocated([Relocation(from: location(1, 1), to: location(2, 1))], now: nodes.now)
+        #expect(nodes[3].lifecycle.isLive([location(1, 1), location(1, 2), location(2, 1)]) == [false, true, true])
     }
 
     /// The replica of a queue that was created and deleted while its node knew neither, and that its disk holds.
@@ -312,7 +312,7 @@ import Topology
         }
         let (_, queue) = try declared([:])
         let found = [GroupID.topology, queue].map { id in
-            var group = group(note: nil, mayVote: true)
+            var group = group(metadata: nil, mayVote: true)
             group.group = id
             return group
         }
@@ -328,16 +328,16 @@ import Topology
     /// It may have said that a transfer was interrupted, or who the members are: what is written in its place must not
     /// say the opposite.
     @Test func aDamagedNoteStaysOneOverStarts() throws {
-        var nodes = founded([group(note: Bytes(), mayVote: false)])
+        var nodes = founded([group(metadata: Bytes(), mayVote: false)])
         #expect(nodes.topology(of: 3)?.mayVote == false)
         let record = DamagedRecord(.configuration, group: .topology, segment: 1, offset: 0)
         nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 0, records: [record]), now: nodes.now)
         nodes.settle()
-        let notes = (nodes.records[NodeID(3)] ?? []).compactMap { record -> Bytes? in
+        let storedMetadata = (nodes.records[NodeID(3)] ?? []).compactMap { record -> Bytes? in
             if case .configuration(.topology, let bytes) = record { bytes } else { nil }
         }
-        let note = try #require(notes.last)
-        nodes = founded([group(note: note, mayVote: true)])
+        let metadata = try #require(storedMetadata.last)
+        nodes = founded([group(metadata: metadata, mayVote: true)])
         // Nor does a later term say who the members are.
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 1_000)
@@ -356,8 +356,8 @@ import Topology
     }
 
     /// The replica's own entry of an old branch lies under one of an earlier term.
-    private func withFallingTerms(_ doubt: UnverifiedLogRange) -> ToyNodes {
-        var found = group(note: ReplicaMetadata(doubt).encoded(), mayVote: true)
+    private func withFallingTerms(_ unverified: UnverifiedLogRange) -> ToyNodes {
+        var found = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
         found.term = Term(3)
         found.entries = [(1, 1), (2, 3), (3, 2)].map { index, term in
             EntryLocation(
@@ -381,8 +381,8 @@ import Topology
     @Test(arguments: [
         UnverifiedLogRange.none, UnverifiedLogRange(transferredThrough: LogIndex(3), lostThrough: LogIndex(3)),
     ])
-    func termsThatFallForAnotherReasonCostTheVote(doubt: UnverifiedLogRange) {
-        #expect(withFallingTerms(doubt).topology(of: 3)?.mayVote == false)
+    func termsThatFallForAnotherReasonCostTheVote(unverified: UnverifiedLogRange) {
+        #expect(withFallingTerms(unverified).topology(of: 3)?.mayVote == false)
     }
 
     /// What a later start could take for the continuation of the log goes before the log grows.
@@ -412,10 +412,10 @@ import Topology
             }
             return try #require(marks.first)
         }
-        let first = try installed(over: group(note: nil, mayVote: true))
+        let first = try installed(over: group(metadata: nil, mayVote: true))
         #expect(first.replacesLog)
         var found = group(
-            note: ReplicaMetadata(UnverifiedLogRange(transferredThrough: first.index)).encoded(), mayVote: true)
+            metadata: ReplicaMetadata(UnverifiedLogRange(transferredThrough: first.index)).encoded(), mayVote: true)
         found.term = first.term
         found.entries = (1...first.index.rawValue).map { index in
             EntryLocation(

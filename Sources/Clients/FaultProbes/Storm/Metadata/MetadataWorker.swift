@@ -8,7 +8,7 @@ import Primitives
 actor MetadataWorker {
     /// When a node does not answer for so long, others are asked what became of the step. A command that the node then
     /// repeats for itself finds what was done meanwhile.
-    private static let patience = Interval.milliseconds(500)
+    private static let stepTimeout = Interval.milliseconds(500)
     private static let setupSeconds: UInt64 = 15
 
     private let nodes: StormNodes
@@ -70,7 +70,7 @@ actor MetadataWorker {
         deadline = .now() + Interval(inSeconds: seconds)
         await rounds?.value
         // A step that took effect late has made some of them again.
-        for subject in predecessors + [subject] { try? await insist { try await subject.remove($0) } }
+        for subject in predecessors + [subject] { try? await retry { try await subject.remove($0) } }
         predecessors = []
         return register
     }
@@ -81,7 +81,7 @@ actor MetadataWorker {
         var isKnown = isKnown
         do {
             while !isOver { isKnown = try await isKnown ? playRound() : beginAnew() }
-            if isKnown { _ = try await look() }
+            if isKnown { _ = try await readState() }
         } catch {
             register.problem = "\(subject.name): \(error)"
         }
@@ -89,20 +89,20 @@ actor MetadataWorker {
 
     /// False, here and below: nothing can be expected of the object any more.
     private func playRound() async throws -> Bool {
-        guard try await take(.unmake) else { return false }
+        guard try await perform(.unmake) else { return false }
         // The other half of the time a command that is repeated at once meets its successor's work.
         if random.oneIn(2) {
             try await rest(doublings: 2)
-            guard try await look() else { return false }
+            guard try await readState() else { return false }
         }
         guard try await make() else { return false }
         try await rest(doublings: 5)
-        return try await look()
+        return try await readState()
     }
 
     private func begin() async throws -> Bool {
         let subject = subject
-        try await insist { try await subject.prepare($0) }
+        try await retry { try await subject.prepare($0) }
         return try await make()
     }
 
@@ -111,19 +111,19 @@ actor MetadataWorker {
         predecessors.append(old)
         subject = subjects("\(id)-\(predecessors.count)")
         register.startAnew(name: subject.name)
-        try await insist { try await old.remove($0) }
+        try await retry { try await old.remove($0) }
         return try await begin()
     }
 
     private func make() async throws -> Bool {
         makings += 1
         let step = StormStep.make(makings)
-        guard try await take(step) else { return false }
+        guard try await perform(step) else { return false }
         let subject = subject
         let state = subject.state(after: step)
-        let (seen, count) = try await insist { visit in
-            let seen = try await subject.look(visit)
-            return (seen, try await seen == state ? subject.fill(visit, after: step) : 0)
+        let (seen, count) = try await retry { client in
+            let seen = try await subject.readState(client)
+            return (seen, try await seen == state ? subject.fill(client, after: step) : 0)
         }
         guard register.see(seen, at: .now()) == .expected else { return false }
         register.fill(count)
@@ -131,26 +131,26 @@ actor MetadataWorker {
     }
 
     /// Asks one node for a step, and others what became of it when it does not answer.
-    private func take(_ step: StormStep) async throws -> Bool {
+    private func perform(_ step: StormStep) async throws -> Bool {
         let subject = subject
         register.ask(for: subject.state(after: step))
         // Who cannot be reached was not asked.
-        let isAnswered = try await reach { visit in
-            await succeeds(within: MetadataWorker.patience) { try await subject.take(step, visit) }
+        let isAnswered = try await reach { client in
+            await succeeds(within: MetadataWorker.stepTimeout) { try await subject.perform(step, client) }
         }
         guard !isAnswered else {
             register.answer()
             return true
         }
         register.giveUp()
-        return try await look()
+        return try await readState()
     }
 
-    private func look() async throws -> Bool {
+    private func readState() async throws -> Bool {
         let subject = subject
         let messages = register.messages
-        let (seen, count) = try await insist { visit in
-            (try await subject.look(visit), try await messages > 0 ? subject.count(visit) : 0)
+        let (seen, count) = try await retry { client in
+            (try await subject.readState(client), try await messages > 0 ? subject.count(client) : 0)
         }
         return register.see(seen, messages: count, at: .now()) == .expected
     }
@@ -164,26 +164,26 @@ actor MetadataWorker {
     // MARK: Nodes
 
     /// Has one node after the other try, once it knows all that was confirmed before, until one does it.
-    private func insist<Value: Sendable>(
-        _ work: @escaping @Sendable (StormVisit) async throws -> Value
+    private func retry<Value: Sendable>(
+        _ work: @escaping @Sendable (StormConnection) async throws -> Value
     ) async throws -> Value {
-        try await reach { visit in
-            try await visit.catchUp()
-            let value = try await work(visit)
+        try await reach { client in
+            try await client.catchUp()
+            let value = try await work(client)
             // A process that took its place meanwhile may have known less.
-            try await visit.channel.close()
+            try await client.channel.close()
             return value
         }
     }
 
     /// Visits one node after the other until a visit ends without an error.
     private func reach<Value: Sendable>(
-        _ work: @escaping @Sendable (StormVisit) async throws -> Value
+        _ work: @escaping @Sendable (StormConnection) async throws -> Value
     ) async throws -> Value {
         while true {
             node = node % nodes.addresses.count + 1
             do {
-                return try await nodes.visit(node, work)
+                return try await nodes.withConnection(node, work)
             } catch {
                 guard Instant.now() < deadline else { throw error }
             }

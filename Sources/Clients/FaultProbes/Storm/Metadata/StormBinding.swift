@@ -11,36 +11,36 @@ struct StormBinding: StormSubject {
 
     var name: String { "binding of \(queue)" }
 
-    func prepare(_ visit: StormVisit) async throws {
-        try await visit.channel.declareExchange(queue, type: "direct")
-        try await visit.declare(queue)
+    func prepare(_ client: StormConnection) async throws {
+        try await client.channel.declareExchange(queue, type: "direct")
+        try await client.declare(queue)
     }
 
     func state(after step: StormStep) -> String { step == .unmake ? "gone" : "there" }
 
-    func take(_ step: StormStep, _ visit: StormVisit) async throws {
+    func perform(_ step: StormStep, _ client: StormConnection) async throws {
         switch step {
-        case .make: try await visit.channel.bindQueue(queue, exchange: queue, routingKey: Self.key)
-        case .unmake: try await visit.channel.unbindQueue(queue, exchange: queue, routingKey: Self.key)
+        case .make: try await client.channel.bindQueue(queue, exchange: queue, routingKey: Self.key)
+        case .unmake: try await client.channel.unbindQueue(queue, exchange: queue, routingKey: Self.key)
         }
     }
 
-    func look(_ visit: StormVisit) async throws -> String {
-        try await visit.publish(1, to: queue, key: Self.key) == 1 ? "there" : "gone"
+    func readState(_ client: StormConnection) async throws -> String {
+        try await client.publish(1, to: queue, key: Self.key) == 1 ? "there" : "gone"
     }
 
-    func fill(_ visit: StormVisit, after step: StormStep) async throws -> UInt64 {
-        guard try await visit.publish(Self.messages, to: queue, key: Self.key) == Self.messages else {
-            throw StormDoubt("messages to '\(queue)' were returned as unroutable")
+    func fill(_ client: StormConnection, after step: StormStep) async throws -> UInt64 {
+        guard try await client.publish(Self.messages, to: queue, key: Self.key) == Self.messages else {
+            throw InconclusiveAnswer("messages to '\(queue)' were returned as unroutable")
         }
         // Those of earlier rounds are still there.
-        return try await count(visit)
+        return try await count(client)
     }
 
-    func count(_ visit: StormVisit) async throws -> UInt64 { try await visit.count(queue) }
+    func count(_ client: StormConnection) async throws -> UInt64 { try await client.count(queue) }
 
-    func remove(_ visit: StormVisit) async throws {
-        try await visit.channel.deleteQueue(queue)
-        try await visit.channel.deleteExchange(queue)
+    func remove(_ client: StormConnection) async throws {
+        try await client.channel.deleteQueue(queue)
+        try await client.channel.deleteExchange(queue)
     }
 }

@@ -8,7 +8,7 @@ import Primitives
 struct StormNodes: Sendable {
     private static let connectTimeout: Int64 = 1_000
     /// A node that is cut off answers late or never.
-    private static let longestVisit = TimeAmount.seconds(5)
+    private static let connectionLimit = TimeAmount.seconds(5)
 
     /// In the order of their numbers.
     let addresses: [ClientSettings]
@@ -18,23 +18,23 @@ struct StormNodes: Sendable {
     ///
     /// - Parameter virtualHost: the address's own unless told.
     /// - Throws: `ClientError`, and what `work` throws.
-    func visit<Value: Sendable>(
-        _ node: Int, in virtualHost: String? = nil, _ work: @Sendable (StormVisit) async throws -> Value
+    func withConnection<Value: Sendable>(
+        _ node: Int, in virtualHost: String? = nil, _ work: @Sendable (StormConnection) async throws -> Value
     ) async throws -> Value {
         var address = addresses[node - 1]
         if let virtualHost { address.virtualHost = virtualHost }
         let connection = try await AMQPConnection.connect(
             address.named("storm metadata", connectTimeoutMilliseconds: Self.connectTimeout), on: eventLoop)
-        let end = eventLoop.scheduleTask(in: Self.longestVisit) { connection.abort() }
+        let end = eventLoop.scheduleTask(in: Self.connectionLimit) { connection.abort() }
         // Nobody waits for the farewell.
         defer { eventLoop.execute { connection.close { end.cancel() } } }
         return try await work(
-            StormVisit(node: node, address: address, nodes: self, channel: connection.openChannel()))
+            StormConnection(node: node, address: address, nodes: self, channel: connection.openChannel()))
     }
 }
 
 /// A connection to one node, with a channel.
-struct StormVisit: Sendable {
+struct StormConnection: Sendable {
     /// The node's number, from 1.
     let node: Int
     let address: ClientSettings
@@ -64,7 +64,7 @@ struct StormVisit: Sendable {
         let route = try PublishRoute(exchange: exchange, routingKey: key, mandatory: true, properties: properties)
         for _ in 0..<count {
             guard try await channel.publishConfirmed(route, body: Bytes("storm")) else {
-                throw StormDoubt("a message to '\(key)' was refused")
+                throw InconclusiveAnswer("a message to '\(key)' was refused")
             }
         }
         return await channel.connection.onLoop { _ in count - returned.count }
@@ -72,10 +72,10 @@ struct StormVisit: Sendable {
 
     /// Messages in a queue that cannot be empty.
     ///
-    /// - Throws: `StormDoubt` when it seems so: a node says that, too, when nobody answers for the queue in time.
+    /// - Throws: `InconclusiveAnswer` when it seems so: a node says that, too, when nobody answers for the queue in time.
     func count(_ queue: String) async throws -> UInt64 {
         let count = try await channel.declareQueue(queue, passive: true).messageCount
-        guard count > 0 else { throw StormDoubt("'\(queue)' is empty or unavailable") }
+        guard count > 0 else { throw InconclusiveAnswer("'\(queue)' is empty or unavailable") }
         return UInt64(count)
     }
 
@@ -84,7 +84,7 @@ struct StormVisit: Sendable {
 }
 
 /// An answer that decides nothing, so that it is asked for again.
-struct StormDoubt: Error, CustomStringConvertible {
+struct InconclusiveAnswer: Error, CustomStringConvertible {
     let description: String
 
     init(_ description: String) { self.description = description }

@@ -3,7 +3,7 @@ import NIOCore
 import Primitives
 
 /// All who change metadata while a storm rages.
-struct StormOffice: Sendable {
+struct MetadataWorkers: Sendable {
     private let workers: [MetadataWorker]
 
     /// - Parameter run: a number of this run.

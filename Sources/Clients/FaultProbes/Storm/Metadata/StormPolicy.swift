@@ -16,35 +16,35 @@ struct StormPolicy: StormSubject {
         }
     }
 
-    func prepare(_ visit: StormVisit) async throws { try await visit.declare(queue) }
+    func prepare(_ client: StormConnection) async throws { try await client.declare(queue) }
 
     func state(after step: StormStep) -> String { "max-length \(limit(after: step))" }
 
-    func take(_ step: StormStep, _ visit: StormVisit) async throws {
+    func perform(_ step: StormStep, _ client: StormConnection) async throws {
         try await management.change(
-            .putPolicy(queue, virtualHost: visit.address.virtualHost, maxLength: limit(after: step)), visit.node)
+            .putPolicy(queue, virtualHost: client.address.virtualHost, maxLength: limit(after: step)), client.node)
     }
 
-    func look(_ visit: StormVisit) async throws -> String {
-        let limit = try await management.maxLength(queue, visit.address.virtualHost, visit.node)
+    func readState(_ client: StormConnection) async throws -> String {
+        let limit = try await management.maxLength(queue, client.address.virtualHost, client.node)
         return limit.map { "max-length \($0)" } ?? "gone"
     }
 
-    func fill(_ visit: StormVisit, after step: StormStep) async throws -> UInt64 {
+    func fill(_ client: StormConnection, after step: StormStep) async throws -> UInt64 {
         let limit = limit(after: step)
-        _ = try await visit.publish(Int(limit) + 3, key: queue)
+        _ = try await client.publish(Int(limit) + 3, key: queue)
         // The queue's leader hears of a policy in its own time. No other limit leaves just as many.
-        guard try await visit.count(queue) == limit else {
-            throw StormDoubt("'\(queue)' does not follow its policy of \(state(after: step))")
+        guard try await client.count(queue) == limit else {
+            throw InconclusiveAnswer("'\(queue)' does not follow its policy of \(state(after: step))")
         }
         return limit
     }
 
-    func count(_ visit: StormVisit) async throws -> UInt64 { try await visit.count(queue) }
+    func count(_ client: StormConnection) async throws -> UInt64 { try await client.count(queue) }
 
-    func remove(_ visit: StormVisit) async throws {
-        try await visit.channel.deleteQueue(queue)
-        guard try await management.maxLength(queue, visit.address.virtualHost, visit.node) != nil else { return }
-        try await management.change(.deletePolicy(queue, virtualHost: visit.address.virtualHost), visit.node)
+    func remove(_ client: StormConnection) async throws {
+        try await client.channel.deleteQueue(queue)
+        guard try await management.maxLength(queue, client.address.virtualHost, client.node) != nil else { return }
+        try await management.change(.deletePolicy(queue, virtualHost: client.address.virtualHost), client.node)
     }
 }

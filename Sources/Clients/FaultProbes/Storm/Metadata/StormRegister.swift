@@ -9,7 +9,7 @@ package import Primitives
 /// whatever else is seen from then on is something that nobody asked for last.
 package struct StormRegister: Sendable {
     /// What a look at a node comes to.
-    package enum Sight: Hashable, Sendable {
+    package enum Observation: Hashable, Sendable {
         /// As the last step left it.
         case expected
         /// A step without an answer has not taken effect, and still may: nothing can be expected any more.
@@ -76,7 +76,7 @@ package struct StormRegister: Sendable {
     package mutating func fill(_ count: UInt64) { messages = count }
 
     /// A node that knows all that was confirmed before shows this state, and so many messages.
-    package mutating func see(_ seen: String, messages count: UInt64 = 0, at now: Instant) -> Sight {
+    package mutating func see(_ seen: String, messages count: UInt64 = 0, at now: Instant) -> Observation {
         if count < messages {
             lost += messages - count
             note("\(messages - count) of \(messages) confirmed messages were lost with \(name)", at: now)

@@ -12,7 +12,7 @@ struct StormVirtualHost: StormSubject {
 
     var name: String { "virtual host \(host)" }
 
-    func prepare(_ visit: StormVisit) async throws {}
+    func prepare(_ client: StormConnection) async throws {}
 
     func state(after step: StormStep) -> String {
         switch step {
@@ -21,29 +21,29 @@ struct StormVirtualHost: StormSubject {
         }
     }
 
-    func take(_ step: StormStep, _ visit: StormVisit) async throws {
+    func perform(_ step: StormStep, _ client: StormConnection) async throws {
         switch step {
-        case .make: try await management.change(.putVirtualHost(host, description: state(after: step)), visit.node)
-        case .unmake: try await management.change(.deleteVirtualHost(host), visit.node)
+        case .make: try await management.change(.putVirtualHost(host, description: state(after: step)), client.node)
+        case .unmake: try await management.change(.deleteVirtualHost(host), client.node)
         }
     }
 
-    func look(_ visit: StormVisit) async throws -> String {
-        try await management.description(host, visit.node) ?? state(after: .unmake)
+    func readState(_ client: StormConnection) async throws -> String {
+        try await management.description(host, client.node) ?? state(after: .unmake)
     }
 
-    func fill(_ visit: StormVisit, after step: StormStep) async throws -> UInt64 {
+    func fill(_ client: StormConnection, after step: StormStep) async throws -> UInt64 {
         // Whoever makes one may use it, but not if the answer was lost on the way.
-        try await management.change(.permit(user: visit.address.user, virtualHost: host), visit.node)
-        return try await visit.nodes.visit(visit.node, in: host) { visit in
-            try await visit.declare(Self.queue)
-            return UInt64(try await visit.publish(Self.messages, key: Self.queue))
+        try await management.change(.permit(user: client.address.user, virtualHost: host), client.node)
+        return try await client.nodes.withConnection(client.node, in: host) { client in
+            try await client.declare(Self.queue)
+            return UInt64(try await client.publish(Self.messages, key: Self.queue))
         }
     }
 
-    func count(_ visit: StormVisit) async throws -> UInt64 {
+    func count(_ client: StormConnection) async throws -> UInt64 {
         do {
-            return try await visit.nodes.visit(visit.node, in: host) { try await $0.count(Self.queue) }
+            return try await client.nodes.withConnection(client.node, in: host) { try await $0.count(Self.queue) }
         } catch ClientError.refused(let reason) where reason.code == ReplyCode.notAllowed.rawValue {
             return 0
         } catch ClientError.channelClosed(let reason) where reason.code == ReplyCode.notFound.rawValue {
@@ -51,8 +51,8 @@ struct StormVirtualHost: StormSubject {
         }
     }
 
-    func remove(_ visit: StormVisit) async throws {
-        guard try await management.description(host, visit.node) != nil else { return }
-        try await management.change(.deleteVirtualHost(host), visit.node)
+    func remove(_ client: StormConnection) async throws {
+        guard try await management.description(host, client.node) != nil else { return }
+        try await management.change(.deleteVirtualHost(host), client.node)
     }
 }

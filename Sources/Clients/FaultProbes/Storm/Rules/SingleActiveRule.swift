@@ -19,10 +19,10 @@ package struct SingleActiveRule: StormRule {
 
     package mutating func deliver(_ delivery: StormDelivery) -> String? {
         guard !delivery.redelivered else { return nil }
-        let place = Int(delivery.send.sequence)
+        let index = Int(delivery.send.sequence)
         var list = takers.removeValue(forKey: delivery.send.connection) ?? []
-        if place >= list.count { list.append(contentsOf: repeatElement(0, count: place + 1 - list.count)) }
-        list[place] = UInt8(truncatingIfNeeded: delivery.consumer % 255 + 1)
+        if index >= list.count { list.append(contentsOf: repeatElement(0, count: index + 1 - list.count)) }
+        list[index] = UInt8(truncatingIfNeeded: delivery.consumer % 255 + 1)
         takers[delivery.send.connection] = list
         return nil
     }
