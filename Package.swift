@@ -156,10 +156,7 @@ add(
             ]),
         module(
             "Links",
-            [
-                "AMQP", "AMQP10", "Gateway", "Messages", "Primitives", "QuorumQueue", "StreamProtocol", "Topology",
-                logging,
-            ]),
+            ["AMQP", "AMQP10", "Gateway", "Messages", "Primitives", "StreamProtocol", "Topology", logging]),
         module(
             "Authentication",
             [
@@ -225,8 +222,8 @@ add(
         module(
             "Bench",
             [
-                "AMQP", "AMQP10", "AMQPClient", "MQTT", "ManagementFormat", "Primitives", "STOMP", "StreamLog",
-                "StreamProtocol", nioCore, nioPosix, histogram,
+                "AMQP", "AMQP10", "AMQPClient", "MQTT", "ManagementFormat", "Primitives", "STOMP", "StreamProtocol",
+                nioCore, nioPosix, histogram,
             ]),
         module(
             "FaultProbes",

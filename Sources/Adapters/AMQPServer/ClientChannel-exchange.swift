@@ -1,6 +1,5 @@
 import AMQP
 import Gateway
-import Primitives
 import Topology
 
 extension ClientChannel {

@@ -1,6 +1,5 @@
 import AMQP
 import Gateway
-import Primitives
 
 // The channel of a shovel or a federation link.
 extension ClientChannel {

@@ -1,6 +1,5 @@
 import AMQP
 import Gateway
-import Primitives
 import QuorumQueue
 import Topology
 

@@ -1,7 +1,6 @@
 import AMQP
 import CCrypto
 import Gateway
-import Primitives
 import STOMP
 import Topology
 

@@ -1,5 +1,4 @@
 import Gateway
-import Primitives
 
 /// Checks credentials with one backend, and takes the user's permissions from another (`authn` and `authz`).
 struct SplitBackend: Authenticator {

@@ -1,6 +1,5 @@
 package import Primitives
 package import QueueClient
-import QuorumQueue
 package import Replication
 package import Topology
 

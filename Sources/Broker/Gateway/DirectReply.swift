@@ -1,6 +1,5 @@
 import Messages
 package import Primitives
-import QuorumQueue
 import Topology
 
 /// The address of a channel, on any node, that consumes from `amq.rabbitmq.reply-to` (RabbitMQ's direct reply-to). No

@@ -1,5 +1,4 @@
 import Primitives
-import QuorumQueue
 
 /// The serial numbers of connections, channels and requests are unique within one incarnation of a node. Each encodes
 /// the event loop that issued it, so that a response can be routed to that loop.

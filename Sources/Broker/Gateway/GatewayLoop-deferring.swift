@@ -1,4 +1,3 @@
-import Primitives
 import QueueClient
 
 /// A value for each kind of deferral.

@@ -1,7 +1,6 @@
 import Logging
 package import Primitives
 import QueueHost
-import QuorumQueue
 import Replication
 
 /// Buffers the messages for one other gateway until the next flush.

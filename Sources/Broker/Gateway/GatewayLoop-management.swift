@@ -1,6 +1,4 @@
 import AMQP
-import Primitives
-import QuorumQueue
 package import Topology
 
 /// Management operations other than snapshots.

@@ -2,8 +2,6 @@ package import Logging
 package import Primitives
 import QueueClient
 package import QueueHost
-import QuorumQueue
-import Replication
 import Topology
 
 /// The gateway of one event loop: its client connections of all protocols, and the queue clients that serve them.

@@ -2,7 +2,6 @@ import AMQP
 import NIOCore
 import NIOSSL
 import Networking
-import Primitives
 
 extension AMQPConnection {
     func socketReady(_ channel: any Channel) {

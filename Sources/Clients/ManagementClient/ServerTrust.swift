@@ -1,4 +1,3 @@
-import Networking
 package import Primitives
 
 /// Which server certificates a client accepts.

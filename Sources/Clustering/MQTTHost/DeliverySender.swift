@@ -1,4 +1,3 @@
-import MQTT
 import MQTTStore
 import Primitives
 import Replication

@@ -1,5 +1,4 @@
 import LogStore
-import MQTT
 import MQTTStore
 import Primitives
 import Replication

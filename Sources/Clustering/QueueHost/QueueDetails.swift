@@ -1,4 +1,3 @@
-import LogStore
 package import Primitives
 package import QuorumQueue
 import Replication

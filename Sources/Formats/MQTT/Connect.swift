@@ -1,5 +1,3 @@
-import Primitives
-
 /// The message that the server publishes when a client's connection ends without a normal DISCONNECT packet.
 package struct Will: Hashable, Sendable {
     package var message: MQTTMessage

@@ -1,5 +1,3 @@
-import Primitives
-
 /// One entry in the data of an `amqp10` chunk, as a stream protocol client published it. Integers are big-endian.
 ///
 ///     message:    u32 length with the top bit clear, AMQP 1.0 sections

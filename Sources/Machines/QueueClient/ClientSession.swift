@@ -1,5 +1,4 @@
 import Primitives
-import QuorumQueue
 
 /// The gateway's side of one session.
 struct ClientSession: Sendable {

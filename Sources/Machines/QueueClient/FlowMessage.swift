@@ -1,5 +1,4 @@
 public import Primitives
-import QuorumQueue
 
 /// Tells a leader to pause or continue deliveries. It holds for one epoch and does not enter the log.
 public struct FlowMessage: Sendable, Equatable {

@@ -1,4 +1,3 @@
-import Primitives
 import QuorumQueue
 
 /// A batch that is kept until all its commands are answered.

@@ -1,7 +1,6 @@
 import LogStore
 import Primitives
 import Replication
-import Topology
 
 /// One run of a virtual cluster of three or five nodes: production's replication, node logs, queues and queue clients
 /// under load, on a virtual clock, network and disks, with faults, watched at every step.

@@ -6,7 +6,6 @@ import Discovery
 import Foundation
 import Gateway
 import Links
-import LogStore
 import Logging
 import MQTTHost
 import MQTTServer

@@ -1,4 +1,3 @@
-import Gateway
 import NodeRuntime
 import Primitives
 import Replication

@@ -3,8 +3,6 @@ import Hummingbird
 package import NIOCore
 package import NodeRuntime
 import Primitives
-import QuorumQueue
-import Replication
 import Topology
 
 /// Looks into a node from outside of its event loops: a look is a visit to the main one that returns a value, and to

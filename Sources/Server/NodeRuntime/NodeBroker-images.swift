@@ -1,4 +1,3 @@
-import Gateway
 package import Primitives
 package import QueueHost
 import Replication

@@ -1,5 +1,4 @@
 package import Gateway
-import LogStore
 package import Logging
 package import NIOCore
 package import Primitives

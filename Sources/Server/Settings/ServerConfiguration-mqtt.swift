@@ -1,5 +1,4 @@
 import Gateway
-import Primitives
 
 // The `mqtt.*` keys.
 extension ServerConfiguration {

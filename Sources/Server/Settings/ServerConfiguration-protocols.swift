@@ -1,5 +1,4 @@
 import Gateway
-import Primitives
 
 // The keys of the optional protocols, and of the WebSocket listeners.
 extension ServerConfiguration {

@@ -5,7 +5,6 @@ package import LogStore
 import PeerLink
 package import Primitives
 package import Replication
-import Topology
 
 /// A server's startup configuration. It uses RabbitMQ's key names wherever RabbitMQ has the same setting.
 package struct ServerConfiguration: Sendable {

@@ -1,4 +1,3 @@
-import Authentication
 import Gateway
 package import Topology
 

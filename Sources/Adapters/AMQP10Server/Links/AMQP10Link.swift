@@ -3,7 +3,6 @@ import AMQP10
 import Gateway
 import Logging
 import Primitives
-import QuorumQueue
 import Topology
 
 /// The server's end of a link: attaching, detaching, and the operations that only this link waits for.

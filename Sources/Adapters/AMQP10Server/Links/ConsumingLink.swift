@@ -4,7 +4,6 @@ import Gateway
 import Messages
 import Primitives
 import QuorumQueue
-import Topology
 
 /// A link on which the client consumes from a queue or a stream.
 class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {

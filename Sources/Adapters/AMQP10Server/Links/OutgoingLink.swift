@@ -1,5 +1,4 @@
 import AMQP10
-import Primitives
 
 /// A link on which the client receives. It tracks the client's credit, and keeps `flow`s behind their transfers.
 class OutgoingLink: AMQP10Link {

@@ -1,4 +1,3 @@
-import AMQP
 import AMQP10
 import Gateway
 import Primitives

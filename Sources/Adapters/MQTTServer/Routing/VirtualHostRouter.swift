@@ -1,11 +1,9 @@
-import AMQP
 import Gateway
 import MQTT
 import MQTTStore
 import Messages
 import Primitives
 import QuorumQueue
-import Topology
 
 /// The MQTT clients that one gateway has in one virtual host, and the routes of messages to all of its subscribers.
 final class VirtualHostRouter {

@@ -1,4 +1,3 @@
-import Primitives
 import Topology
 
 /// Evaluates queries against a directory.

@@ -1,6 +1,5 @@
 package import Gateway
 package import Logging
-import Networking
 import Primitives
 
 /// The `auth_ldap.*` settings.

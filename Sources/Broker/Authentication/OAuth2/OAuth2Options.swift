@@ -1,6 +1,5 @@
 package import Gateway
 package import Logging
-import ManagementFormat
 package import Primitives
 
 /// The `auth_oauth2.*` settings.

@@ -2,7 +2,6 @@ import CCrypto
 import Gateway
 import Logging
 import NIOCore
-import Networking
 import Primitives
 
 /// The signing keys of one provider: those in files, and those that it publishes.

@@ -1,5 +1,3 @@
-import Primitives
-
 /// The socket of a client connection. The server implements it with NIO; the simulator and the tests have their own.
 package protocol ConnectionTransport: AnyObject {
     /// Copies bytes to the socket.

@@ -1,6 +1,5 @@
 import Messages
 package import Primitives
-import QueueClient
 package import QuorumQueue
 import Topology
 

@@ -1,5 +1,4 @@
 import Logging
-import Primitives
 import Topology
 
 // The steps from an accepted socket to a user with channels in a virtual host.

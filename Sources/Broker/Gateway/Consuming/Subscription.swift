@@ -1,4 +1,3 @@
-import AMQP
 import Messages
 package import Primitives
 import QueueClient

@@ -1,7 +1,6 @@
 import Primitives
 import QueueClient
 import QuorumQueue
-import Replication
 import Topology
 
 /// A queue whose dead letters are published.

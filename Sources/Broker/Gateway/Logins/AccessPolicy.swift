@@ -1,4 +1,3 @@
-import Primitives
 package import Topology
 
 /// A permission check, in the form in which it is sent to an external backend.

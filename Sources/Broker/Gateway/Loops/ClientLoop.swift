@@ -2,7 +2,6 @@ import Logging
 import Primitives
 import QueueClient
 import QueueHost
-import QuorumQueue
 import Replication
 import Topology
 

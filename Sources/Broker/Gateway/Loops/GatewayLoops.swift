@@ -1,8 +1,6 @@
 package import Logging
 package import Primitives
-import QueueClient
 package import QueueHost
-import Replication
 
 /// Distributes a node's events to the gateways of all its event loops. The main loop's gateway receives each event
 /// immediately. The others receive them at the end of the tick, in the same order.

@@ -1,10 +1,6 @@
 import Logging
 import Primitives
-import QueueClient
 import QueueHost
-import QuorumQueue
-import Replication
-import Topology
 
 /// The main loop's side of the link to one client loop. It executes that loop's requests and sends it node events.
 final class LoopChannel {

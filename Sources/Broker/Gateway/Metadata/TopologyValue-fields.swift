@@ -1,5 +1,4 @@
 package import AMQP
-import Primitives
 package import Topology
 
 extension TopologyArguments {

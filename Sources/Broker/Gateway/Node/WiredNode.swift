@@ -1,7 +1,6 @@
 package import Primitives
 package import QueueClient
 package import QueueHost
-import QuorumQueue
 package import Replication
 package import Topology
 

@@ -1,5 +1,4 @@
 package import AMQP
-import Primitives
 package import Topology
 
 /// The parameters of a client's queue declaration.

@@ -1,6 +1,5 @@
 package import AMQP
 import AMQP10
-import Primitives
 import Topology
 
 /// The validated arguments of a `queue.declare`.

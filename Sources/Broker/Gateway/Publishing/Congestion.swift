@@ -1,5 +1,3 @@
-import Primitives
-
 /// The queues that apply back-pressure to one publisher because they have too many unanswered commands.
 ///
 /// Congestion usually ends within milliseconds, so the gateway just stops reading the connection. A queue that stays

@@ -4,7 +4,6 @@ import Messages
 package import Primitives
 import QueueClient
 package import QuorumQueue
-import Topology
 
 /// Publishes for clients that have no channel. They share one session with each queue, so that a large fleet costs a
 /// queue no more than one client does.

@@ -1,7 +1,6 @@
 import AMQP
 import Messages
 import Primitives
-import QuorumQueue
 import Topology
 
 // Routing of the messages that the route cache does not cover.

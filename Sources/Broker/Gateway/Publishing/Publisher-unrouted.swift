@@ -1,7 +1,5 @@
 import Messages
 package import Primitives
-import QuorumQueue
-import Topology
 
 // The local metadata replica may lag and lack a recently added route. A message is therefore reported as unroutable
 // only after a metadata check.

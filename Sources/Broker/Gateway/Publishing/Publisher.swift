@@ -2,8 +2,6 @@ package import AMQP
 package import Messages
 package import Primitives
 import QuorumQueue
-import Replication
-import Topology
 
 /// The state of a channel's current publish, from the method frame to the last byte of the body.
 struct PublishState {

@@ -1,6 +1,3 @@
-import Primitives
-import Topology
-
 /// One resolved destination of a channel's publishes to an exchange and routing key.
 enum RouteTarget {
     case queue(QueueSession)

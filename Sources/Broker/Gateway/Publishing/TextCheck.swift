@@ -1,5 +1,4 @@
 import AMQP
-import Primitives
 import Topology
 
 /// Refuses routing keys, properties and queue arguments that are not valid UTF-8, such as a UUID or a name in Latin-1.

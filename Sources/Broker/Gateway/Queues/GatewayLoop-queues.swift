@@ -1,5 +1,4 @@
 import Primitives
-import QueueClient
 import Replication
 package import Topology
 

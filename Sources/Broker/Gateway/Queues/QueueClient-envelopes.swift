@@ -1,5 +1,4 @@
 import Messages
-import Primitives
 import QueueClient
 import QuorumQueue
 

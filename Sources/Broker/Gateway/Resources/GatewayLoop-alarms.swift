@@ -2,7 +2,6 @@ import AMQP
 import LogStore
 import Logging
 package import Primitives
-import QuorumQueue
 import Replication
 import Topology
 

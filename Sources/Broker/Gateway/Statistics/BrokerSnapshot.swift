@@ -1,7 +1,6 @@
 package import AMQP
 package import Primitives
 package import QuorumQueue
-import Topology
 
 /// A client's connection, for management.
 package struct ConnectionSnapshot: Sendable {

@@ -1,4 +1,3 @@
-import Primitives
 package import Topology
 
 /// Counts the deliveries and acknowledgements for queues of one type.

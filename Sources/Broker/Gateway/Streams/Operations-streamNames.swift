@@ -1,5 +1,4 @@
 package import AMQP
-import Primitives
 package import Topology
 
 // Creates, finds and deletes streams for clients that support only streams. Other queues appear not to exist, except

@@ -1,6 +1,5 @@
 import Primitives
 import QueueClient
-import QuorumQueue
 import StreamLog
 import Topology
 

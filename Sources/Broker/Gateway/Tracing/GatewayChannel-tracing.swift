@@ -1,7 +1,4 @@
-import AMQP
 package import Messages
-import Primitives
-import QuorumQueue
 import Replication
 import Topology
 

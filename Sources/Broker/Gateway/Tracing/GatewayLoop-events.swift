@@ -1,6 +1,5 @@
 import AMQP
 import Primitives
-import Replication
 import Topology
 
 /// Publishes cluster events to `amq.rabbitmq.event` in the format of RabbitMQ's event exchange plugin: the routing key

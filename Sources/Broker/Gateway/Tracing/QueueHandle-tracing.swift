@@ -1,6 +1,5 @@
 import Primitives
 import QueueClient
-import QuorumQueue
 import Topology
 
 /// A traced message that its queue has not answered yet.

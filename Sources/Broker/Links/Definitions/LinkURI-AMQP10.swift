@@ -1,5 +1,4 @@
 import AMQP10
-import Primitives
 
 extension LinkURI {
     /// The options of an AMQP 1.0 end.

@@ -1,6 +1,5 @@
 import Gateway
 import Primitives
-import Topology
 
 /// Keeps a shovel's `StreamPosition` in the metadata, a little behind the one in memory.
 ///

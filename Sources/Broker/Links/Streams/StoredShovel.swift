@@ -1,5 +1,4 @@
 import Gateway
-import Primitives
 package import Topology
 
 /// What the metadata say about a shovel whose source may be a stream.

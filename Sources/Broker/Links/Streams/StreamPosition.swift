@@ -1,4 +1,3 @@
-import Primitives
 import Topology
 
 /// Where a shovel continues in its stream, in the form in which the metadata store it.

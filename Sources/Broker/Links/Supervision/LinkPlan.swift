@@ -1,4 +1,3 @@
-import Primitives
 package import Topology
 
 /// A link that the metadata ask for. Every node computes the same plans, and a link restarts when its plan changes.

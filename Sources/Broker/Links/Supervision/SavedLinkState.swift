@@ -1,5 +1,4 @@
 import Gateway
-import Primitives
 package import Topology
 
 /// A `LinkState` in a form that another cluster can take over from a backup.

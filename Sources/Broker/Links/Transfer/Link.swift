@@ -2,7 +2,6 @@ import AMQP
 import Gateway
 import Logging
 import Primitives
-import QuorumQueue
 
 /// A running shovel or federation link: it consumes from a source queue, publishes to a target, and acknowledges each
 /// message once the target has confirmed it.

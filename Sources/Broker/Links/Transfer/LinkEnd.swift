@@ -1,4 +1,3 @@
-import Gateway
 import Primitives
 
 /// The connection to one end of a link, and when and where to connect next.

@@ -3,7 +3,6 @@ import AMQP10
 import Gateway
 import Logging
 import Primitives
-import Topology
 
 /// What a shovel declares at its ends, and how it changes the messages.
 final class ShovelRole: LinkRole {

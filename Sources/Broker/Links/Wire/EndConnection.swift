@@ -1,5 +1,4 @@
 import AMQP
-import Gateway
 import Primitives
 
 /// What a connection reports to its link. Messages and confirms come in batches.

@@ -1,5 +1,4 @@
 import AMQP
-import Gateway
 import Primitives
 
 /// Turns the bytes that a broker sends to a link into methods and messages.

@@ -1,7 +1,5 @@
 package import AMQP
-import Gateway
 import Primitives
-import QuorumQueue
 
 /// An AMQP 0-9-1 end of a link: a client with one channel for messages and one for declarations.
 ///

@@ -1,6 +1,5 @@
 import AMQP10
 import NIOCore
-import Primitives
 
 /// One AMQP 1.0 consumer with one or more receiving links. It lives on its event loop.
 ///

@@ -3,7 +3,6 @@ package import AMQPClient
 package import NIOCore
 import NIOPosix
 import Primitives
-import StreamLog
 import StreamProtocol
 
 /// A stream protocol connection with just what the measuring tools need. It is used on its event loop, except for the

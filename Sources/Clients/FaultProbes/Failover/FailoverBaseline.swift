@@ -1,5 +1,4 @@
 package import Bench
-import Primitives
 
 /// An earlier run, as its JSON report has it, to compare with.
 package struct FailoverBaseline: Decodable, Sendable {

@@ -1,6 +1,5 @@
 package import Bench
 import NIOCore
-import Primitives
 
 /// Measures failover as clients see it: traffic at a fixed rate, a fault on the node that leads the queue, the time
 /// until new messages are confirmed and delivered again, and a reconciliation of everything confirmed with everything

@@ -1,5 +1,4 @@
 import AMQP
-import AMQPClient
 import Bench
 import NIOCore
 import Primitives

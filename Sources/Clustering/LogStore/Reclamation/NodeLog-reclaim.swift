@@ -1,5 +1,3 @@
-import Primitives
-
 /// What a step of reclamation did.
 package enum ReclaimProgress: Hashable, Sendable {
     /// There is nothing worth reclaiming.

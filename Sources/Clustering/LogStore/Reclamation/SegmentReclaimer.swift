@@ -1,5 +1,3 @@
-import Primitives
-
 /// The state machine that empties one segment, the *victim*, at a time. `NodeLog` drives it, and the log's caller
 /// performs the I/O and the liveness checks. A *group* here is a batch of records, not a Raft group.
 ///

@@ -1,5 +1,4 @@
 import Glibc
-import Primitives
 
 /// Why a socket operation failed.
 package struct SocketFailure: Error, Hashable, Sendable, CustomStringConvertible {

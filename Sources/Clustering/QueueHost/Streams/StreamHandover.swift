@@ -1,7 +1,6 @@
 import Primitives
 import Replication
 import StreamLog
-import Topology
 
 /// Keeps leaving members from deleting the last intact copy of a record. They stay until the leader has read all of its
 /// own files, and has fetched whatever it lacks and any replica has.

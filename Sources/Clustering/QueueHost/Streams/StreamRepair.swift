@@ -1,7 +1,6 @@
 import LogStore
 import Primitives
 import QueueClient
-import QuorumQueue
 import Replication
 import StreamLog
 import Topology

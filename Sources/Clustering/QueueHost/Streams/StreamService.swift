@@ -1,6 +1,5 @@
 package import Primitives
 import QueueClient
-import QuorumQueue
 import Replication
 package import StreamLog
 import Topology

@@ -1,4 +1,3 @@
-import PeerLink
 import Primitives
 import Topology
 

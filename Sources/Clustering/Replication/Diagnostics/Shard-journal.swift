@@ -1,5 +1,4 @@
 import Primitives
-import Raft
 
 /// What a shard records for operators. None of its decisions depends on it.
 struct Reports {

@@ -1,7 +1,6 @@
 import LogStore
 package import PeerLink
 package import Primitives
-import Raft
 import Topology
 
 /// What `StartHistoryExchange` needs of its shard.

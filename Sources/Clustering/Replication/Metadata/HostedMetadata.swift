@@ -1,5 +1,4 @@
 import Primitives
-import Raft
 import Topology
 
 /// The state machine of the metadata group.

@@ -1,5 +1,4 @@
 import Primitives
-import Raft
 import Topology
 
 /// Changes a shard's copy of the metadata, and tells the shard's components what has changed.

@@ -1,4 +1,3 @@
-import LogStore
 import Primitives
 
 /// Bounds the memory of entries that a shard reads back from disk: the reads in progress and the filled windows.

@@ -1,5 +1,4 @@
 package import LogStore
-import Primitives
 
 /// A queue of entries in a damaged segment that are verified by reading them, one batch at a time.
 package struct Scrub {

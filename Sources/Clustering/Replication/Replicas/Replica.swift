@@ -1,4 +1,3 @@
-import LogStore
 import Primitives
 import Raft
 

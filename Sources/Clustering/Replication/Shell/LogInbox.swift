@@ -1,7 +1,6 @@
 import LogStore
 import Logging
 import NIOCore
-import Primitives
 import Synchronization
 
 /// Forwards completions and other callbacks from the log writer's thread to the shards that they concern.

@@ -1,7 +1,6 @@
 import LogStore
 import Logging
 import Primitives
-import Raft
 import Topology
 
 extension ShardEvent {

@@ -1,4 +1,3 @@
-import LogStore
 package import Primitives
 
 /// The shard interface that `LogBudget` depends on.

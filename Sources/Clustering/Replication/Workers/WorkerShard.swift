@@ -1,6 +1,5 @@
 package import PeerLink
 package import Primitives
-import Topology
 
 /// The work that a worker's thread must perform after a tick, in the order of the properties.
 package struct WorkerOutput {

@@ -1,7 +1,6 @@
 package import LogStore
 package import PeerLink
 package import Primitives
-import Topology
 
 /// What the owner of the main shard has to do about a worker's report.
 package struct WorkerEffects {

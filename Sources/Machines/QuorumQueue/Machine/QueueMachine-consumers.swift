@@ -1,5 +1,3 @@
-import Primitives
-
 extension QueueMachine {
     /// Applies an open session's command about consumers or messages. The caller has filtered out duplicates.
     mutating func apply(

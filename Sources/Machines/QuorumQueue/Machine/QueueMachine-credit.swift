@@ -1,5 +1,3 @@
-import Primitives
-
 // Consumers with credit, whose gateway names the highest delivery number that they may get. The number is absolute, so
 // it cannot drift when a command is repeated or the leader changes.
 extension QueueMachine {

@@ -1,5 +1,3 @@
-import Primitives
-
 // Dead letters, which stay in the queue until they have been published to the dead-letter exchange.
 extension QueueMachine {
     /// Makes messages dead letters, or drops them if there is no dead-letter exchange. Messages over the delivery limit

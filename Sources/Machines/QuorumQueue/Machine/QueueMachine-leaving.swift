@@ -1,5 +1,3 @@
-import Primitives
-
 // Requeueing the messages of lost consumers, and replacing suspended consumers.
 extension QueueMachine {
     /// Removes the unsettled messages of a lost consumer. The caller must call `requeueLost` afterwards.

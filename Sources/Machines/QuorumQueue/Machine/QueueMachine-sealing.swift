@@ -1,5 +1,3 @@
-import Primitives
-
 // Conditional deletion. A command in the queue's log checks the conditions and seals the queue, so they remain true.
 extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.

@@ -1,5 +1,3 @@
-import Primitives
-
 /// Requeued messages and delayed messages that are due, by priority and then in log order.
 ///
 /// Adjacent runs may be stored apart, depending on the order in which they returned. They are always joined when they

@@ -1,5 +1,3 @@
-import Primitives
-
 /// The state of a consumer. Consumer 0 of a session holds the messages that the session fetched with `get`.
 struct Consumer: Sendable {
     let id: ConsumerID

@@ -1,5 +1,3 @@
-import Primitives
-
 /// Monitoring details about a queue's messages and consumers, other than their counts.
 public struct QueueContents: Sendable {
     /// Bytes of the bodies of ready messages.

@@ -2,7 +2,6 @@ import AMQP10
 import AMQP10Server
 import Gateway
 import Primitives
-import QuorumQueue
 import Topology
 
 /// A `SimulatedClient` with an AMQP 1.0 connection and one session, for one queue.

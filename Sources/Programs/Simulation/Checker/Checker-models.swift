@@ -1,5 +1,4 @@
 import Primitives
-import QuorumQueue
 import Topology
 
 extension Checker {

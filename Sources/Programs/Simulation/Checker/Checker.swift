@@ -1,7 +1,6 @@
 import LogStore
 import PeerLink
 import Primitives
-import QuorumQueue
 import Raft
 import Replication
 import Topology

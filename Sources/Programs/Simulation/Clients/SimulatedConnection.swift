@@ -1,6 +1,5 @@
 import AMQP
 import AMQPServer
-import Gateway
 import Primitives
 
 /// The client's end of an AMQP 0-9-1 connection: encodes and decodes frames, and passes them to its channels.

@@ -1,6 +1,4 @@
 import Primitives
-import QueueClient
-import Raft
 import Replication
 
 /// The connections between all pairs of nodes, and what is wrong with them.

@@ -1,6 +1,5 @@
 import PeerLink
 import Primitives
-import Replication
 
 /// One incarnation of the data connection between two nodes. What belongs to an end is indexed by it: 0 is the lower
 /// node.

@@ -1,5 +1,3 @@
-import Primitives
-
 /// What lies where on the disk of a node, as far as syncs have told, and which of it was damaged.
 ///
 /// The log survives the damage of one place, whatever it is, because the identity of every record stands twice. So the

@@ -1,6 +1,5 @@
 import Primitives
 import Replication
-import Topology
 
 /// Simulates operators who stop nodes and replace disks whenever the health checks allow it, without the checker's
 /// knowledge of the cluster. It also severs data connections between nodes that still exchange heartbeats, which is

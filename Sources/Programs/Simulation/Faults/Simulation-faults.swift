@@ -1,7 +1,6 @@
 import Primitives
 import Raft
 import Replication
-import Topology
 
 // What goes wrong, and when.
 extension Simulation {

@@ -1,7 +1,6 @@
 import LogStore
 import Primitives
 import Replication
-import Topology
 
 // Liveness while one fault lasts. The checks after healing would not notice a cluster that merely waits for it to end.
 extension Simulation {

@@ -1,5 +1,4 @@
 import AMQP
-import Primitives
 
 /// Puts a channel into confirm mode, and tells which of its messages the broker has accepted.
 final class ConfirmedPublishes {

@@ -2,7 +2,6 @@ import Messages
 import Primitives
 import QueueHost
 import QuorumQueue
-import Replication
 import Topology
 
 /// The invariants of shovels and federation. It reads from the committed logs what their queues have stored.

@@ -1,6 +1,5 @@
 import AMQP
 import AMQPServer
-import Gateway
 import Links
 import Primitives
 

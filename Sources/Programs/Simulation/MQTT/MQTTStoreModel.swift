@@ -1,7 +1,6 @@
 import MQTTHost
 import MQTTStore
 import Primitives
-import Replication
 import Topology
 
 /// Applies the committed entries of each MQTT store without interruption, and compares the replicas with the result.

@@ -1,4 +1,3 @@
-import Primitives
 import QuorumQueue
 
 /// A command of a session.

@@ -1,4 +1,3 @@
-import Primitives
 import QuorumQueue
 
 /// What a queue's log says about refused messages.

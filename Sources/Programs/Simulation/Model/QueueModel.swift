@@ -1,4 +1,3 @@
-import Gateway
 import Messages
 import Primitives
 import QuorumQueue

@@ -5,7 +5,6 @@ import MQTTStore
 import Primitives
 import QueueClient
 import QueueHost
-import QuorumQueue
 import Replication
 import Topology
 

@@ -1,4 +1,3 @@
-import Gateway
 import PeerLink
 import Primitives
 import QueueHost

@@ -1,10 +1,7 @@
 import LogStore
-import PeerLink
 import Primitives
-import QueueClient
 import QuorumQueue
 import Replication
-import Topology
 
 /// What the planted bugs of the node log have to remember.
 struct PlantedLogState {

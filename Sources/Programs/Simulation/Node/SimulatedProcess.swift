@@ -3,10 +3,8 @@ import LogStore
 import MQTTHost
 import PeerLink
 import Primitives
-import QueueClient
 import QueueHost
 import Replication
-import StreamLog
 import Topology
 
 /// One process of a node: production's shard, node log, detector and queue clients, with a virtual shell around them.

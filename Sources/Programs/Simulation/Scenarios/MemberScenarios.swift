@@ -1,6 +1,5 @@
 import LogStore
 import Primitives
-import Raft
 import Replication
 import Topology
 

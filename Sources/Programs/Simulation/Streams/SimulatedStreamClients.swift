@@ -1,5 +1,4 @@
 import AMQP
-import Gateway
 import Primitives
 import StreamProtocol
 import StreamServer

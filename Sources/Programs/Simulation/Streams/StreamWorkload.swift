@@ -1,6 +1,5 @@
 import AMQP
 import Primitives
-import QueueHost
 import Replication
 import StreamLog
 import Topology

@@ -1,6 +1,5 @@
 import AMQP
 import Primitives
-import QuorumQueue
 import Topology
 
 /// A workload that publishes to one queue and consumes from it, through a `SimulatedClient` of any protocol.

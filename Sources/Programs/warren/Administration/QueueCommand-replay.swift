@@ -1,7 +1,6 @@
 import ArgumentParser
 import ManagementClient
 import ManagementFormat
-import Primitives
 import UnixSignals
 
 extension QueueCommand {

@@ -2,7 +2,6 @@ import ArgumentParser
 import FaultProbes
 import Foundation
 import LocalCluster
-import Primitives
 
 struct ChaosRunCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,8 +1,6 @@
-import AMQPClient
 import ArgumentParser
 import FaultProbes
 import LocalCluster
-import ManagementClient
 
 /// The local cluster while `warren failover` or `warren storm` measures it.
 struct ProbedCluster {

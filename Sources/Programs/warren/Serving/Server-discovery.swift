@@ -1,5 +1,4 @@
 import Discovery
-import Gateway
 import Logging
 import Management
 import NIOCore

@@ -1,5 +1,4 @@
 import Authentication
-import Discovery
 import Foundation
 import Gateway
 import Logging

@@ -1,8 +1,6 @@
 import Gateway
 import Hummingbird
 import NodeRuntime
-import Primitives
-import Topology
 
 /// `/api/auth/attempts/NODE`: a node's logins by protocol.
 struct AuthAttempts {

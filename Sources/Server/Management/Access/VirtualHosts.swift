@@ -4,7 +4,6 @@ import Hummingbird
 package import ManagementFormat
 import NodeRuntime
 import Primitives
-import Replication
 package import Topology
 
 /// `/api/vhosts`, and `/api/whoami`.

@@ -2,7 +2,6 @@ import Gateway
 import Hummingbird
 import Links
 import ManagementFormat
-import Primitives
 import Topology
 
 /// `/api/warren/link-states`: the `SavedLinkState`s, for `warren backup` and `warren restore`.

@@ -5,7 +5,6 @@ import NIOCore
 import NodeRuntime
 import Primitives
 import QueueHost
-import Replication
 import StreamLog
 import Topology
 

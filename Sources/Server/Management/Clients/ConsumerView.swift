@@ -1,7 +1,6 @@
 package import Gateway
 import Hummingbird
 package import ManagementFormat
-import QuorumQueue
 import Topology
 
 /// A consumer in RabbitMQ's JSON.

@@ -3,7 +3,6 @@ import Hummingbird
 import NodeRuntime
 import Primitives
 import Replication
-import Topology
 
 /// A member of a quorum queue in RabbitMQ's JSON.
 struct MemberView: ResponseCodable {

@@ -3,7 +3,6 @@ import Gateway
 import NIOCore
 import NodeRuntime
 import Primitives
-import QuorumQueue
 import Replication
 import Topology
 

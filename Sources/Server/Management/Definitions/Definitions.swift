@@ -5,7 +5,6 @@ import Hummingbird
 import ManagementFormat
 import NIOCore
 import NodeRuntime
-import Topology
 
 /// `/api/definitions`: users, virtual hosts and what is in them as one document, out and in.
 struct Definitions {

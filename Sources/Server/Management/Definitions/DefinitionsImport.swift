@@ -1,4 +1,3 @@
-import AMQP
 import Gateway
 import Hummingbird
 import NodeRuntime

@@ -1,4 +1,3 @@
-import AMQP
 import Authentication
 import Gateway
 import Hummingbird

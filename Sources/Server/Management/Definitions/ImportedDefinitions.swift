@@ -1,4 +1,3 @@
-import AMQP
 package import Authentication
 package import Foundation
 import Hummingbird

@@ -1,4 +1,3 @@
-import Gateway
 import ManagementFormat
 import Primitives
 package import Topology

@@ -1,4 +1,3 @@
-import History
 import Primitives
 
 extension QueueFacts {

@@ -1,10 +1,8 @@
-import AMQP
 import Gateway
 import Hummingbird
 import Logging
 import NIOCore
 import NodeRuntime
-import Primitives
 import Topology
 
 /// Logs each request in with a password (Basic, RFC 7617) or a token (Bearer, RFC 6750). The user needs one of

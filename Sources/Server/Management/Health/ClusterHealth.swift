@@ -3,7 +3,6 @@ import Hummingbird
 import ManagementFormat
 import Primitives
 import QueueHost
-import Replication
 import StreamLog
 import Topology
 

@@ -1,7 +1,6 @@
 import Gateway
 import Hummingbird
 import NodeRuntime
-import Primitives
 import Topology
 
 /// The startup probe of RabbitMQ's Kubernetes operator, which sends no login.

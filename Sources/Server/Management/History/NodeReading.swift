@@ -1,9 +1,7 @@
 import Gateway
-import History
 import NodeRuntime
 import Primitives
 import QueueHost
-import QuorumQueue
 import Replication
 import Topology
 

@@ -3,7 +3,6 @@ import HTTPTypes
 import Hummingbird
 import Links
 import ManagementFormat
-import Primitives
 import StreamLog
 import Topology
 

@@ -1,6 +1,5 @@
 import Gateway
 import NodeRuntime
-import Primitives
 import Topology
 
 /// The replicas of an MQTT store, as the node that is asked knows them without asking others.

@@ -1,4 +1,3 @@
-import Gateway
 import Links
 import NodeRuntime
 import Primitives

@@ -2,7 +2,6 @@ import Gateway
 import MQTTHost
 import MQTTStore
 import NodeRuntime
-import Replication
 import Topology
 
 /// The metrics of MQTT stores. Only a store's leader reports it, so that a sum over the nodes counts it once.

@@ -1,6 +1,5 @@
 import Gateway
 import NodeRuntime
-import Primitives
 import QueueHost
 import Replication
 import Topology

@@ -1,7 +1,6 @@
 import Primitives
 import QueueHost
 import QuorumQueue
-import Replication
 
 /// A number that is known of each queue.
 struct QueueMetric {

@@ -1,7 +1,6 @@
 import Foundation
 package import Gateway
 import Hummingbird
-import ManagementFormat
 import NodeRuntime
 import PeerLink
 import Primitives

@@ -7,7 +7,6 @@ import Messages
 import NodeRuntime
 import Primitives
 import QuorumQueue
-import Topology
 
 /// `POST /api/queues/VHOST/NAME/get` and `POST /api/exchanges/VHOST/NAME/publish`: messages for people who look.
 struct MessageRoutes {

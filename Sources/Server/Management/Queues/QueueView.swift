@@ -3,8 +3,6 @@ import Hummingbird
 import ManagementFormat
 import NodeRuntime
 import Primitives
-import QuorumQueue
-import Replication
 import Topology
 
 /// A queue in RabbitMQ's JSON: one object with the members of all its parts.

@@ -1,11 +1,8 @@
-import AMQP
 import Gateway
 import Hummingbird
 import ManagementFormat
 import NodeRuntime
-import Primitives
 import QuorumQueue
-import Replication
 import Topology
 
 /// `/api/queues`: the queues, and declaring, purging and deleting them.

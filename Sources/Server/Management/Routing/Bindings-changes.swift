@@ -1,8 +1,6 @@
-import AMQP
 import Gateway
 import Hummingbird
 import ManagementFormat
-import Primitives
 import Topology
 
 /// `/api/bindings/VHOST/e/SOURCE/q/QUEUE` (or `e/EXCHANGE`): the bindings between two, one of them, and changing them.

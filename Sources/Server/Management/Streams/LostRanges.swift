@@ -1,6 +1,5 @@
 import Gateway
 import Hummingbird
-import ManagementFormat
 import Primitives
 import QueueHost
 import StreamLog

@@ -4,7 +4,6 @@ import Primitives
 import QueueHost
 import Replication
 import StreamLog
-import Topology
 
 /// Asks a node which records its replicas of some streams or histories hold.
 struct StreamHoldingsRequest: NodeRequest {

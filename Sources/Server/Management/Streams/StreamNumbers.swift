@@ -2,7 +2,6 @@ import Gateway
 import NodeRuntime
 import Primitives
 import QueueHost
-import Replication
 import StreamLog
 import Topology
 

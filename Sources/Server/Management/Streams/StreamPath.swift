@@ -1,9 +1,7 @@
 import Gateway
 import Hummingbird
 import Primitives
-import Replication
 import StreamLog
-import Topology
 
 /// The stream, or the queue with a history, that a request's path names. Every call checks the user's permissions.
 struct StreamPath: Sendable {

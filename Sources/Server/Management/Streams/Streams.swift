@@ -3,7 +3,6 @@ import Hummingbird
 import ManagementFormat
 import Primitives
 import StreamLog
-import Topology
 
 /// `/api/warren/streams/VHOST/NAME/…` and RabbitMQ's `/api/stream/VHOST/NAME/tracking`: the messages and stored
 /// offsets of a stream, and truncating it. Each route also works on the history of a queue.

@@ -1,4 +1,3 @@
-import AMQP
 import Foundation
 import Gateway
 import Hummingbird

@@ -1,4 +1,3 @@
-import Gateway
 package import Logging
 package import NIOCore
 import NIOSSL

@@ -1,4 +1,3 @@
-import Gateway
 import NIOSSL
 package import PeerLink
 import Primitives

@@ -1,5 +1,4 @@
 import Authentication
-import Gateway
 
 /// A setting from `advanced.config` or a `RABBITMQ_*` variable, translated to the keys of `rabbitmq.conf`.
 struct ImportedSetting {
