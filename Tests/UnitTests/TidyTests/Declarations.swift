@@ -62,7 +62,9 @@ struct Declarations {
                 let isShared = modifiers.contains("static") || modifiers.contains("class")
                 let block = rest.first { words[$0] == "{" || words[$0] == "=" }.map { indices[$0] }
                 let isComputed = block.map { tokens[$0] == "{" && !["willSet", "didSet"].contains(tokens[$0 + 1]) }
-                if !isShared && isComputed != true { stored.formUnion(declared) }
+                if !isShared && isComputed != true {
+                    stored.formUnion(names.flatMap { tokens.values(at: indices[$0]) })
+                }
             default:
                 guard let body = bracket("{") else { break }
                 let name = rest.filter { $0 == start + 1 || words[$0 - 1] == "." }.enumerated()
@@ -108,6 +110,16 @@ extension Tokens {
             return (isLabelled ? names.suffix(2).first ?? "_" : "_") + ":"
         }
         return "(\(labels.joined()))"
+    }
+
+    /// The stored values that the declaration at `index` introduces. Each element of a tuple counts, so that packing
+    /// cannot hide a type's size. An optional tuple is one value, because its elements come and go together.
+    fileprivate func values(at index: Int) -> [String] {
+        guard self[index] != "(", [":", "="].contains(self[index + 1]), self[index + 2] == "(",
+            !["?", "-", "->", "throws", "async"].contains(self[all[index + 2].next])
+        else { return boundNames(at: index) }
+        let count = inside(index + 2).split { self[$0] == "," }.count
+        return count < 2 ? [self[index]] : (0..<count).map { "\(self[index]).\($0)" }
     }
 
     /// The name at `index`, or those of the tuple that begins there.

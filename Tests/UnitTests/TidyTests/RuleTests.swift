@@ -130,6 +130,10 @@ import Testing
                 func f() { var local = 0 }
                 struct Inner { var x = 0 }
                 weak var m: Outer?
+                var n = (first: 0, second: f(1, 2))
+                var o: (Int, Int)?
+                let p: (Int, Int) -> Void
+                let q: (a: Int, b: Pair<Int, Int>)
             }
             extension Outer.Inner { actor Deep { let y: Int } }
             """##
@@ -137,7 +141,7 @@ import Testing
         #expect(types.map(\.name) == ["Outer.Inner", "Outer", "Outer.Inner.Deep"])
         #expect(
             types.map { $0.storedProperties.sorted().joined(separator: " ") } == [
-                "x", "a b c class d e f g h i j k l m", "y",
+                "x", "a b c class d e f g h i j k l m n.0 n.1 o p q.0 q.1", "y",
             ])
     }
 

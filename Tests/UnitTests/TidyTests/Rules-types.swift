@@ -1,7 +1,7 @@
 // Extensions let a type grow through many small files, so these rules measure the whole type.
 extension Rules {
     static let propertyLimit = 30
-    /// Types that were larger when the limit came: each may shrink, not grow, and none is added.
+    /// Exceptions to the limit. Each may shrink but not grow, and none may be added.
     static let largerTypes: [String: Int] = [
         "Checker": 39,
         "DiskLogWriter": 32,
