@@ -1,3 +1,5 @@
+import Primitives
+
 /// An `http` or `https` URL, in the parts that a request needs.
 package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
     package let isSecure: Bool
@@ -19,28 +21,14 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
 
     /// Returns nil for another scheme, and for a text with spaces, control characters or characters beyond ASCII.
     package init?(_ text: String) {
-        guard text.utf8.allSatisfy({ (33...126).contains($0) }), let separator = text.firstRange(of: "://") else {
-            return nil
-        }
-        let scheme = text[..<separator.lowerBound].lowercased()
-        guard scheme == "http" || scheme == "https" else { return nil }
-        isSecure = scheme == "https"
-        let rest = text[separator.upperBound...].prefix { $0 != "#" }
-        var authority = rest.prefix { $0 != "/" && $0 != "?" }
-        let tail = rest[authority.endIndex...]
-        target = tail.hasPrefix("/") ? String(tail) : "/" + tail
-        if let at = authority.lastIndex(of: "@") {
-            let login = authority[..<at].contains(":") ? authority[..<at] : authority[..<at] + ":"
-            self.login = HTTPURL.percentDecoded(login)
-            authority = authority[at...].dropFirst()
-        }
-        let name =
-            authority.hasPrefix("[") ? authority.dropFirst().prefix { $0 != "]" } : authority.prefix { $0 != ":" }
-        let afterName = authority[name.endIndex...].drop { $0 == "]" }
-        let port = afterName.isEmpty ? (isSecure ? 443 : 80) : afterName.first == ":" ? Int(afterName.dropFirst()) : nil
-        guard !name.isEmpty, let port, (1...65_535).contains(port) else { return nil }
-        host = String(name)
-        self.port = port
+        let uri = URI(text.prefix { $0 != "#" })
+        isSecure = uri.scheme == "https"
+        guard text.utf8.allSatisfy({ (33...126).contains($0) }), isSecure || uri.scheme == "http",
+            let endpoint = uri.endpoint(defaultPort: isSecure ? 443 : 80)
+        else { return nil }
+        (host, port) = endpoint
+        target = "/\(uri.path ?? "")" + (uri.query.map { "?\($0)" } ?? "")
+        login = uri.user.flatMap { "\($0):\(uri.password ?? "")".utf8.percentDecoded(isLenient: true) }
     }
 
     /// The value of a `Host` header.
@@ -82,26 +70,7 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
 
     /// Encodes parameters as `application/x-www-form-urlencoded`.
     package static func formEncoded(_ parameters: [(name: String, value: [UInt8])]) -> String {
-        parameters.map { "\(encoded(Array($0.name.utf8)))=\(encoded($0.value))" }.joined(separator: "&")
-    }
-
-    private static func encoded(_ bytes: [UInt8]) -> String {
-        var encoded: [UInt8] = []
-        for byte in bytes {
-            switch Unicode.Scalar(byte) {
-            case "a"..."z", "A"..."Z", "0"..."9", "-", ".", "_", "~": encoded.append(byte)
-            case " ": encoded.append(UInt8(ascii: "+"))
-            default: encoded += ((byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)).utf8
-            }
-        }
-        return String(decoding: encoded, as: UTF8.self)
-    }
-
-    private static func percentDecoded(_ text: Substring) -> [UInt8] {
-        let parts = text.split(separator: "%", omittingEmptySubsequences: false)
-        return Array(parts[0].utf8)
-            + parts.dropFirst().flatMap { part in
-                UInt8(part.prefix(2), radix: 16).map { [$0] + part.dropFirst(2).utf8 } ?? Array(("%" + part).utf8)
-            }
+        parameters.map { "\($0.name.percentEncoded)=\($0.value.percentEncoded)" }.joined(separator: "&")
+            .replacing("%20", with: "+")
     }
 }

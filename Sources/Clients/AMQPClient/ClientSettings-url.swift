@@ -1,3 +1,5 @@
+import Primitives
+
 extension ClientSettings {
     /// Reads an [AMQP URI](https://www.rabbitmq.com/docs/uri-spec) such as `amqp://user:password@host:port/vhost`, or
     /// plain `host:port`. Parts that a URI leaves out keep their defaults. An empty virtual host is `/`, as most
@@ -10,55 +12,32 @@ extension ClientSettings {
     ///   `tlsFailed`. Neither contains the URL, which may hold a password.
     public init(url: String, tls: ClientTLS? = nil) throws(ClientError) {
         self.init()
-        var rest = url[...]
-        let scheme = Self.scheme(of: rest)
-        if let scheme {
-            switch scheme.lowercased() {
+        let uri = URI(url[...], loginEndsBefore: "/")
+        if let scheme = uri.scheme {
+            switch scheme {
             case "amqp": break
             case "amqps":
                 if let tls { self.tls = tls } else { self.tls = try ClientTLS() }
                 port = 5671
             default: throw .invalid("the address must start with amqp:// or amqps://")
             }
-            rest = rest[scheme.endIndex...].dropFirst(3)
         }
         guard tls == nil || self.tls != nil else { throw .invalid("an address with TLS must start with amqps://") }
-        if let at = rest.prefix(while: { $0 != "/" }).lastIndex(of: "@") {
-            let login = rest[..<at].split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-            user = try Self.decoded(login[0])
-            if login.count == 2 { password = try Self.decoded(login[1]) }
-            rest = rest[at...].dropFirst()
-        }
-        if let mark = rest.firstIndex(of: "?") {
-            for parameter in rest[mark...].dropFirst().split(separator: "&") { try apply(parameter) }
-            rest = rest[..<mark]
-        }
-        if let slash = rest.firstIndex(of: "/") {
-            let path = try Self.decoded(rest[slash...].dropFirst())
-            virtualHost = path.isEmpty ? "/" : path
-            rest = rest[..<slash]
-        }
-        if let colon = rest.lastIndex(of: ":"), !rest[colon...].contains("]") {
-            let digits = rest[colon...].dropFirst()
-            if !digits.isEmpty { port = Int(digits) ?? 0 }
-            rest = rest[..<colon]
-        }
-        if rest.first == "[" && rest.last == "]" {
+        if let text = uri.user { user = try Self.decoded(text) }
+        if let text = uri.password { password = try Self.decoded(text) }
+        for (name, value) in uri.parameters { try apply(Self.decoded(name), Self.decoded(value ?? "")) }
+        if let path = uri.path, !path.isEmpty { virtualHost = try Self.decoded(path) }
+        if let digits = uri.port, !digits.isEmpty { port = Int(digits) ?? 0 }
+        if uri.hasBrackets {
             // The zone of an IPv6 address follows %25 in a URI (RFC 6874), and a plain % elsewhere.
-            host = String(rest.dropFirst().dropLast().replacing("%25", with: "%"))
-        } else if !rest.isEmpty || scheme == nil {
-            host = try Self.decoded(rest)
+            host = String(uri.host.replacing("%25", with: "%"))
+        } else if !uri.host.isEmpty || uri.scheme == nil {
+            host = try Self.decoded(uri.host)
         }
         try check()
     }
 
-    private static func scheme(of url: Substring) -> Substring? {
-        url.firstRange(of: "://").map { url[..<$0.lowerBound] }
-    }
-
-    private mutating func apply(_ parameter: Substring) throws(ClientError) {
-        let name = try Self.decoded(parameter.prefix { $0 != "=" })
-        let value = try Self.decoded(parameter.drop { $0 != "=" }.dropFirst())
+    private mutating func apply(_ name: String, _ value: String) throws(ClientError) {
         func number<Number: FixedWidthInteger>() throws(ClientError) -> Number {
             guard let number = Number(value) else {
                 throw .invalid("'\(name)' must be a number no greater than \(Number.max)")
@@ -73,7 +52,7 @@ extension ClientSettings {
         case ("frame_max", _): frameMax = try number()
         case ("auth_mechanism", "plain"): break
         // It may be the rest of a password with an unescaped slash.
-        case _ where parameter.contains("@"): throw .invalid("a / in the password must be written as %2F")
+        case _ where (name + value).contains("@"): throw .invalid("a / in the password must be written as %2F")
         default: throw .invalid("the query parameter '\(name)' is not supported; TLS is configured with ClientTLS")
         }
     }
@@ -96,8 +75,8 @@ extension ClientSettings {
 
     /// A URL goes on after a comma if its `@` is still to come, before a path or another scheme.
     private static func piecesOfFirstURL(_ pieces: ArraySlice<Substring>) -> Int {
-        guard let first = pieces.first, let scheme = scheme(of: first) else { return 1 }
-        let authority = first[scheme.endIndex...].dropFirst(3)
+        guard let first = pieces.first, let separator = first.firstRange(of: "://") else { return 1 }
+        let authority = first[separator.upperBound...]
         guard !authority.contains(where: { "@/".contains($0) }) else { return 1 }
         let isHostAndPort = Int(authority.drop { $0 != ":" }.dropFirst()) != nil
         for (index, piece) in pieces.dropFirst().enumerated() {
@@ -108,19 +87,9 @@ extension ClientSettings {
         return 1
     }
 
-    /// Replaces `%XX`.
     private static func decoded(_ part: Substring) throws(ClientError) -> String {
-        var bytes: [UInt8] = []
-        var units = part.utf8.makeIterator()
-        while let unit = units.next() {
-            guard unit == UInt8(ascii: "%") else {
-                bytes.append(unit)
-                continue
-            }
-            guard let high = units.next(), let low = units.next(),
-                let value = UInt8(String(decoding: [high, low], as: UTF8.self), radix: 16)
-            else { throw .invalid("a % must be followed by two hexadecimal digits") }
-            bytes.append(value)
+        guard let bytes = part.utf8.percentDecoded() else {
+            throw .invalid("a % must be followed by two hexadecimal digits")
         }
         return String(decoding: bytes, as: UTF8.self)
     }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Gateway
 import Glibc
 import LocalCluster
+import Primitives
 
 @main
 struct Warren: AsyncParsableCommand {
@@ -64,11 +65,9 @@ extension String {
     /// The text, in which the logins of the URIs on the command line are replaced by `***`.
     var withoutLogins: String {
         CommandLine.arguments.reduce(self) { text, argument in
-            guard let start = argument.firstRange(of: "://")?.upperBound,
-                let end = argument[start...].lastIndex(of: "@"),
-                argument[start..<end].contains(":")
-            else { return text }
-            return text.replacing("://\(argument[start..<end])@", with: "://***@")
+            let uri = URI(argument[...], loginEndsBefore: "")
+            guard let login = uri.login, uri.password != nil else { return text }
+            return text.replacing("://\(login)@", with: "://***@")
         }
     }
 }

@@ -2,6 +2,7 @@ import Foundation
 import Gateway
 import Hummingbird
 import NIOCore
+import Primitives
 package import Topology
 
 /// A request's circumstances: who asks, and from where.
@@ -37,7 +38,7 @@ struct ManagementContext: RequestContext {
         return address.hasPrefix(mark) && address.contains(".") ? String(address.dropFirst(mark.count)) : address
     }
 
-    var isLoopback: Bool { host == "::1" || host.hasPrefix("127.") }
+    var isLoopback: Bool { host.isLoopbackHost }
 
     var responseEncoder: AnswerEncoder { AnswerEncoder() }
 

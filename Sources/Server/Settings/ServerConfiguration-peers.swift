@@ -106,8 +106,5 @@ extension ListenAddress {
 
     /// Whether a listener at this address is reachable only locally. A host name other than `localhost`, even one that
     /// begins with `127.`, makes a node listen on all interfaces.
-    var isLoopback: Bool {
-        guard PeerAddress(host: host, port: 0).isNumeric else { return host == "localhost" }
-        return host == "::1" || host.hasPrefix("127.")
-    }
+    var isLoopback: Bool { host.isLoopbackHost }
 }

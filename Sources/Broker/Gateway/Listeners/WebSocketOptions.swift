@@ -1,3 +1,5 @@
+import Primitives
+
 /// How a listener accepts WebSocket connections.
 package struct WebSocketOptions: Hashable, Sendable {
     /// The path of the HTTP request that opens a WebSocket.
@@ -26,9 +28,9 @@ package struct WebSocketOptions: Hashable, Sendable {
                 $0 == "*" || WebSocketOptions.serialized($0) == WebSocketOptions.serialized(origin)
             }
         }
-        guard let separator = origin.firstRange(of: "://"), let host else { return false }
-        let names = [origin[separator.upperBound...], host.lowercased()[...]].map(WebSocketOptions.hostName)
-        return names[0] == names[1] || names.allSatisfy(WebSocketOptions.isLoopback)
+        guard let page = WebSocketOptions.host(ofOrigin: origin), let host else { return false }
+        let server = URI(host.lowercased()[...]).host
+        return page == server || (page.isLoopbackHost && server.isLoopbackHost)
     }
 
     /// Returns whether a page that `allows` has admitted must not count as a client on this machine.
@@ -36,8 +38,7 @@ package struct WebSocketOptions: Hashable, Sendable {
     /// Any site can make its own name resolve to 127.0.0.1, and its origin then matches the host (DNS rebinding).
     package func isRemotePage(origin: String?) -> Bool {
         guard allowedOrigins.isEmpty, let origin = origin?.lowercased() else { return false }
-        guard let separator = origin.firstRange(of: "://") else { return true }
-        return !WebSocketOptions.isLoopback(WebSocketOptions.hostName(origin[separator.upperBound...]))
+        return WebSocketOptions.host(ofOrigin: origin)?.isLoopbackHost != true
     }
 
     /// Returns an origin as a browser sends it: in lower case, without a final slash or the scheme's default port.
@@ -47,15 +48,8 @@ package struct WebSocketOptions: Hashable, Sendable {
         return text.dropLast(text.hasSuffix(defaultPort) ? defaultPort.count : 0)
     }
 
-    /// Removes the port from `host:port` or `[address]:port`.
-    private static func hostName(_ authority: Substring) -> Substring {
-        if authority.first == "[", let end = authority.firstIndex(of: "]") { return authority[...end] }
-        return authority.prefix { $0 != ":" }
-    }
-
-    private static func isLoopback(_ name: Substring) -> Bool {
-        let parts = name.split(separator: ".", omittingEmptySubsequences: false)
-        let isAddress = parts.count == 4 && parts.allSatisfy { UInt8($0) != nil }
-        return name == "localhost" || name == "[::1]" || (isAddress && parts[0] == "127")
+    private static func host(ofOrigin origin: String) -> Substring? {
+        let uri = URI(origin[...])
+        return uri.scheme != nil && uri.login == nil ? uri.host : nil
     }
 }

@@ -2,8 +2,6 @@ import Primitives
 package import Topology
 
 extension LinkURI {
-    typealias Part = ArraySlice<UInt8>
-
     private static let maximumLength = 8_192
     private static let maximumListLength = 64
     /// Connection settings that RabbitMQ refuses in a query. It ignores the names that it does not know.
@@ -20,43 +18,32 @@ extension LinkURI {
         guard text.utf8.count <= Self.maximumLength else {
             throw InvalidDefinition("the URI is longer than \(Self.maximumLength) bytes")
         }
-        let bytes = Array(text.utf8)[...]
-        guard bytes.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else {
+        guard text.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else {
             throw InvalidDefinition("the URI contains a control character")
         }
-        let (schemeBytes, afterScheme) = Self.split(bytes, at: ":")
-        let scheme = String(decoding: schemeBytes, as: UTF8.self).lowercased()
-        guard scheme == "amqp" || scheme == "amqps", let afterScheme, afterScheme.starts(with: "//".utf8) else {
+        let uri = URI(text[...])
+        guard let scheme = uri.scheme, scheme == "amqp" || scheme == "amqps" else {
             throw InvalidDefinition("the URI must start with amqp:// or amqps://")
         }
         guard ![",amqp://", " amqp://", ",amqps://", " amqps://"].contains(where: { text.contains($0) }) else {
             throw InvalidDefinition("several URIs must be given as a list, or by repeating the option")
         }
-        let (beforeQuery, query) = Self.split(afterScheme.dropFirst(2), at: "?")
-        let (authority, path) = Self.split(beforeQuery, at: "/")
-        let at = UInt8(ascii: "@")
-        guard !afterScheme[authority.endIndex...].contains(at) else {
+        guard !text.utf8[uri.authority.endIndex...].contains(UInt8(ascii: "@")) else {
             throw InvalidDefinition(
                 "the URI has an @ after a / or ?: write / and ? in a password as %2F and %3F, and @ elsewhere as %40")
         }
-        let loginEnd = authority.lastIndex(of: at)
-        let address = loginEnd.map { authority[($0 + 1)...] } ?? authority
-        let shown = String(decoding: beforeQuery[address.startIndex...], as: UTF8.self)
-        self.init(host: nil, vhost: nil, redacted: "\(scheme)://\(shown)")
+        self.init(host: nil, vhost: nil, redacted: scheme + uri.redacted.dropFirst(scheme.count))
 
-        if scheme == "amqps" { (port, tls) = (5671, ClientTLSOptions()) }
+        if scheme == "amqps" {
+            port = 5671
+            tls = ClientTLSOptions()
+        }
         if isAMQP10 { amqp10 = AMQP10Settings() }
-        try readAddress(address)
-        if let loginEnd, loginEnd > authority.startIndex {
-            let (name, secret) = Self.split(authority[..<loginEnd], at: ":")
-            user = try Self.decode(name)
-            if let secret { password = try Self.decode(secret) }
-        }
-        if let path { try readPath(path) }
-        for parameter in (query ?? []).split(separator: UInt8(ascii: "&")) {
-            guard case (let key, let value?) = Self.split(parameter, at: "=") else { continue }
-            try readParameter(String(decoding: key, as: UTF8.self), Self.decode(value))
-        }
+        try readAddress(uri)
+        if let name = uri.user, uri.login != "" { user = try Self.decode(name) }
+        if let secret = uri.password { password = try Self.decode(secret) }
+        if let path = uri.path { try readPath(path) }
+        for case (let key, let value?) in uri.parameters { try readParameter(String(key), Self.decode(value)) }
         if tls?.keyFile != nil && tls?.certificateFile == nil {
             throw InvalidDefinition("the URI has a keyfile but no certfile")
         }
@@ -87,18 +74,13 @@ extension LinkURI {
         return uris
     }
 
-    private mutating func readAddress(_ address: Part) throws(InvalidDefinition) {
+    private mutating func readAddress(_ uri: URI) throws(InvalidDefinition) {
         let invalidHost = InvalidDefinition("the URI's host is not a host name or an IP address")
-        var (name, digits) = Self.split(address, at: ":")
-        var punctuation = "-._"
-        if address.first == UInt8(ascii: "[") {
-            guard case (let inside, let rest?) = Self.split(address.dropFirst(), at: "]"),
-                inside.contains(UInt8(ascii: ":")), rest.isEmpty || rest.first == UInt8(ascii: ":")
-            else { throw invalidHost }
-            (name, digits, punctuation) = (inside, rest.dropFirst(), "-._:%")
-        }
-        if let digits, !digits.isEmpty {
-            guard let number = UInt16(String(decoding: digits, as: UTF8.self)), number > 0 else {
+        let name = uri.host
+        let punctuation = uri.hasBrackets ? "-._:%" : "-._"
+        guard uri.hasBrackets == name.contains(":") else { throw invalidHost }
+        if let digits = uri.port, !digits.isEmpty {
+            guard let number = UInt16(digits), number > 0 else {
                 throw InvalidDefinition("the URI's port must be a number between 1 and 65535")
             }
             guard !name.isEmpty else { throw InvalidDefinition("the URI has a port but no host") }
@@ -111,8 +93,8 @@ extension LinkURI {
     }
 
     /// An empty path counts as none, because no virtual host has an empty name.
-    private mutating func readPath(_ path: Part) throws(InvalidDefinition) {
-        guard !path.contains(UInt8(ascii: "/")) else {
+    private mutating func readPath(_ path: Substring) throws(InvalidDefinition) {
+        guard !path.utf8.contains(UInt8(ascii: "/")) else {
             throw InvalidDefinition("a / in the URI's virtual host must be written as %2F")
         }
         let name = try Self.decode(path)
@@ -191,27 +173,9 @@ extension LinkURI {
         return number
     }
 
-    /// The bytes before and after the first separator. The second part is nil if there is no separator.
-    private static func split(_ part: Part, at separator: Unicode.Scalar) -> (Part, Part?) {
-        guard let index = part.firstIndex(of: UInt8(ascii: separator)) else { return (part, nil) }
-        return (part[..<index], part[(index + 1)...])
-    }
-
-    /// Replaces the percent escapes.
-    static func decode(_ part: Part) throws(InvalidDefinition) -> String {
-        var bytes: [UInt8] = []
-        var rest = part
-        while let byte = rest.popFirst() {
-            guard byte == UInt8(ascii: "%") else {
-                bytes.append(byte)
-                continue
-            }
-            let digits = rest.prefix(2).compactMap { Character(Unicode.Scalar($0)).hexDigitValue }
-            guard digits.count == 2 else {
-                throw InvalidDefinition("a % in the URI must be followed by two hexadecimal digits; write % as %25")
-            }
-            bytes.append(UInt8(digits[0] * 16 + digits[1]))
-            rest = rest.dropFirst(2)
+    static func decode(_ part: Substring) throws(InvalidDefinition) -> String {
+        guard let bytes = part.utf8.percentDecoded() else {
+            throw InvalidDefinition("a % in the URI must be followed by two hexadecimal digits; write % as %25")
         }
         // A zero byte would end a path early, and separates the fields of a PLAIN login.
         guard !bytes.contains(0), let text = String(validating: bytes, as: UTF8.self) else {

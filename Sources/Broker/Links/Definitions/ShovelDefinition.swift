@@ -91,6 +91,6 @@ package struct ShovelDefinition: Hashable, Sendable {
     private static func queue(at address: String) -> String? {
         guard address.hasPrefix("/") else { return address }
         guard address.hasPrefix("/queues/") else { return nil }
-        return try? LinkURI.decode(Array(address.utf8).dropFirst("/queues/".utf8.count))
+        return try? LinkURI.decode(Substring(address.unicodeScalars.dropFirst("/queues/".count)))
     }
 }

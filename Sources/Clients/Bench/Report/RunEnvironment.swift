@@ -41,22 +41,11 @@ package struct RunEnvironment: Sendable {
     private static func commandLine(_ arguments: [String]) -> String {
         var words: [String] = []
         for (previous, argument) in zip([""] + arguments, arguments) {
-            var word = previous == "--password" ? "***" : withoutLogins(argument)
+            var word = previous == "--password" ? "***" : URI.hidingPasswords(in: argument)
             if let name = word.firstRange(of: "password=") { word = word[..<name.upperBound] + "***" }
             let isPlain = !word.isEmpty && word.allSatisfy { $0.isLetter || $0.isNumber || "-_./:,=@%+".contains($0) }
             words.append(isPlain ? word : "'" + word.replacing("'", with: "'\\''") + "'")
         }
         return words.joined(separator: " ")
-    }
-
-    /// A password may itself contain commas, colons and `@`, so everything from the first colon to the last `@` goes.
-    private static func withoutLogins(_ addresses: String) -> String {
-        let pieces = addresses.split(separator: "://", omittingEmptySubsequences: false).map { piece -> String in
-            guard let at = piece.lastIndex(of: "@"), let colon = piece[..<at].firstIndex(of: ":") else {
-                return String(piece)
-            }
-            return "\(piece[...colon])***\(piece[at...])"
-        }
-        return pieces.joined(separator: "://")
     }
 }

@@ -1,5 +1,6 @@
 package import ManagementClient
 package import ManagementFormat
+import Primitives
 
 /// The ports on which the nodes of a cluster listen, from `/api/overview`.
 package struct Listeners: Sendable {
@@ -27,8 +28,6 @@ package struct Listeners: Sendable {
         }.sorted { ($0.node, $0.port) < ($1.node, $1.port) }
     }
 
-    static func isLoopback(_ host: String) -> Bool { host == "localhost" || host == "::1" || host.hasPrefix("127.") }
-
     /// Whether any node listens for a protocol, such as `stomp`.
     func has(_ name: String) -> Bool { listeners.contains { $0.name == name } }
 
@@ -40,7 +39,7 @@ package struct Listeners: Sendable {
             guard listener.name.hasPrefix("amqp"), listener.port == address.port else { return false }
             let host = address.host == "localhost" ? "127.0.0.1" : address.host
             guard listener.isWildcard else { return listener.address == host }
-            return Listeners.isLoopback(host) || host == listener.nodeHost || hosts.contains(address.host)
+            return host.isLoopbackHost || host == listener.nodeHost || hosts.contains(address.host)
         }
     }
 
@@ -93,7 +92,7 @@ package struct Listeners: Sendable {
                 host = management.host
             }
             // A loopback address of a remote node would lead to another machine.
-            guard !Listeners.isLoopback(host) || Listeners.isLoopback(management.host) else { continue }
+            guard !host.isLoopbackHost || management.host.isLoopbackHost else { continue }
             found.append((listener.node, host, listener.port))
         }
         return found

@@ -1,4 +1,5 @@
 import ManagementFormat
+import Primitives
 import Topology
 
 /// Finds what blocks a migration or would differ after it, other than in single queues.
@@ -69,11 +70,11 @@ package struct ClusterChecks {
                 "The shovels' user needs the read permission for these queues on RabbitMQ."),
             MigrationFinding(
                 .warning, "guest-user",
-                sources.filter { $0.user == "guest" && !Listeners.isLoopback($0.host) }.map(\.description),
+                sources.filter { $0.user == "guest" && !$0.host.isLoopbackHost }.map(\.description),
                 "The shovels would log in as guest, which RabbitMQ by default allows only from its own machine."),
             MigrationFinding(
                 .warning, "unencrypted",
-                sources.filter { !$0.isEncrypted && !Listeners.isLoopback($0.host) }.map(\.description),
+                sources.filter { !$0.isEncrypted && !$0.host.isLoopbackHost }.map(\.description),
                 "The shovels send the password and the messages to these addresses without TLS."),
             MigrationFinding(
                 .warning, "nodes-down", source.nodes.filter { $0["running"] == false }.map { $0.string("name") },

@@ -55,7 +55,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         let host = peer?.ipAddress ?? "unknown"
         var endpoints = ConnectionEndpoints(
             peerHost: host, peerPort: peer?.port ?? 0, host: local?.ipAddress ?? "unknown", port: local?.port ?? 0,
-            isLoopback: host == "::1" || host.hasPrefix("127.") || host.hasPrefix("::ffff:127."),
+            isLoopback: host.isLoopbackHost,
             isEncrypted: kind.isEncrypted)
         endpoints.isWebSocket = kind.isWebSocket
         return endpoints
