@@ -145,8 +145,20 @@ extension AMQPConnection {
     }
 
     private func negotiate(_ method: Method) throws(ClientError) {
-        if case .connectionClose = method { send(.connectionCloseOk(ConnectionCloseOk()), channel: 0) }
-        for answer in try handshake.receive(method) {
+        if case .connectionClose(let close) = method {
+            send(.connectionCloseOk(ConnectionCloseOk()), channel: 0)
+            throw .refused(CloseReason(close))
+        }
+        let answers: [Method]
+        do {
+            answers = try handshake.receive(method)
+        } catch .noCommonMechanism {
+            throw .refused(CloseReason(code: 403, text: "the server does not offer PLAIN", method: method.id))
+        } catch {
+            throw .protocolViolation(
+                AMQPError(.commandInvalid, "\(method.name) during the handshake", method: method.id))
+        }
+        for answer in answers {
             send(answer, channel: 0)
             if case .connectionTuneOk(let tuned) = answer {
                 parser.maximumFrameSize = tuned.frameMax

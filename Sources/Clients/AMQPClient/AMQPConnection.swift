@@ -60,9 +60,9 @@ public final class AMQPConnection: @unchecked Sendable {
     /// False while the socket's output backs up: publishers should wait for `onWritabilityChanged`.
     public var isWritable: Bool { channel?.isWritable ?? false }
     /// What the server said of itself: product, version, cluster name.
-    public var serverProperties: FieldTable { handshake.agreement.serverProperties }
+    public var serverProperties: FieldTable { handshake.serverProperties }
     /// The negotiated frame limit in octets.
-    public var frameMax: UInt32 { handshake.agreement.frameMax }
+    public var frameMax: UInt32 { handshake.frameMax }
 
     /// Writes what has gathered.
     public func flush() {
@@ -117,7 +117,7 @@ public final class AMQPConnection: @unchecked Sendable {
 
     func freeNumber() -> UInt16? {
         if let index = channels.indices.dropFirst().first(where: { channels[$0] == nil }) { return UInt16(index) }
-        guard channels.count <= Int(handshake.agreement.channelMax) else { return nil }
+        guard channels.count <= Int(handshake.channelMax) else { return nil }
         channels.append(nil)
         return UInt16(channels.count - 1)
     }

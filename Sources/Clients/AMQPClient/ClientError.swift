@@ -71,3 +71,17 @@ extension ClientError: CustomStringConvertible {
         }
     }
 }
+
+extension CloseReason {
+    init(_ close: ConnectionClose) {
+        self.init(
+            code: close.replyCode, text: close.replyText,
+            method: MethodID(classID: close.classID, methodID: close.methodID))
+    }
+
+    init(_ close: ChannelClose) {
+        self.init(
+            code: close.replyCode, text: close.replyText,
+            method: MethodID(classID: close.classID, methodID: close.methodID))
+    }
+}

@@ -31,7 +31,8 @@ package final class LinkConnection {
     private let context: LinkContext
     private var owner: (any LinkConnectionOwner)?
     private var socket: (any LinkSocket)?
-    private var handshake: LinkHandshake
+    package let uri: LinkURI
+    private var handshake: ClientHandshake
     private var phase = Phase.opening
     private var decoder = FrameDecoder()
     private var output = ByteWriter()
@@ -51,12 +52,16 @@ package final class LinkConnection {
     private(set) var blockedReason: String?
 
     init(to uri: LinkURI, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
-        (self.context, self.owner, handshake) = (context, owner, LinkHandshake(uri, name: name))
-        (openedAt, lastSent, lastReceived) = (context.now, context.now, context.now)
+        self.uri = uri
+        self.context = context
+        self.owner = owner
+        handshake = ClientHandshake(uri, name: name)
+        openedAt = context.now
+        lastSent = context.now
+        lastReceived = context.now
         socket = context.dial(uri, for: self)
     }
 
-    package var uri: LinkURI { handshake.uri }
     var isOpen: Bool { phase == .open }
     /// What the broker said about itself in `connection.start`.
     package var serverProperties: FieldTable { handshake.serverProperties }
@@ -171,7 +176,7 @@ package final class LinkConnection {
         let now = context.now
         if phase == .opening && now - openedAt > uri.connectionTimeout { return fail(uri.timeoutReason) }
         guard phase == .open else { return }
-        let heartbeat = Interval.seconds(UInt64(handshake.heartbeat))
+        let heartbeat = Interval.seconds(UInt64(handshake.heartbeatSeconds))
         if heartbeat > .zero && now - lastSent >= heartbeat / 2 {
             output.writeHeartbeat()
             flush()
@@ -223,7 +228,8 @@ extension LinkConnection: LinkSocketDelegate {
         guard hasReceived || first == FrameType.method.rawValue else {
             return fail("the server does not speak AMQP 0-9-1 on this port; check the port, and amqp or amqps")
         }
-        (hasReceived, lastReceived) = (true, context.now)
+        hasReceived = true
+        lastReceived = context.now
         var events: [FrameDecoder.Event] = []
         do {
             try decoder.decode(bytes, into: &events)
@@ -260,16 +266,25 @@ extension LinkConnection: LinkSocketDelegate {
         case .connectionUnblocked:
             blockedReason = nil
             for number in channels.indices { channels[number].askedAt = context.now }
-        case _ where phase == .opening:
-            switch handshake.receive(method) {
-            case .send(let methods): for method in methods { send(method, on: 0) }
-            case .refused(let reason): fail(reason)
-            case .open:
-                phase = .open
-                owner?.opened(self)
-            }
+        case _ where phase == .opening: negotiate(method)
         default: break
         }
+    }
+
+    private func negotiate(_ method: Method) {
+        do {
+            let answers = try handshake.receive(method)
+            if handshake.frameMax < 4_096 { return fail("the broker's frame_max is below the protocol's minimum") }
+            for answer in answers { send(answer, on: 0) }
+        } catch .noCommonMechanism {
+            let wanted = handshake.options.mechanisms.joined(separator: " or ")
+            return fail("the broker does not offer the login mechanism \(wanted)")
+        } catch {
+            return fail("the broker sent \(method.name) during the handshake")
+        }
+        guard handshake.isDone else { return }
+        phase = .open
+        owner?.opened(self)
     }
 
     private func handle(_ method: Method, on number: UInt16) {
