@@ -20,8 +20,11 @@ public struct LinkRound: Hashable, Sendable {
 
     /// Creates a round with `forgets` and `sharesSource` unset.
     public init(link: UInt64, epoch: UInt64, number: UInt64, window: UInt16, matchesContent: Bool) {
-        (self.link, self.epoch, self.number) = (link, epoch, number)
-        (self.window, self.matchesContent) = (window, matchesContent)
+        self.link = link
+        self.epoch = epoch
+        self.number = number
+        self.window = window
+        self.matchesContent = matchesContent
     }
 
     /// Writes link, epoch and number (u64), window (u16) and flags (u8: 1 matchesContent, 2 forgets, 4
@@ -34,9 +37,14 @@ public struct LinkRound: Hashable, Sendable {
 
     /// - Throws: if the input is truncated, `link` or `window` is 0, or a flag is unknown.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        (link, epoch, number, window) = (try reader.read(), try reader.read(), try reader.read(), try reader.read())
+        link = try reader.read()
+        epoch = try reader.read()
+        number = try reader.read()
+        window = try reader.read()
         let flags = try reader.read(UInt8.self)
         guard link != 0, window != 0, flags < 8 else { throw .invalid("round of a link") }
-        (matchesContent, forgets, sharesSource) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+        matchesContent = flags & 1 != 0
+        forgets = flags & 2 != 0
+        sharesSource = flags & 4 != 0
     }
 }

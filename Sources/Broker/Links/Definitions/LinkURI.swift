@@ -27,7 +27,9 @@ package struct LinkURI: Hashable, Sendable {
     package var redacted: String
 
     package init(host: String?, vhost: String?, redacted: String) {
-        (self.host, self.vhost, self.redacted) = (host, vhost, redacted)
+        self.host = host
+        self.vhost = vhost
+        self.redacted = redacted
     }
 }
 

@@ -165,7 +165,8 @@ package final class LinkConnection {
 
     func setReading(_ isOn: Bool) {
         guard isOn != isReading else { return }
-        (isReading, lastReceived) = (isOn, context.now)
+        isReading = isOn
+        lastReceived = context.now
         for number in channels.indices { channels[number].askedAt = context.now }
         socket?.setReading(isOn)
     }
@@ -200,7 +201,9 @@ package final class LinkConnection {
             abort()
             return done()
         }
-        (phase, owner, onClosed) = (.closing, nil, done)
+        phase = .closing
+        owner = nil
+        onClosed = done
         setReading(true)
         send(
             .connectionClose(ConnectionClose(replyCode: 200, replyText: "link stopped", classID: 0, methodID: 0)), on: 0
@@ -209,7 +212,9 @@ package final class LinkConnection {
 
     func abort() {
         socket?.close()
-        (phase, socket, owner) = (.closed, nil, nil)
+        phase = .closed
+        socket = nil
+        owner = nil
         for number in channels.indices { channels[number] = Channel() }
         onClosed.take()?()
     }

@@ -12,8 +12,12 @@ package struct SourceAddress: Hashable, Sendable, CustomStringConvertible {
     var query: String
 
     package init(host: String, port: Int, isEncrypted: Bool, user: String, password: String, query: String = "") {
-        (self.host, self.port, self.isEncrypted) = (host, port, isEncrypted)
-        (self.user, self.password, self.query) = (user, password, query)
+        self.host = host
+        self.port = port
+        self.isEncrypted = isEncrypted
+        self.user = user
+        self.password = password
+        self.query = query
     }
 
     /// Without credentials.
