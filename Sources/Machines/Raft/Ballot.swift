@@ -12,7 +12,7 @@ struct Ballot: Sendable {
     var grantedCount: Int { granted.nonzeroBitCount }
     var refusedCount: Int { refused.nonzeroBitCount }
 
-    /// Whether the voter at `position` has answered.
+    /// Whether the voter at `position` in the list of voters has answered in this election round.
     func hasAnswer(of position: Int) -> Bool { (granted | refused) & (1 << UInt8(position)) != 0 }
 
     /// Records a reply. A grant overrides an earlier refusal and is never withdrawn.

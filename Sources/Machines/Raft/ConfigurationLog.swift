@@ -1,8 +1,8 @@
 import Primitives
 
-/// The configurations in a group's log. The newest applies, committed or not. Truncating it restores the previous one.
+/// The configurations in a group's log. The newest applies, committed or not, until its entry is truncated.
 struct ConfigurationLog: Sendable {
-    /// Ascending by index; the first is in force at the log's base. Never empty.
+    /// The configurations by ascending log index, starting with the one in force at the snapshot. Never empty.
     private(set) var all: [IndexedConfiguration]
 
     init(_ configuration: RaftConfiguration) {
@@ -12,7 +12,7 @@ struct ConfigurationLog: Sendable {
     var newest: IndexedConfiguration { all[all.count - 1] }
     var previous: IndexedConfiguration? { all.count > 1 ? all[all.count - 2] : nil }
 
-    /// The configuration in force at `index`; the oldest known one if `index` is below the base.
+    /// The configuration in force at `index`; the oldest known one if that part of the log was compacted.
     func configuration(at index: LogIndex) -> IndexedConfiguration { all.last { $0.index <= index } ?? all[0] }
 
     /// The configuration in force at `index`, and all later ones.
@@ -20,24 +20,23 @@ struct ConfigurationLog: Sendable {
         all[(all.lastIndex { $0.index <= index } ?? 0)...]
     }
 
-    /// - Precondition: the index is above those of the others.
     mutating func append(_ placed: IndexedConfiguration) {
         precondition(placed.index > newest.index, "configurations out of order")
         all.append(placed)
     }
 
-    /// Drops the configurations at or after `index`, which must be above the base.
+    /// Drops the configurations at or after `index`, which must be above the snapshot index.
     mutating func truncate(from index: LogIndex) {
         while all.count > 1, newest.index >= index { all.removeLast() }
     }
 
-    /// Drops the configurations that precede the one in force at `index`, the new base.
+    /// Drops the configurations that precede the one in force at `index`, the new snapshot index.
     mutating func compact(through index: LogIndex) {
         guard let position = all.lastIndex(where: { $0.index <= index }), position > 0 else { return }
         all.removeFirst(position)
     }
 
-    /// Replaces the configurations up to `index` with a snapshot's, `placed`. Later ones remain only if `keepsSuffix`.
+    /// Replaces the configurations up to `index` with that of a snapshot. Later ones remain only if `keepsSuffix`.
     mutating func restart(after index: LogIndex, with placed: IndexedConfiguration, keepsSuffix: Bool) {
         all = [placed] + (keepsSuffix ? all.filter { $0.index > index } : [])
     }

@@ -1,6 +1,6 @@
-/// Whether a replica is fit to lead, apart from its vote and its membership.
+/// Whether a replica's log and state machine are fit for leading. Voting rights and membership are checked elsewhere.
 package struct LeaderEligibility: Sendable {
-    /// False while entries of the log are damaged or unverified.
+    /// False while log entries are damaged, or must still be compared with a leader's log after a crash.
     var isLogIntact: Bool
     /// The state machine is still applying the entries that recovery found. The replica can be elected, but it tells
     /// its leader not to hand the leadership over.

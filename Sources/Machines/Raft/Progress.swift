@@ -4,7 +4,7 @@ public import Primitives
 public struct FollowerProgress: Hashable, Sendable {
     /// The last index known to be durable on the follower.
     public var match: LogIndex
-    /// The part of `match` that counts towards a quorum: acknowledged while `RestoredLog.mayVote` was true.
+    /// The match index that counts towards a quorum. It excludes acknowledgements sent while barred from voting.
     public var counted: LogIndex
     /// The next index to send.
     public var next: LogIndex
@@ -12,9 +12,9 @@ public struct FollowerProgress: Hashable, Sendable {
     public var isProbing: Bool
     /// The minimum index of the snapshot that the follower needs before appends resume; nil if it needs none.
     public var pendingSnapshot: LogIndex?
-    /// Appends with entries sent and not acknowledged.
+    /// The number of non-empty appends that the follower has not acknowledged.
     public var inflight: Int
-    /// Whether entries, a probe, a read round or a snapshot are unanswered. If not, nothing needs retransmitting.
+    /// Whether the follower has yet to answer an append, a ReadIndex heartbeat or a snapshot.
     public var awaitsReply: Bool
     /// Whether the caller has reported the peer link as congested.
     public var isPaused: Bool
@@ -24,43 +24,42 @@ public struct FollowerProgress: Hashable, Sendable {
 
 /// How a leader sends to a follower.
 enum ProgressState: Hashable, Sendable {
-    /// One append at a time, to find the last index at which the logs match.
+    /// The leader sends one append at a time, to find the last index at which the logs match.
     case probe
     /// Appends are pipelined.
     case replicate
-    /// No appends, because the next entry was compacted. `pending` is the log's base when the snapshot was requested.
+    /// The follower needs a snapshot at index `pending` or later, because its next entry was compacted.
     case snapshot(pending: LogIndex)
 }
 
 /// A leader's replication state for one other member.
 struct Progress: Sendable {
     let node: NodeID
-    /// Counts towards a quorum.
+    /// Whether the member counts towards a quorum; false for a learner.
     var isVoter: Bool
     /// The last index known to match and be durable on the follower. Drops only if it restarts or reports lost records.
     var match = LogIndex.zero
-    /// The part of `match` that counts towards a quorum: acknowledged while the follower was allowed to vote.
+    /// The match index that counts towards a quorum. It excludes acknowledgements sent while barred from voting.
     var counted = LogIndex.zero
     /// The index that the follower acknowledged in this term before it restarted; nil once it has replied again. It
     /// must still have those entries, unless its disk was rolled back or lost synced writes.
     var promised: LogIndex?
-    /// The next index to send; above `match` and above the log's base. Optimistic: entries below it may have been lost.
+    /// The next index to send, above `match` and the snapshot index. Entries below it may have been lost in transit.
     var next: LogIndex
     var state = ProgressState.probe
-    /// Whether a probe is unanswered.
+    /// Whether an append that probes for the follower's last matching index is unanswered.
     var isProbeInFlight = false
-    /// The log was compacted past the follower's position. It will probably reject the probe at the base and need a
-    /// snapshot, so entries in that probe would be sent twice.
+    /// Whether the leader has compacted the follower's next entry. The follower will probably reject the next probe and
+    /// need a snapshot, so the probe carries no entries.
     var isBehindBase = false
     /// The last index of each non-empty append in flight, ascending.
     var inflight = Ring<LogIndex>()
-    /// The commit index last sent while pipelining. Later appends repeat it, so the follower learns it as it catches
-    /// up.
+    /// The commit index last sent to the follower while pipelining. Every later append repeats it.
     var sentCommit = LogIndex.zero
-    /// The highest read round that the follower has echoed.
+    /// The latest round of ReadIndex heartbeats that the follower has acknowledged.
     var echoed: UInt64 = 0
     var isPaused = false
-    /// The first entry that is deferred until `sendDeferredAppends`; nil if none is.
+    /// The first entry that the leader has put off sending, because the quorum does not need this follower.
     var deferredFrom: LogIndex?
     /// Whether the follower's last acknowledgement reported that it could lead.
     var mayLead = false
@@ -73,7 +72,7 @@ struct Progress: Sendable {
 
     var isProbing: Bool { state == .probe }
 
-    /// Whether the next entry may be sent now, rather than being deferred.
+    /// Whether the follower's next entry may be sent now, instead of waiting for `sendDeferredAppends`.
     var isNextDue: Bool { deferredFrom.map { next < $0 } ?? true }
 
     /// The minimum index of the snapshot that the follower is waiting for, if any.
@@ -82,8 +81,8 @@ struct Progress: Sendable {
         return pending
     }
 
-    /// Gives up on the appends in flight and probes after the last acknowledged entry, or at the log's base if that is
-    /// later. A follower that has acknowledged nothing is probed at the current position, because it usually has
+    /// Gives up on the appends in flight and probes after the last acknowledged entry, or at the snapshot index if that
+    /// is later. A follower that has acknowledged nothing is probed at the current position, because it usually has
     /// almost the whole log. If it has less, its rejection says where to continue.
     mutating func probe(base: LogIndex) {
         state = .probe
@@ -96,7 +95,7 @@ struct Progress: Sendable {
         sentCommit = .zero
     }
 
-    /// The follower has accepted an append at or above the base, so entries are pipelined again.
+    /// Switches to pipelined appends, once the follower's log is known to match at or above the snapshot index.
     mutating func startPipelining() {
         state = .replicate
         isProbeInFlight = false
@@ -128,7 +127,7 @@ struct Progress: Sendable {
         while let last = inflight.first, last <= match { inflight.popFirst() }
     }
 
-    /// Records that the follower's store lost the entries after `index`.
+    /// Records that the follower's disk lost the entries after `index`.
     mutating func forget(above index: LogIndex) {
         promised = nil
         match = min(match, index)

@@ -8,7 +8,7 @@ package enum RaftBug: Sendable {
     case changesTwice
     /// Learners count towards the commit quorum.
     case countsLearners
-    /// A removed replica keeps counting for the replica that replaces it.
+    /// A removed replica's votes and acknowledgements count as those of its replacement on the same node.
     case countsDismissed
     /// A leader keeps a follower's acknowledgements after the follower has restarted.
     case trustsRestarted
@@ -24,7 +24,7 @@ package enum RaftBug: Sendable {
     case skipsPreVote
     /// An append truncates everything after its previous index, including matching and newer entries.
     case truncatesMatching
-    /// A follower adopts the leader's commit index beyond the entries that it has verified.
+    /// A follower adopts the leader's commit index beyond the entries that are known to match the leader's log.
     case commitsUnverified
     /// A voter grants its vote without comparing logs.
     case votesBlindly

@@ -2,8 +2,8 @@ public import Primitives
 
 /// The voters and learners of a group.
 public struct RaftConfiguration: Hashable, Sendable {
-    /// The voters, ascending and distinct, at most 7. A node that is absent only follows, once its removal is
-    /// committed. Empty only on a former voter that lost its disk, which can do nothing on its own.
+    /// The voters, ascending and distinct, at most 7. A node whose removal is committed can only follow. The list is
+    /// empty only on a former voter that lost its disk and must learn the configuration from a leader.
     public let voters: [NodeID]
     /// Members that receive the log, count towards no quorum and never campaign. Ascending, distinct, and not voters.
     public let learners: [NodeID]
@@ -26,9 +26,9 @@ public struct RaftConfiguration: Hashable, Sendable {
     /// Voters and learners, ascending.
     public var members: [NodeID] { (voters + learners).sorted() }
 
-    /// Whether `next` is a valid successor. At most one voter is added or removed, so that old and new majorities
-    /// overlap. A new voter must have been a learner, so that its log is not empty. Learners may change freely. An
-    /// unchanged configuration is valid, because its entry may carry other data for the caller.
+    /// Whether `next` may follow this configuration. At most one voter is added or removed, so that old and new
+    /// majorities overlap. A new voter must have been a learner, so that its log is not empty. Learners may change
+    /// freely. An unchanged configuration is valid, because its entry may carry other data for the caller.
     public func isOneStep(to next: RaftConfiguration) -> Bool {
         let coming = next.voters.filter { !voters.contains($0) }
         let going = voters.filter { !next.voters.contains($0) }
@@ -49,7 +49,6 @@ public struct IndexedConfiguration: Hashable, Sendable {
     /// The configuration, which takes effect as soon as a replica appends the entry.
     public var configuration: RaftConfiguration
 
-    /// Pairs a configuration with the index of its entry.
     public init(index: LogIndex, configuration: RaftConfiguration) {
         self.index = index
         self.configuration = configuration
@@ -63,7 +62,7 @@ public enum ConfigurationRefusal: Error, Hashable, Sendable {
     /// No entry of the leader's term is committed yet. An earlier leader's change could still commit, and the two
     /// majorities need not overlap (the single-server membership bug reported in July 2015).
     case notCommittedInTerm
-    /// The previous change is not committed yet.
+    /// The previous membership change is not committed yet.
     case changeUnderWay
     /// The change adds or removes more than one voter, adds a voter that was not a learner, or leaves no voters.
     case notOneStep
@@ -71,24 +70,22 @@ public enum ConfigurationRefusal: Error, Hashable, Sendable {
     case notCaughtUp
 }
 
-/// The bounds of the core.
+/// The size limits of a Raft group and its messages.
 public enum RaftLimits {
-    /// Voters of one group.
     public static let voters = 7
-    /// Voters and learners of one group.
     public static let members = 16
-    /// Entries described by one append. A caller bounds bytes by `Append.split(after:)`.
+    /// The maximum number of entries in one append. The caller limits the bytes with `Append.split(after:)`.
     public static let entriesPerAppend: UInt64 = 64
-    /// A probe carries the missing entries only if there are at most this many. A larger probe would waste too much
-    /// when the follower rejects it or already has the entries.
+    /// An append that probes for a follower's last matching index carries the missing entries only if there are at most
+    /// this many, because the follower may reject them or already have them.
     public static let entriesPerProbe: UInt64 = 8
-    /// Non-empty appends in flight to one follower.
+    /// The maximum number of non-empty appends in flight to one follower.
     public static let inflightAppends = 64
-    /// Reads that are waiting for confirmation by a quorum. Further reads fail.
+    /// The maximum number of ReadIndex requests that wait for a quorum. Further requests fail.
     public static let pendingReads = 4_096
     /// The highest term, index or read context in a message, so that arithmetic on a peer's values cannot overflow.
     public static let highestNumber = CounterBound.received
-    /// The largest entry count that a decoded append may state: room for later versions, and far from overflow.
+    /// The largest entry count accepted in a received append. It lets later releases send more, yet cannot overflow.
     public static let decodedEntries: UInt64 = 65_536
 }
 
@@ -99,7 +96,6 @@ public struct HardState: Hashable, Sendable {
     /// The candidate that this node voted for in `term`.
     public var vote: NodeID?
 
-    /// A term, and the vote in it if there is one.
     public init(term: Term = .zero, vote: NodeID? = nil) {
         self.term = term
         self.vote = vote

@@ -34,8 +34,8 @@ extension RaftCore {
         becomeCandidate(isTransfer: false, into: &ready)
     }
 
-    /// Enters the next term to force an election in a still later one, because a replica that may not vote needs an
-    /// entry of a later term to recover. Does nothing if this replica may vote or knows no leader.
+    /// Increments the term to force a new election. A replica that is barred from voting after data loss needs an entry
+    /// of a later term to recover. Does nothing if this replica may vote or knows no leader.
     public mutating func renewTerm(into ready: inout RaftReady) {
         guard !mayVote, role == .follower, leader != nil else { return }
         becomeFollower(term.next, leader: nil, into: &ready)
@@ -75,7 +75,7 @@ extension RaftCore {
         if !isGranted { announceLeader(to: node, into: &ready) }
     }
 
-    /// Whether this replica is a pre-candidate for the same term, with an equal log and an earlier rank.
+    /// Whether this replica wins the tie-break against another pre-candidate with the same term and an equal log.
     private func isPreferred(to message: PreVote, from node: NodeID) -> Bool {
         guard role == .preCandidate, message.term == term.next else { return false }
         guard message.lastIndex == log.lastIndex, message.lastTerm == log.lastTerm else { return false }
@@ -92,7 +92,7 @@ extension RaftCore {
         recordPreVote(at: position, isGranted: message.isGranted, into: &ready)
     }
 
-    /// Whether a reply counts. A voter that refused because of stickiness may still grant after the round seemed lost.
+    /// Whether a pre-vote reply counts. A late grant does: a voter reconsiders once it suspects the leader too.
     private func countsPreVote(_ message: VoteReply) -> Bool {
         guard preVotes.term == term.next, leader == nil else { return false }
         guard message.isGranted else { return role == .preCandidate }
@@ -108,7 +108,7 @@ extension RaftCore {
         }
     }
 
-    /// Whether so many refused that a quorum can no longer grant.
+    /// Whether so many voters have refused that the candidate can no longer win a majority.
     private func isLost(_ ballot: Ballot) -> Bool {
         ballot.refusedCount > configuration.voters.count - configuration.quorum
     }
@@ -134,7 +134,7 @@ extension RaftCore {
                 term: term, lastIndex: log.lastIndex, lastTerm: log.lastTerm, isTransfer: isTransferCandidacy))
     }
 
-    /// Enters a new term and votes for itself. The requests are sent, and the vote counts, once it is durable.
+    /// Starts an election in a new term. Vote requests are sent only once the candidate's own vote is durable.
     mutating func becomeCandidate(isTransfer: Bool, into ready: inout RaftReady) {
         enter(term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
@@ -147,10 +147,9 @@ extension RaftCore {
         }
     }
 
-    /// Whether the committed configuration or a later one includes this replica, which it requires in order to vote.
-    /// Any other replica is new, or was removed and may have forgotten a vote along with its log. A new member receives
-    /// the entry that adds it before it counts. An uncommitted removal can still be truncated, but after a committed
-    /// one this replica's replies must not count for its replacement.
+    /// Whether the committed configuration or a later one includes this replica. If not, the replica must not vote: it
+    /// is new and has yet to receive the entry that adds it, or it was removed, may have forgotten a vote, and could be
+    /// mistaken for its replacement. An uncommitted removal does not count, because it may be truncated.
     var isInConfiguration: Bool {
         if ownPosition != nil { return true }
         let named = planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
@@ -234,7 +233,8 @@ extension RaftCore {
 // MARK: - Stepping down
 
 extension RaftCore {
-    /// Notifies the followers, ends any transfer and fails pending reads. Must run before the term changes.
+    /// Tells the followers that this leader steps down, ends any leadership transfer and fails pending reads. Must run
+    /// before the term changes.
     mutating func leaveLeadership(into ready: inout RaftReady) {
         for peer in peers {
             ready.sendNow.append(RaftOutgoing(to: peer.node, message: .leaderGone(term)))

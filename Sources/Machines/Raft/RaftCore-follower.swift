@@ -14,8 +14,8 @@ extension RaftCore {
         accept(message, from: node, configurations, into: &ready)
     }
 
-    /// Follows `node` as the leader of term `shown`, which is at least the current term. Reports a violation and
-    /// returns false if that term has another leader.
+    /// Accepts `node` as the leader of the given term, which is at least the current one. Reports a protocol violation
+    /// and returns false if that term has another leader.
     mutating func follow(_ node: NodeID, term shown: Term, into ready: inout RaftReady) -> Bool {
         if shown > term || (role != .follower && role != .leader) {
             becomeFollower(shown, leader: node, into: &ready)
@@ -89,14 +89,13 @@ extension RaftCore {
             commit = newCommit
             ready.commit = newCommit
         }
-        // New entries are acknowledged once durable. Two replies do not wait for that: the first in a term, which lets
-        // the leader start pipelining, and the echo of a read round.
+        // New entries are acknowledged once durable. Two replies do not wait for the disk: the first in a term, which
+        // lets the leader start pipelining, and the reply to a ReadIndex heartbeat.
         if !hasNewEntries || message.readContext != 0 || acknowledged == nil {
             sendAccepted(message.readContext, into: &ready)
         }
     }
 
-    /// - Precondition: `index` is above the commit index: what is committed is never dropped.
     private mutating func truncate(from index: LogIndex, into ready: inout RaftReady) {
         precondition(index > commit, "a committed entry would be dropped")
         log.truncate(from: index)
@@ -114,7 +113,7 @@ extension RaftCore {
         let reply = AppendReply(
             term: term, isAccepted: false, index: message.prevIndex, hintIndex: hint,
             hintTerm: log.term(at: hint) ?? .zero, readContext: message.term == term ? message.readContext : 0,
-            // False makes the leader stop counting entries that are now unverified, and resume below them.
+            // With `mayVote` false, the leader discards this follower's acknowledgements above `hintIndex`.
             mayVote: mayVote && isCounted && unverifiedAfter == nil)
         send(.appendReply(reply), to: node, into: &ready)
     }
@@ -133,7 +132,7 @@ extension RaftCore {
         send(.appendReply(reply), to: leader, into: &ready)
     }
 
-    /// Acknowledges verified entries that have become durable since the last reply.
+    /// Acknowledges the entries that match the leader's log and have become durable since the last reply.
     mutating func acknowledgeDurable(into ready: inout RaftReady) {
         guard min(durableIndex, verified) > acknowledged ?? .zero else { return }
         sendAccepted(0, into: &ready)

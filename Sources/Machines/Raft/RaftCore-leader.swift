@@ -43,7 +43,7 @@ extension RaftCore {
         return index
     }
 
-    /// Whether a learner has acknowledged the active configuration. Until then it might refuse to vote (`isInConfiguration`).
+    /// Whether a learner has acknowledged the active configuration's entry. Until then it might refuse to vote.
     private func isCounted(_ learner: NodeID) -> Bool {
         planted(.promotesAtOnce) || progress(of: learner).map { $0.counted >= configurationIndex } ?? false
     }
@@ -58,15 +58,15 @@ extension RaftCore {
     }
 
     /// Reports that `node` has restarted. The leader will probe at the last acknowledged index, which costs one round
-    /// trip if the store is intact. Sends nothing; call `retransmit` for that.
+    /// trip if the node's log is intact. Sends nothing; call `retransmit` for that.
     /// - Parameter isSameStore: false for a different data directory, to which earlier acknowledgements do not apply.
     public mutating func peerRestarted(_ node: NodeID, isSameStore: Bool = true) {
         guard let peer = peerPosition(node), !planted(.trustsRestarted) else { return }
         peers[peer].restarted(isSameStore: isSameStore, base: log.baseIndex)
     }
 
-    /// Calls `peerReset`, then resends the next append, the unanswered vote request or the acknowledgement, depending
-    /// on the role. A node that is waiting for a snapshot is reported in `snapshotNeeded` again.
+    /// Resends what `node` may have missed: a leader's next append, a candidate's vote request or a follower's
+    /// acknowledgement. Implies `peerReset`. A node that waits for a snapshot is reported in `snapshotNeeded` again.
     public mutating func retransmit(_ node: NodeID, into ready: inout RaftReady) {
         peerReset(node, into: &ready)
         switch role {
@@ -90,7 +90,7 @@ extension RaftCore {
         replicate(to: peer, atLeastOne: needsCommit(peer), into: &ready)
     }
 
-    /// Sends the entries that thrifty replication has deferred.
+    /// Sends the entries that were held back from followers which the quorum did not need (thrifty replication).
     public mutating func sendDeferredAppends(into ready: inout RaftReady) {
         guard role == .leader else { return }
         for peer in peers.indices where peers[peer].deferredFrom != nil {
@@ -125,7 +125,7 @@ extension RaftCore {
         return true
     }
 
-    /// Gives up the transfer and accepts proposals again. The target may still campaign; that is safe.
+    /// Aborts the leadership transfer and accepts proposals again. The target may still campaign; that is safe.
     public mutating func abortTransfer() {
         transferTarget = nil
     }
@@ -205,7 +205,7 @@ extension RaftCore {
         ready.appends.append(OutgoingAppend(to: peers[peer].node, append: append))
     }
 
-    /// The append that continues at the peer's next index.
+    /// Builds the append that starts at the follower's next index.
     private func makeAppend(for peer: Int, withEntries: Bool) -> Append {
         let next = peers[peer].next
         precondition(next > log.baseIndex, "an append below the log's base")
@@ -234,7 +234,7 @@ extension RaftCore {
             || progress.pendingSnapshot != nil
     }
 
-    /// A follower's rank in the campaign order. The follower with the longest durable log is first.
+    /// A follower's position in the order in which followers campaign if this leader fails: longest log first.
     private func rank(of peer: Int) -> UInt8 {
         var rank: UInt8 = 0
         let own = peers[peer]
@@ -248,8 +248,8 @@ extension RaftCore {
         return rank
     }
 
-    /// Whether a follower's entries can be deferred, because enough followers earlier in the rotation are keeping up.
-    /// Followers that cannot lead are not counted: they could end up as the only ones with the last committed entries.
+    /// Whether sending to a follower can wait, because enough preferred followers keep up to form a quorum. Followers
+    /// that cannot lead are not counted: they could end up as the only ones with the last committed entries.
     func canDefer(_ peer: Int) -> Bool {
         guard case .quorum(let turn) = recipients, transferTarget == nil, peers[peer].isVoter, ownPosition != nil
         else { return false }
@@ -267,7 +267,7 @@ extension RaftCore {
         (rotation(of: peers[peer].node) + turn) % UInt64(configuration.voters.count)
     }
 
-    /// Breaks ties differently from group to group, so that the successors of one node's groups spread.
+    /// A tie-breaking order of the voters. It differs by group, so that a failed node's leaderships spread out.
     func rotation(of node: NodeID) -> UInt64 {
         let count = UInt64(configuration.voters.count)
         let position = UInt64(configuration.position(of: node) ?? 0)
@@ -307,7 +307,7 @@ extension RaftCore {
         case .snapshot(let pending):
             onAckAwaitingSnapshot(reply, known: known, pending: pending, from: peer, into: &ready)
         case .probe where known < log.baseIndex:
-            // The reply predates the compaction, so wait for the reply to the probe at the base.
+            // This reply predates the log's compaction, so wait for the reply to the probe at the snapshot index.
             break
         case .probe, .replicate:
             peers[peer].next = max(peers[peer].next, known.next)
@@ -323,7 +323,7 @@ extension RaftCore {
         if !reply.mayVote { peers[peer].forget(above: reply.hintIndex) }
         if let promised = peers[peer].promised, peers[peer].isProbing, reply.index == peers[peer].next - 1 {
             peers[peer].promised = nil
-            // These entries matched this leader's log, so no other leader can have truncated them.
+            // The follower must still have what it acknowledged in this term: no other leader can have truncated it.
             if reply.index <= promised {
                 ready.violations.append(.forgotAcknowledged(node: peers[peer].node, index: promised))
             }
@@ -366,14 +366,14 @@ extension RaftCore {
         startReadRound(into: &ready)
     }
 
-    /// The last entry for which this leader counts itself.
+    /// The leader's own match index for the commit quorum: its last durable entry.
     private var ownIndex: LogIndex { planted(.countsUnwritten) ? log.lastIndex : durableIndex }
 
     private var countsItself: Bool { ownPosition != nil || planted(.countsItselfRemoved) }
 
     private func counts(_ peer: Progress) -> Bool { peer.isVoter || planted(.countsLearners) }
 
-    /// Raises `best` to `index` if a quorum has it.
+    /// Raises the candidate commit index `best` to `index` if a quorum has stored that entry.
     private func consider(_ index: LogIndex, for best: inout LogIndex) {
         guard index > best else { return }
         var count = countsItself && ownIndex >= index ? 1 : 0

@@ -2,18 +2,17 @@ import Primitives
 
 /// A read that waits until a quorum has confirmed the leadership.
 struct PendingRead: Sendable {
-    /// The caller's context.
     let context: UInt64
-    /// The commit index when its round began.
+    /// The commit index at the time when the leader sent the heartbeats that confirm this read.
     var index: LogIndex
-    /// The round that confirms the read; 0 until a round starts after the read has arrived.
+    /// The heartbeat round that confirms the read; 0 until a round starts after the read has arrived.
     var round: UInt64
 }
 
 extension RaftCore {
     /// Asks for an index at which a read is linearizable (thesis, section 6.4). Answered in `readable`, or in
-    /// `failedReads` when this node does not lead or stops leading. Reads that arrive while a round is under way share
-    /// the next one.
+    /// `failedReads` when this node does not lead or stops leading. Reads that arrive while a heartbeat round is under
+    /// way share the next one.
     public mutating func readIndex(context: UInt64, into ready: inout RaftReady) {
         guard role == .leader, reads.count < RaftLimits.pendingReads else {
             ready.failedReads.append(context)
@@ -36,7 +35,7 @@ extension RaftCore {
         confirmReads(into: &ready)
     }
 
-    /// Answers the reads of the round that a quorum has echoed.
+    /// Answers the pending reads once a quorum has acknowledged their round of heartbeats.
     mutating func confirmReads(into ready: inout RaftReady) {
         guard role == .leader, readRound > confirmedRound else { return }
         var count = ownPosition == nil ? 0 : 1

@@ -5,11 +5,11 @@ public import Primitives
 extension RaftCore {
     /// The last index that this replica's snapshot covers; entries begin after it. Zero without a snapshot.
     public var baseIndex: LogIndex { log.baseIndex }
-    /// The term of the entry at `baseIndex`; zero without a snapshot.
+    /// The term of the last entry that the snapshot covers; zero without a snapshot.
     public var baseTerm: Term { log.baseTerm }
 
     /// Compacts the log, in any role, once a snapshot up to `index` is durable. A follower that still needs the
-    /// compacted entries is sent the snapshot after it has rejected a probe at the new base.
+    /// compacted entries is sent the snapshot after it has rejected a probe at `index`.
     ///
     /// - Precondition: `index` is above `baseIndex` and not above `commit`.
     public mutating func compact(through index: LogIndex) {
@@ -45,7 +45,7 @@ extension RaftCore {
             peers[peer].startPipelining()
             peers[peer].next = max(peers[peer].match, known).next
         } else if reply.index >= pending {
-            // It has the snapshot it was sent, but the log has been compacted beyond that since.
+            // The follower has installed the snapshot, but the leader has compacted its log further in the meantime.
             needSnapshot(peer, into: &ready)
         }
     }
@@ -75,8 +75,8 @@ extension RaftCore {
     /// Whether the entries after a snapshot at (`index`, `term`) survive its installation. They do if the log contains
     /// that entry, or if `index` is already committed.
     ///
-    /// Call this in the step that submits the snapshot's mark, the record that makes it current. If the result is false
-    /// and `lastIndex` is above `index`, submit a truncation from `index + 1` before the mark.
+    /// Call this when submitting the disk record that activates the snapshot. If the result is false and `lastIndex` is
+    /// above `index`, submit a truncation from `index + 1` before that record.
     public func keepsSuffix(afterSnapshotAt index: LogIndex, term: Term) -> Bool {
         index <= commit || log.term(at: index) == term
     }
@@ -87,7 +87,7 @@ extension RaftCore {
     ///
     /// - Between `keepsSuffix` and this call, the caller must not deliver appends or call `campaign`. It should buffer
     ///   appends rather than drop them, because a commit index is not resent while the peer link stays up.
-    /// - `placed` is the configuration at `index`; nil if the sender omitted it because it knew of no change.
+    /// - `configuration` is the one in force at `index`; nil if the sender omitted it because it knew of no change.
     /// - `leaderTerm` is checked as for an append. A snapshot from an older term's leader is still installed, because
     ///   its contents are committed and recovery would already start from it, but its sender is not followed. Entries
     ///   that conflict with the snapshot can never be committed.
@@ -109,7 +109,7 @@ extension RaftCore {
         if isFollowed { sendAccepted(0, into: &ready) }
     }
 
-    /// - Precondition: `index` is above the commit index, hence above the base.
+    /// Makes the log start after a received snapshot, whose `index` must be above the commit index.
     private mutating func resetLog(
         after index: LogIndex, term snapshotTerm: Term, _ placed: IndexedConfiguration?, into ready: inout RaftReady
     ) {
@@ -138,7 +138,7 @@ extension RaftCore {
         ready.snapshotInstalled = index
     }
 
-    /// Records that the log matches a leader's log up to `index`, and that any later entries are unverified.
+    /// Records that the log matches a leader's log up to `index`, and that any later entries must still be compared.
     mutating func markUnverified(after index: LogIndex) {
         unverifiedAfter = index < log.lastIndex ? index : nil
     }

@@ -10,7 +10,7 @@ public import Primitives
 ///   intervals of 50–100 ms. The next round recovers from a lost pre-vote, vote or reply.
 /// - When a node is declared dead, call `leaderSuspected` on each group that it leads. Call it again whenever a later
 ///   ready reports that node as leader, because a buffered append may arrive after the failure was detected.
-/// - Do the same when a node's digest shows that it no longer leads a group that it is believed to lead.
+/// - Do the same when a node's summary of the groups that it leads omits a group that it is believed to lead.
 /// - Call `peerReset` when a peer link is lost, and `retransmit` when it is restored.
 /// - On a leader, call `retransmit` when `awaitsReply(from:)` is true for a live node that has made no progress for
 ///   longer than a few round trips and fsyncs.
@@ -23,16 +23,15 @@ public import Primitives
 public struct RaftCore: Sendable {
     /// The followers to which a leader sends new entries immediately.
     public enum Recipients: Hashable, Sendable {
-        /// Every follower.
+        /// The leader sends new entries to every follower immediately.
         case all
-        /// Only as many followers as the quorum needs (thrifty replication), selected by `turn`. The caller must call
-        /// `sendDeferredAppends` for the others, and must do so promptly if the quorum is slow.
+        /// The leader sends only to as many followers as the quorum needs (thrifty replication); `turn` rotates the
+        /// choice. The caller must call `sendDeferredAppends` for the others, promptly if the quorum is slow.
         case quorum(turn: UInt64)
     }
 
-    /// This node.
     public let id: NodeID
-    /// The group's ID. It only rotates the order of followers, so that leaders spread across nodes.
+    /// The group's ID. The core uses it only to vary tie-breaks, so that leaders spread across nodes.
     public let group: GroupID
     /// The active configuration: the newest one in the log, committed or not.
     public private(set) var configuration: RaftConfiguration
@@ -51,19 +50,18 @@ public struct RaftCore: Sendable {
     /// complete in order, so the entry is durable once that hard state is.
     var enteredIndex: LogIndex
 
-    /// This replica's current role.
     public internal(set) var role = RaftRole.follower
-    /// The leader of `term`; nil while unknown or suspected, in which case leader stickiness does not apply.
+    /// The leader of `term`; nil while unknown or suspected dead, in which case this replica may help to elect another.
     public internal(set) var leader: NodeID?
     /// The last index known to be committed. Only grows, and is never truncated.
     public internal(set) var commit: LogIndex
-    /// This node's rank in the campaign order (0 is first), set by the last leader; `Append.noRank` if unknown.
+    /// This node's turn to campaign if the leader fails (0 is first), set by that leader; else `Append.noRank`.
     public internal(set) var successorRank = Append.noRank
-    /// See `RestoredLog.mayVote`.
+    /// False if the replica may have lost durable records, and so must not vote; see `RestoredLog.mayVote`.
     var mayVote: Bool
     package var eligibility: LeaderEligibility
-    /// If set, the restored log is untrusted after this index, because appends since the restart have verified it only
-    /// this far. At least the base, and below `lastIndex`.
+    /// After recovery from a damaged log: the index up to which appends have shown that the log matches a leader's.
+    /// Later entries are untrusted. At least the snapshot index and below `lastIndex`; nil if the whole log is trusted.
     var unverifiedAfter: LogIndex?
 
     /// Follower: the last index known to match the log of the leader of this term.
@@ -75,16 +73,16 @@ public struct RaftCore: Sendable {
 
     /// The current pre-vote round. It is cleared when a leader becomes known.
     var preVotes = Ballot()
-    /// A pre-vote that this replica refused only because of leader stickiness.
+    /// A pre-vote that this replica refused only because it still believed its leader to be alive.
     var refusedPreVote: RefusedPreVote?
-    /// The votes in `term`; counts only while `isCandidacyOpen`.
+    /// The replies to this node's vote requests in `term`. They count only while `isCandidacyOpen`.
     var votes = Ballot()
     /// Whether this node can still win its election in `term`, even during a later pre-vote round.
     var isCandidacyOpen = false
-    /// The votes asked for in `term` belong to a leadership transfer.
+    /// Whether this node's election in `term` was started by a leadership transfer.
     package internal(set) var isTransferCandidacy = false
 
-    /// Leader: the other members, ascending; empty otherwise.
+    /// Leader: the replication progress of the other members, by ascending node ID. Empty in other roles.
     var peers: [Progress] = []
     /// Leader: the index of this term's no-op. No entry commits and no read is confirmed until a quorum has it.
     var termStart = LogIndex.zero
@@ -93,13 +91,13 @@ public struct RaftCore: Sendable {
     var isTransferSent = false
     /// Leader: the followers that are sent new entries immediately.
     public var recipients = Recipients.all
-    /// Leader: reads in order of arrival.
+    /// Leader: the pending ReadIndex requests, in order of arrival.
     var reads: [PendingRead] = []
-    /// The last read round sent, and the last that a quorum echoed.
+    /// The last round of ReadIndex heartbeats that was sent, and the last that a quorum acknowledged.
     var readRound: UInt64 = 0
     var confirmedRound: UInt64 = 0
 
-    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    /// The bug that the simulator injects to test its checkers. `planted(…)` is always false in a server.
     package var planted = BugSwitch<RaftBug>()
 
     /// Creates a follower with no known leader from recovered state.
@@ -130,7 +128,6 @@ public struct RaftCore: Sendable {
     public var vote: NodeID? { hardState.vote }
     /// The last entry of the log, durable or not.
     public var lastIndex: LogIndex { log.lastIndex }
-    /// The term of the last entry.
     public var lastTerm: Term { log.lastTerm }
     /// The term of the entry at `index`; nil beyond the log and below the snapshot.
     public func term(at index: LogIndex) -> Term? { log.term(at: index) }
@@ -144,18 +141,18 @@ public struct RaftCore: Sendable {
         configurationIndex > commit && configurationLog.previous?.configuration.position(of: id) != nil
     }
 
-    /// Whether its votes and acknowledgements count; see `RestoredLog.mayVote`.
+    /// Whether this replica's votes and acknowledgements count; see `RestoredLog.mayVote`.
     package var mayVoteNow: Bool { mayVote }
 
     /// Whether the whole log is known to be a prefix of a leader's log.
     package var isAllVerified: Bool { verified >= log.lastIndex }
 
-    /// Whether this follower's verified log and commit index both end exactly at the leader's last known commit index.
+    /// Whether this follower's matching log prefix and commit index both end at the leader's last known commit index.
     package var hasAllCommitted: Bool {
         role == .follower && acknowledged != nil && verified == commit && leaderCommit == commit
     }
 
-    /// Whether this follower's verified log trails the leader's last known commit index by at most 64 entries.
+    /// Whether this follower's matching log prefix trails the leader's last known commit index by at most 64 entries.
     package var isNearlyCaughtUp: Bool {
         role == .follower && acknowledged != nil && verified.rawValue + 64 >= leaderCommit.rawValue
     }
@@ -180,7 +177,6 @@ public struct RaftCore: Sendable {
         role == .leader && peers.contains { $0.deferredFrom != nil }
     }
 
-    /// Whether reads wait for a quorum.
     public var hasPendingReads: Bool { !reads.isEmpty }
 
     /// Returns the replication progress of `node`; nil unless this replica leads and `node` is another member.
@@ -199,23 +195,23 @@ public struct RaftCore: Sendable {
         return awaitsReply(peer)
     }
 
-    /// Leader: whether a follower has not been told the newest commit index, and could be.
+    /// Leader: whether some follower has not been sent the newest commit index and can be sent an append now.
     public var needsCommitBroadcast: Bool {
         for peer in peers.indices where needsCommit(peer) { return true }
         return false
     }
 
-    /// Reports damaged entries. Until `permit` is called, this replica campaigns only if `mayLeadDamaged` is set. A leader
-    /// keeps leading until `quorumLost` is called or another leader replaces it.
+    /// Stops this replica from campaigning until `permit` is called, because log entries are damaged. `mayLeadDamaged`
+    /// overrides this. A leader keeps leading until `quorumLost` is called or another leader replaces it.
     public mutating func forbidLeading() { eligibility.isLogIntact = false }
 
     /// Stops this replica from voting and campaigning, because peers found that its log lost acknowledged entries. The
-    /// caller keeps it so until the process exits. A candidacy is abandoned. A leader keeps leading until `quorumLost`
-    /// is called or another leader replaces it.
+    /// caller must not lift this ban until the process exits. A candidacy is abandoned. A leader keeps leading until
+    /// `quorumLost` is called or another leader replaces it.
     public mutating func forbidVoting() { (mayVote, eligibility.isLogIntact, isCandidacyOpen) = (false, false, false) }
 
-    /// Lifts a restriction of `RestoredLog` after damaged entries, or their indices and terms, have been repaired.
-    /// `voting` asserts that the replica's hard state can be trusted again and that its log is complete.
+    /// Allows this replica to vote or lead again after its damaged log has been repaired. With `voting`, the caller
+    /// guarantees that the hard state can be trusted again and that the log is complete.
     public mutating func permit(voting: Bool, leading: Bool) {
         if voting { unverifiedAfter = nil }
         mayVote = mayVote || voting
@@ -255,8 +251,8 @@ public struct RaftCore: Sendable {
         advanceDurable(to: index, into: &ready)
     }
 
-    /// Reports that `state`, from an earlier ready, and all writes before it are durable. Call this before
-    /// `durable(term:through:into:)` for the same ready, because entries count as durable only after their term does.
+    /// Reports that a term and vote, and all writes before them, are durable. For one `RaftReady`, call this before
+    /// `durable(term:through:into:)`, because entries count as durable only after their term does.
     public mutating func durable(hardState state: HardState, into ready: inout RaftReady) {
         let isNewer =
             state.term > durableHardState.term
@@ -279,13 +275,13 @@ public struct RaftCore: Sendable {
 // MARK: - Configurations
 
 extension RaftCore {
-    /// The configurations of the log, ascending; the first is in force at the base, the last now.
+    /// The configurations in log order, from the one in force at the snapshot to the active one.
     public var configurations: [IndexedConfiguration] { configurationLog.all }
 
     /// The index of the entry that contains the active configuration.
     public var configurationIndex: LogIndex { configurationLog.newest.index }
 
-    /// The configuration that is in force once the log is applied up to `index`, which is not below the base.
+    /// The configuration in force at `index`, which must not be below the snapshot index.
     public func configuration(at index: LogIndex) -> IndexedConfiguration { configurationLog.configuration(at: index) }
 
     /// Activates the newest configuration in the log.
@@ -296,17 +292,17 @@ extension RaftCore {
         ownPosition = newest.position(of: id)
         guard role != .leader else {
             rebuildPeers()
-            // No further reply may arrive to confirm pending reads. This is safe because old and new quorums overlap.
+            // Recheck pending reads now, as no further reply may arrive. This is safe: old and new quorums overlap.
             return confirmReads(into: &ready)
         }
-        // Ballots are indexed by voter position in the old configuration.
+        // Discard the votes received so far, because they are indexed by voter position in the old configuration.
         preVotes = Ballot()
         votes = Ballot()
         isCandidacyOpen = false
         setRole(.follower, into: &ready)
     }
 
-    /// Leader: rebuilds `peers` from the configuration. An added member starts from zero, even if it was one before.
+    /// Leader: rebuilds `peers` from the configuration. A member that is added again starts with a match index of 0.
     mutating func rebuildPeers() {
         let next = log.lastIndex.next
         peers = configuration.members.filter { $0 != id }.map { node in

@@ -7,10 +7,9 @@ public enum RaftMessage: Hashable, Sendable {
     /// Asks whether the receiver would grant a vote. Changes no replica's term.
     case preVote(PreVote)
     case preVoteReply(VoteReply)
-    /// Requests a vote.
     case vote(Vote)
     case voteReply(VoteReply)
-    /// Entries, commit index, rank and read round of a leader; without entries it is a heartbeat or a probe.
+    /// An AppendEntries request. Without entries it is a heartbeat, or probes for the follower's last matching index.
     case append(Append)
     case appendReply(AppendReply)
     /// The leader of this term asks the receiver to campaign at once: a leadership transfer (thesis, section 3.10).
@@ -27,10 +26,9 @@ public struct PreVote: Hashable, Sendable {
     public var lastIndex: LogIndex
     /// The term of the entry at `lastIndex`.
     public var lastTerm: Term
-    /// The sender's successor rank, which breaks ties between simultaneous pre-candidates.
+    /// The sender's turn to campaign, as assigned by the last leader. The lower rank wins a tie between pre-candidates.
     public var rank: UInt8
 
-    /// Creates a pre-vote request.
     public init(term: Term, lastIndex: LogIndex, lastTerm: Term, rank: UInt8) {
         self.term = term
         self.lastIndex = lastIndex
@@ -47,10 +45,9 @@ public struct Vote: Hashable, Sendable {
     public var lastIndex: LogIndex
     /// The term of the entry at `lastIndex`.
     public var lastTerm: Term
-    /// Whether the election is part of a leadership transfer, which overrides leader stickiness.
+    /// Whether the election is part of a leadership transfer, so that voters take part despite a live leader.
     public var isTransfer: Bool
 
-    /// Creates a vote request.
     public init(term: Term, lastIndex: LogIndex, lastTerm: Term, isTransfer: Bool) {
         self.term = term
         self.lastIndex = lastIndex
@@ -63,10 +60,8 @@ public struct Vote: Hashable, Sendable {
 public struct VoteReply: Hashable, Sendable {
     /// The term asked for when a pre-vote is granted, else the sender's own term.
     public var term: Term
-    /// Whether the vote or pre-vote is granted.
     public var isGranted: Bool
 
-    /// Creates a reply.
     public init(term: Term, isGranted: Bool) {
         self.term = term
         self.isGranted = isGranted
@@ -80,25 +75,25 @@ public struct VoteReply: Hashable, Sendable {
 public struct Append: Hashable, Sendable {
     /// The leader's term.
     public var term: Term
-    /// The index that the entries follow; the receiver must have it in `prevTerm`.
+    /// The index that precedes the entries. The receiver's entry at this index must have the term `prevTerm`.
     public var prevIndex: LogIndex
     /// The term of the entry at `prevIndex`; zero at index 0.
     public var prevTerm: Term
-    /// The leader's commit index; the receiver clamps it to what it has verified.
+    /// The leader's commit index; the receiver clamps it to the last index known to match the leader's log.
     public var commit: LogIndex
-    /// Entries that follow, at most `RaftLimits.entriesPerAppend`; 0 for a heartbeat.
+    /// The number of attached entries, at most `RaftLimits.entriesPerAppend`; 0 for a heartbeat.
     public var count: UInt64
     /// The term of each of the `count` entries; zero when there are none.
     public var entriesTerm: Term
-    /// The receiver's rank in the campaign order (0 is first); `Append.noRank` if it has none.
+    /// The receiver's turn to campaign if this leader fails (0 is first); `Append.noRank` if it has none.
     public var rank: UInt8
-    /// The read round to echo; 0 for none.
+    /// The number of the ReadIndex heartbeat round, which the follower echoes in its reply; 0 for none.
     public var readContext: UInt64
 
-    /// The rank of a replica that has no position in the campaign order.
+    /// The rank of a replica that no leader has told when to campaign, such as a learner.
     public static let noRank: UInt8 = 255
 
-    /// An append; the defaults are those of a heartbeat.
+    /// Creates an append; the defaults are those of a heartbeat.
     public init(
         term: Term, prevIndex: LogIndex, prevTerm: Term, commit: LogIndex, count: UInt64 = 0,
         entriesTerm: Term = .zero, rank: UInt8 = Append.noRank, readContext: UInt64 = 0
@@ -116,7 +111,7 @@ public struct Append: Hashable, Sendable {
     /// The index of the last entry; `prevIndex` when there is none.
     public var lastIndex: LogIndex { prevIndex + count }
 
-    /// The indices whose bytes follow; nil when there are none.
+    /// The indices of the entries that the append carries; nil for an empty append.
     public var entries: ClosedRange<LogIndex>? { count == 0 ? nil : prevIndex.next...lastIndex }
 
     /// Splits the append into its first `count` entries and the rest, to limit the size of a message.
@@ -146,17 +141,16 @@ public struct AppendReply: Hashable, Sendable {
     /// Accepted: the last index known to match, durable or not. Rejected: where the leader should probe next, which is
     /// the sender's last index up to `prevIndex` whose term is at most `prevTerm`.
     public var hintIndex: LogIndex
-    /// Rejected: the term at `hintIndex`. Accepted: zero.
+    /// In a rejection, the term of the follower's entry at `hintIndex`; otherwise zero.
     public var hintTerm: Term
-    /// The read round of the append; 0 for none.
+    /// The ReadIndex heartbeat round, echoed from the append; 0 for none.
     public var readContext: UInt64
-    /// False if the reply only steers replication and counts towards no quorum: the sender lost records
-    /// (`RestoredLog.mayVote`), is not in its newest configuration, or rejects while it has unverified entries.
+    /// False if the leader must not count this reply towards a quorum: the follower lost durable records, is not in its
+    /// own newest configuration, or rejects the append while part of its recovered log is untrusted.
     public var mayVote: Bool
-    /// Accepted: whether the sender could be elected and serve at once, if its log is long enough.
+    /// In an acknowledgement: whether the follower could be elected and serve at once, if its log is long enough.
     public var mayLead: Bool
 
-    /// Creates a reply.
     public init(
         term: Term, isAccepted: Bool, index: LogIndex, hintIndex: LogIndex, hintTerm: Term = .zero,
         readContext: UInt64 = 0, mayVote: Bool = true, mayLead: Bool = true

@@ -2,26 +2,21 @@ public import Primitives
 
 /// An append to send. The caller attaches the data of `append.entries`, and need not wait for its own disk.
 public struct OutgoingAppend: Hashable, Sendable {
-    /// The receiver.
     public var to: NodeID
     /// The message header, which identifies the entries.
     public var append: Append
 
-    /// An append for a node.
     public init(to: NodeID, append: Append) {
         self.to = to
         self.append = append
     }
 }
 
-/// A message for `to`.
 public struct RaftOutgoing: Hashable, Sendable {
-    /// The receiver.
     public var to: NodeID
-    /// The whole message: no bytes are to be attached.
+    /// The complete message. Unlike an append, it needs no entry data from the caller.
     public var message: RaftMessage
 
-    /// A message for a node.
     public init(to: NodeID, message: RaftMessage) {
         self.to = to
         self.message = message
@@ -38,12 +33,11 @@ public struct LeaderChange: Hashable, Sendable {
 
 /// A confirmed read: whatever was committed before `readIndex(context:)` is at or below `index`.
 public struct ReadableIndex: Hashable, Sendable {
-    /// The caller's own context.
+    /// The value that the caller passed to `readIndex` to identify the read.
     public var context: UInt64
-    /// Serve the read when the machine has applied this index.
+    /// The read may be served once the state machine has applied this index.
     public var index: LogIndex
 
-    /// An answer to a read.
     public init(context: UInt64, index: LogIndex) {
         self.context = context
         self.index = index
@@ -63,7 +57,8 @@ public enum RaftViolation: Hashable, Sendable {
     case forgotAcknowledged(node: NodeID, index: LogIndex)
 }
 
-/// The work that inputs produce. The caller owns and reuses it: inputs add to it, and `removeAll()` keeps the capacity.
+/// The work that the Raft core asks its caller to do, like etcd's `Ready`. The caller reuses one value: each input to
+/// the core adds to it, and `removeAll()` keeps the capacity.
 ///
 /// Process it in this order:
 /// 1. Truncate the log from `truncateFrom`, in memory and with a record on disk. Create the no-op for `noopAt`.
@@ -80,9 +75,9 @@ public enum RaftViolation: Hashable, Sendable {
 /// Several `propose`, `durable` and `readIndex` inputs may share a ready. Process the ready between two calls of
 /// `receive`, because `persist` and `truncateFrom` refer to the entries attached to a single message.
 public struct RaftReady: Sendable {
-    /// Term and vote to make durable. Repeated when messages depend on it and it is not known to be durable yet.
+    /// The term and vote to write to disk. Set again whenever a message must wait for them to become durable.
     public var hardState: HardState?
-    /// Drop the log from here on; always above the commit index, always with a `persist` that starts at or below it.
+    /// The first log index to delete. It is above the commit index, and `persist` then starts at or below it.
     public var truncateFrom: LogIndex?
     /// New entries to write. A follower takes them from the message just received, a leader from its proposals.
     public var persist: ClosedRange<LogIndex>?
@@ -90,22 +85,20 @@ public struct RaftReady: Sendable {
     public var noopAt: LogIndex?
     /// Messages that need not wait for the disk.
     public var sendNow: [RaftOutgoing] = []
-    /// Messages to send only after all writes of this ready are durable.
+    /// Messages to send only after all writes of this `RaftReady` are durable.
     public var sendAfterDurable: [RaftOutgoing] = []
     /// Appends to send, including empty ones. The caller attaches the entry data.
     public var appends: [OutgoingAppend] = []
     /// The new commit index; it may be ahead of what is durable here.
     public var commit: LogIndex?
-    /// The new role.
     public var role: RaftRole?
     /// A change of leader. If the caller considers the new leader down, it must call `leaderSuspected` again.
     public var leader: LeaderChange?
-    /// Confirmed reads.
     public var readable: [ReadableIndex] = []
     /// The contexts of reads that failed because this node does not lead, or because too many reads are pending.
     public var failedReads: [UInt64] = []
-    /// Followers that need a snapshot at or above `RaftCore.baseIndex`. The caller sends its newest one. Until a
-    /// follower has it, `retransmit` and the follower's vote requests report it again. The caller then continues a
+    /// The followers to which the caller must send its newest snapshot (at or above `RaftCore.baseIndex`). A follower
+    /// that still lacks it is listed again after `retransmit` or when it campaigns. The caller then continues the
     /// running transfer, or restarts one that may have been lost.
     public var snapshotNeeded: [NodeID] = []
     /// A snapshot has replaced the log up to this index. The caller restores the state machine from it.
@@ -113,20 +106,17 @@ public struct RaftReady: Sendable {
     /// Set with `snapshotInstalled` if the entries after the snapshot, from this index on, were discarded too. The
     /// caller drops them from memory. They are already truncated on disk (`RaftCore.keepsSuffix`).
     public var snapshotDroppedFrom: LogIndex?
-    /// Protocol violations by peers.
     public var violations: [RaftViolation] = []
 
-    /// Creates an empty ready.
     public init() {}
 
-    /// Whether there is nothing to do.
     public var isEmpty: Bool {
         hardState == nil && truncateFrom == nil && persist == nil && commit == nil && role == nil && leader == nil
             && sendNow.isEmpty && sendAfterDurable.isEmpty && appends.isEmpty && readable.isEmpty
             && failedReads.isEmpty && snapshotNeeded.isEmpty && snapshotInstalled == nil && violations.isEmpty
     }
 
-    /// Empties the ready and keeps its memory.
+    /// Removes all pending work, and keeps the arrays' capacity for reuse.
     public mutating func removeAll() {
         hardState = nil
         truncateFrom = nil
@@ -146,7 +136,7 @@ public struct RaftReady: Sendable {
         violations.removeAll(keepingCapacity: true)
     }
 
-    /// Adds a follower at most once, however many inputs share this ready.
+    /// Lists a follower as needing a snapshot, unless it is listed already.
     mutating func addSnapshotNeeded(_ node: NodeID) {
         if !snapshotNeeded.contains(node) { snapshotNeeded.append(node) }
     }

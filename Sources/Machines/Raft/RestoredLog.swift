@@ -2,12 +2,9 @@ public import Primitives
 
 /// A run of consecutive entries with the same term, from `first` to the start of the next run.
 public struct TermRun: Hashable, Sendable {
-    /// The first index of the run.
     public var first: LogIndex
-    /// The term of its entries.
     public var term: Term
 
-    /// A run that begins at `first`.
     public init(first: LogIndex, term: Term) {
         self.first = first
         self.term = term
@@ -18,7 +15,7 @@ public struct TermRun: Hashable, Sendable {
 public struct RestoredLog: Sendable {
     /// The term and vote. The term is at least that of the last entry.
     public var hardState: HardState
-    /// The terms of the entries after `snapshotIndex`, both fields ascending; empty when there are none.
+    /// The first index of each term among the entries after `snapshotIndex`, ascending; empty without such entries.
     public var termRuns: [TermRun]
     /// The last entry on disk; `snapshotIndex` when there is none.
     public var lastIndex: LogIndex
@@ -41,16 +38,16 @@ public struct RestoredLog: Sendable {
     /// lost, old entries precede newer ones in a sequence that no leader had. The replica therefore rejects an append
     /// unless appends since the restart have verified every entry from the snapshot to its `prevIndex`.
     public var mayVote: Bool
-    /// False if a crash interrupted a snapshot transfer, so that the snapshot's committed entries are mixed with the
-    /// log's own at an unknown boundary. The replica votes according to its last recovered entry. That is safe because
-    /// terms ascend and every committed entry that it acknowledged is still present: neither another committed entry
-    /// nor a later leader can conflict with it. The replica never campaigns, and rejects an append whose `prevIndex`
-    /// has not been verified since the restart. Its acknowledgements of verified entries count.
+    /// False if a crash interrupted a snapshot transfer, so that the log mixes committed entries from the leader with
+    /// its own, and Log Matching may not hold. The replica then never campaigns, and rejects an append unless appends
+    /// since the restart have matched its log up to `prevIndex`. Its acknowledgements of matched entries count. It
+    /// still votes by its last recovered entry. That is safe because terms ascend and every committed entry that it
+    /// acknowledged is still present: neither another committed entry nor a later leader can conflict with one.
     public var isJoined: Bool
     /// False while entries are damaged. The replica follows and votes by their indices and terms, but cannot campaign.
     public var mayLead: Bool
 
-    /// A log as recovered; the defaults are those of a new group.
+    /// Creates the recovered state. The defaults describe a new group.
     public init(
         hardState: HardState = HardState(), termRuns: [TermRun] = [], lastIndex: LogIndex = .zero,
         snapshotIndex: LogIndex = .zero, snapshotTerm: Term = .zero,

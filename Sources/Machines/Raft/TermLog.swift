@@ -2,15 +2,15 @@ package import Primitives
 
 /// The term of each index in a group's log, without the entry data.
 package struct TermLog: Sendable {
-    /// First indices strictly ascending from `baseIndex + 1`, terms strictly ascending.
+    /// The first index of each term in the log, from `baseIndex + 1` on. Indices and terms ascend strictly.
     private var runs: [TermRun]
-    /// The last entry; `baseIndex` when there is none.
+    /// The index of the last entry; the snapshot index if the log is empty.
     package private(set) var lastIndex: LogIndex
     /// The last index that the snapshot covers; entries begin after it. Only grows.
     package private(set) var baseIndex: LogIndex
     package private(set) var baseTerm: Term
 
-    /// - Precondition: the runs are ascending, begin right after the snapshot and lie within the log.
+    /// - Precondition: the restored terms ascend, begin right after the snapshot and lie within the log.
     package init(_ restored: RestoredLog) {
         baseIndex = restored.snapshotIndex
         baseTerm = restored.snapshotTerm
@@ -37,7 +37,7 @@ package struct TermLog: Sendable {
         return runs[run(of: index)].term
     }
 
-    /// The last index of those that share the term of `index`.
+    /// The index of the last entry that has the same term as the entry at `index`.
     /// - Precondition: `index` is an entry of the log.
     package func endOfTerm(at index: LogIndex) -> LogIndex {
         let position = run(of: index)
@@ -59,7 +59,7 @@ package struct TermLog: Sendable {
         return index >= baseIndex && baseTerm <= term ? baseIndex : nil
     }
 
-    /// - Precondition: `term` is not below the last one.
+    /// - Precondition: `term` is at least the term of the log's last entry.
     package mutating func append(count: UInt64, term: Term) {
         precondition(term >= lastTerm && term > .zero)
         guard count > 0 else { return }
@@ -88,7 +88,7 @@ package struct TermLog: Sendable {
     }
 
     /// Drops every entry; a snapshot up to `index`, whose last entry is of `term`, takes their place.
-    /// - Precondition: `index` is above the base, and `term` not below the base's.
+    /// - Precondition: `index` is above the previous snapshot's index, and `term` is at least that snapshot's term.
     package mutating func restart(after index: LogIndex, term: Term) {
         precondition(index > baseIndex && term >= baseTerm)
         runs.removeAll(keepingCapacity: true)
@@ -97,7 +97,7 @@ package struct TermLog: Sendable {
         lastIndex = index
     }
 
-    /// The position of the run that contains `index`, which must be in the log. It is usually the last run.
+    /// Finds the element of `runs` for the term of the entry at `index`, which must exist. It is usually the last.
     private func run(of index: LogIndex) -> Int {
         let last = runs.count - 1
         return runs[last].first <= index ? last : max(runs.partitioningIndex { $0.first > index } - 1, 0)
