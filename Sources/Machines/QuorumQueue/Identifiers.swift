@@ -2,23 +2,21 @@ public import Primitives
 
 /// Identifies a session, within which commands are numbered and deduplicated (Raft dissertation, section 6.3).
 ///
-/// A gateway assigns increasing numbers within an incarnation of its node, so an ID is never reused.
+/// A gateway (an event loop that serves clients) numbers its sessions in increasing order. The ID includes the node's
+/// incarnation, which grows with each restart, so it is never reused.
 public struct SessionID: Hashable, Comparable, Sendable {
-    /// The gateway that opened the session.
     public var gateway: GatewayID
-    /// The incarnation of the gateway's node. Session numbers may restart in each incarnation.
+    /// The incarnation (start count) of the node that opened the session. Session numbers may restart with each.
     public var incarnation: Incarnation
-    /// Increases per gateway and incarnation; at most 2⁶² - 1.
+    /// The session's number, which increases per gateway until its node restarts; at most 2⁶² - 1.
     public var number: UInt64
 
-    /// The session with this number.
     @inlinable public init(gateway: GatewayID, incarnation: Incarnation, number: UInt64) {
         self.gateway = gateway
         self.incarnation = incarnation
         self.number = number
     }
 
-    /// By gateway, incarnation and number: the order in which a gateway opened them.
     @inlinable public static func < (a: SessionID, b: SessionID) -> Bool {
         if a.gateway != b.gateway { return a.gateway < b.gateway }
         return (a.incarnation.rawValue, a.number) < (b.incarnation.rawValue, b.number)
@@ -27,25 +25,22 @@ public struct SessionID: Hashable, Comparable, Sendable {
 
 /// Identifies a consumer of a session. Consumer 0 holds the messages that the session fetched with `get`.
 public struct ConsumerID: Hashable, Comparable, Sendable {
-    /// The session that attached it.
     public var session: SessionID
-    /// Chosen by the gateway, and never reused within the session.
+    /// The consumer's number, which the client side chooses and never reuses within the session.
     public var number: UInt32
 
-    /// The consumer with this number.
     @inlinable public init(session: SessionID, number: UInt32) {
         self.session = session
         self.number = number
     }
 
-    /// By session, then number.
     @inlinable public static func < (a: ConsumerID, b: ConsumerID) -> Bool {
         a.session == b.session ? a.number < b.number : a.session < b.session
     }
 }
 
 extension SessionID {
-    /// Writes node (u16), shard (u16), incarnation (u32) and number (varint).
+    /// Writes node (u16), event loop (u16), incarnation (u32) and number (varint).
     public func encode(into writer: inout ByteWriter) {
         writer.write(gateway.node.rawValue)
         writer.write(gateway.loop)
@@ -79,7 +74,7 @@ extension ConsumerID {
 }
 
 extension ByteReader {
-    /// A varint that must fit 32 bits.
+    /// Reads a varint that must fit into 32 bits.
     mutating func readVarint32(_ field: String) throws(DecodingFailure) -> UInt32 {
         guard let value = UInt32(exactly: try readVarint()) else { throw .invalid(field) }
         return value
@@ -87,10 +82,8 @@ extension ByteReader {
 }
 
 extension SessionID: CustomStringConvertible {
-    /// Such as `n1.0/inc1/s1`.
     public var description: String { "\(gateway)/\(incarnation)/s\(number)" }
 }
 extension ConsumerID: CustomStringConvertible {
-    /// Such as `n1.0/inc1/s1/c1`.
     public var description: String { "\(session)/c\(number)" }
 }

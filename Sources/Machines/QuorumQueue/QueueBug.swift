@@ -6,10 +6,10 @@ package enum QueueBug: Hashable, Sendable {
     case repeatsNewest
     /// A command for a session that is not open opens the session.
     case opensUnknownSessions
-    /// A message that a link sends again is stored again.
+    /// The queue stores a duplicate when a shovel or federation link resends a message.
     case storesRepeatsOfLinks
-    /// After refusing a message of a link, the queue accepts the link's next ones.
+    /// After rejecting a message from a shovel or federation link, the queue accepts later ones out of order.
     case letsLinksOvertake
-    /// A link's old consumer keeps its messages when the link attaches again.
+    /// When a shovel or federation link reconnects, its old consumer keeps its unsettled messages.
     case keepsOldLinkConsumers
 }

@@ -10,21 +10,21 @@ public enum OverflowRule: UInt8, Hashable, Sendable {
     case rejectPublishDeadLetter = 2
 }
 
-/// Which returned messages wait before they are delivered again.
+/// Which requeued messages wait before they are delivered again.
 public enum DelayedRetryRule: UInt8, Hashable, Sendable {
     /// No message is delayed.
     case disabled = 0
-    /// Every returned message is delayed.
+    /// Every requeued message is delayed.
     case all = 1
     /// Messages whose delivery failed are delayed.
     case failed = 2
-    /// Messages that were returned without a failure are delayed.
+    /// Messages that were requeued without a failure are delayed.
     case returned = 3
-    /// Refused messages back off after `immediateRetries` failures, starting at one second and doubling up to 512 seconds. An
-    /// outage of a consumer's dependency thus neither causes a busy loop nor quickly exhausts the delivery limit.
+    /// Nacked messages back off after `immediateRetries` failures, doubling from 1 to 512 seconds. An outage of a
+    /// consumer's dependency thus neither causes a busy loop nor quickly exhausts the delivery limit.
     case refused = 4
 
-    /// The number of failures that `refused` retries without a delay.
+    /// How often a nacked message is redelivered immediately before the back-off begins.
     static let immediateRetries: UInt32 = 10
     private static let longestDoubling: UInt32 = 9
 
@@ -41,9 +41,10 @@ public struct QueueRules: Hashable, Sendable {
     public var messageTTL: UInt64?
     /// The maximum number of ready messages. Waiting dead letters can count too, unless `overflow` is `dropHead`.
     public var maxLength: UInt64?
-    /// Like `maxLength`, in body bytes. Before version 5, messages enqueued before the limit was set do not count.
+    /// The limit on the ready messages' body bytes. Before state machine version 5, messages that were enqueued before
+    /// the limit was set do not count.
     public var maxLengthBytes: UInt64?
-    /// What happens beyond these limits.
+    /// What happens to a publish when the queue is at its length or byte limit.
     public var overflow = OverflowRule.dropHead
     /// The number of failed deliveries allowed for a message; nil for no limit.
     public var deliveryLimit: UInt32? = 20
@@ -59,7 +60,7 @@ public struct QueueRules: Hashable, Sendable {
     public var maxPriority: UInt8?
     /// Whether only one consumer is served at a time.
     public var singleActiveConsumer = false
-    /// Which returned messages are delayed before redelivery.
+    /// Which requeued messages are delayed before redelivery.
     public var delayedRetry = DelayedRetryRule.refused
     /// The retry delay in milliseconds, which is multiplied by the number of failures (at least 1).
     public var delayedRetryMin: UInt64 = 0
@@ -79,7 +80,8 @@ public struct QueueRules: Hashable, Sendable {
         return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.defaultPriority
     }
 
-    /// A message is a *suspect* once this many consumers were lost while they held it; nil without a delivery limit.
+    /// A message is a *suspect* (possibly poison) once this many consumers disappeared while they held it. Nil without
+    /// a delivery limit.
     ///
     /// Suspects are delivered one at a time, which is slow, so isolation starts only after half of the limit. The other
     /// half is used to identify the poison message. A limit below 2 leaves no attempts for that.
@@ -87,8 +89,8 @@ public struct QueueRules: Hashable, Sendable {
 
     func isSuspect(_ state: MessageState) -> Bool { suspectThreshold.map { state.losses >= $0 } ?? false }
 
-    /// The milliseconds for which a consumer that holds a suspect gets nothing else. Without a bound, a consumer that
-    /// acknowledges in batches would wait for ever.
+    /// How long a consumer that holds a suspected poison message gets no other message, in milliseconds. Without this
+    /// bound, a consumer that acknowledges in batches would wait for ever.
     package static let isolationTime: UInt64 = 60_000
 
     /// Durations are clamped to this many milliseconds (about 2,000 years), so that sums cannot overflow.

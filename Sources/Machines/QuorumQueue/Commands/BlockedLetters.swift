@@ -1,17 +1,16 @@
 import Primitives
 
-/// The dead letters that their consumer holds and cannot publish at present. They do not count against its prefetch.
+/// Dead-lettered messages that the broker's forwarding consumer holds but cannot publish to their target at present.
+/// They do not count against that consumer's prefetch limit.
 public struct BlockedLetters: Hashable, Sendable {
-    /// The number of blocked dead letters.
     public var count: Int
-    /// The size of their bodies.
+    /// The total body size of the dead letters that cannot be forwarded.
     public var bytes: Int
-    /// The name of a queue for which some of them wait.
+    /// The name of one target queue that is not accepting the dead letters.
     public var queue: String?
-    /// The routing key of a letter that matches no queue.
+    /// The routing key of a dead letter that matches no queue.
     public var routingKey: String?
 
-    /// A report with all its fields.
     public init(count: Int = 0, bytes: Int = 0, queue: String? = nil, routingKey: String? = nil) {
         self.count = count
         self.bytes = bytes
@@ -19,7 +18,7 @@ public struct BlockedLetters: Hashable, Sendable {
         self.routingKey = routingKey
     }
 
-    /// The letters beyond the consumer's prefetch. They count against the queue's limits, like undelivered ones.
+    /// Returns the unforwardable dead letters in excess of `prefetch`. They count against the queue's length limits.
     func excess(over prefetch: Int) -> (count: Int, bytes: Int) {
         count > prefetch ? (count - prefetch, bytes / count * (count - prefetch)) : (0, 0)
     }
@@ -51,7 +50,7 @@ extension BlockedLetters {
         return name
     }
 
-    /// Writes the section of a snapshot, unless no letter is blocked.
+    /// Writes the snapshot section about dead letters that cannot be forwarded, if there are any.
     func encodeSection(into writer: inout ByteWriter) {
         guard count > 0 else { return }
         writer.write(BlockedLetters.marker)

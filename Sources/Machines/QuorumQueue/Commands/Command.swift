@@ -46,18 +46,18 @@ public enum ReturnReason: UInt8, Hashable, Sendable {
     case failed = 1
     /// The consumer could not process the message and asked to requeue it (`basic.nack`).
     case refused = 2
-    /// The consumer has ended, and the queue decides which messages failed. Requires the feature `queue_rules_6`.
+    /// The consumer is gone, and the queue decides which of its deliveries count as failed. Requires `queue_rules_6`.
     case lost = 3
 
-    /// Whether it counts towards the delivery limit.
+    /// Whether the requeue counts towards the delivery limit.
     public var isFailure: Bool { self != .unused }
 }
 
 /// A decoded command header. A session's commands follow its `session` header. The cases from `gatewayDown` on are
 /// leader-only commands, and end the scope of the preceding `session` header.
 public enum Command: Hashable, Sendable {
-    /// The following session commands are this session's and numbered from `firstSequence`; the client has received all
-    /// outcomes up to `lowWater`.
+    /// Says that the following commands belong to this session and are numbered from `firstSequence`. The client has
+    /// received the results of all commands up to the sequence number `lowWater`.
     case session(SessionID, firstSequence: UInt64, lowWater: UInt64)
     case open
     case close
@@ -71,46 +71,46 @@ public enum Command: Hashable, Sendable {
     case get(autoAck: Bool)
     case purge
     case purgeDeadLetters
-    /// Makes the dead letters ready again and resets their delivery counts.
+    /// Moves the queue's dead letters back to its ready messages, and resets their delivery counts.
     case reviveDeadLetters
-    /// Delivers, expires or drops earlier messages before the next command. A get, purge or seal does so implicitly.
+    /// Makes the queue deliver ready messages and enforce TTLs and length limits now, not only at the end of the log
+    /// entry. The commands `get`, `peek`, `purge` and `seal` do so implicitly.
     case serve
     /// Peeks at up to `count` ready messages after the first `skipped`, without removing them.
     case peek(skipped: UInt32, count: UInt32)
     /// Seals the queue if the conditions hold. A sealed queue accepts nothing more and awaits deletion.
     case seal(SealConditions)
-    /// A session's command for the stream. All nodes have to know the feature `streams`.
+    /// A stream command from a client session. Requires the feature `streams` on all nodes.
     case stream(EmbeddedStreamCommand)
-    /// The session publishes for a link from here on. All nodes have to know the feature `links`.
+    /// A shovel or federation link starts or restarts publishing in this session. Requires the feature `links`.
     case link(LinkRound)
-    /// The consumer may get deliveries up to the number `limit`. With `drains`, it is served at once and then gives up
-    /// its remaining credit (``Outcome/drained(through:ready:)``). This and the next two commands need the feature
-    /// `amqp_1_0`.
+    /// Grants AMQP 1.0 link credit up to the delivery number `limit`. With `drains`, the consumer is served at once and
+    /// gives up its remaining credit. `credit`, `annotate` and `postpone` require the feature `amqp_1_0`.
     case credit(consumer: UInt32, limit: UInt64, drains: Bool)
     /// Adds annotations to messages that the consumer holds. Later deliveries include them.
     case annotate(consumer: UInt32, ClosedRange<UInt64>, [Annotation])
-    /// As `return`, but the messages are ready again at a given time, whatever the queue's delayed retry says.
+    /// Requeues messages and delays their redelivery until the given time, overriding the queue's retry delay.
     case postpone(consumer: UInt32, ClosedRange<UInt64>, ReturnReason, until: WallTime)
-    /// The dead-letter consumer reports the letters that it cannot publish at present. This and the next command need
-    /// the feature `queue_rules_6`.
+    /// The consumer that forwards dead letters reports those that it cannot publish at present. `blocked` and `reread`
+    /// require the feature `queue_rules_6`.
     indirect case blocked(consumer: UInt32, BlockedLetters)
-    /// Sends copies of the dead-letter consumer's messages, as deliveries of consumer 0 that need no settlement.
+    /// Resends dead letters that their forwarding consumer holds, as `basic.get` deliveries that need no settlement.
     case reread(consumer: UInt32, ClosedRange<UInt64>, numberedFrom: UInt64)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)
     case detachUnknown(ConsumerID)
     case tick
-    /// Sets the rules from the queue's arguments and policies at a metadata log index, unless the queue has newer ones.
+    /// Applies the queue's arguments and policies as of a metadata log index, unless the queue has newer ones.
     case configure(QueueRules, asOf: LogIndex)
     /// Raises the state machine's version. A lower version than the current one is ignored.
     case upgrade(UInt32)
-    /// Seals a queue that has been unused for its expiry time, unless it has consumers.
+    /// Closes the queue for deletion after it has been unused for its expiry time, unless it has consumers.
     case sealUnused
-    /// The leader's command for the stream, or for the queue's history.
+    /// A command from the leader for a stream, or for the stream in which a queue archives acknowledged messages.
     case leaderStream(EmbeddedStreamCommand)
 
-    /// The number of commands, and of a session's sequence numbers, that this header covers; 0 for a session header.
+    /// The number of commands that this header encodes: one per enqueued message, 0 for a session header, otherwise 1.
     public var count: Int {
         switch self {
         case .session: 0
@@ -139,9 +139,7 @@ public struct EmbeddedStreamCommand: Hashable, Sendable {
 
 /// What has to hold for a queue to be deleted.
 public struct SealConditions: OptionSet, Hashable, Sendable {
-    /// The bits as encoded in the command.
     public let rawValue: UInt8
-    /// Creates conditions from their encoded bits.
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
     /// The queue has no ready, delayed or unsettled messages, and no dead letters.
@@ -160,7 +158,7 @@ public enum BulkAction: Sendable {
     case purge
     /// Drops the dead letters that are not currently being forwarded.
     case purgeDeadLetters
-    /// Makes the dead letters ready again and resets their delivery counts.
+    /// Moves the queue's dead letters back to its ready messages, and resets their delivery counts.
     case reviveDeadLetters
 
     var tag: CommandTag {
@@ -172,21 +170,20 @@ public enum BulkAction: Sendable {
     }
 }
 
-/// Consecutively enqueued messages of equal length and options. A message with a publishing id has its own run.
+/// Consecutive messages of equal length and options under one enqueue header. One with a publishing ID stands alone.
 public struct EnqueueRun: Hashable, Sendable {
     /// The number of messages, from 1 to 4,096.
     public var count: Int
     /// Length of each body in bytes.
     public var length: Int
-    /// The options that all messages of the run share.
+    /// The publish options that all messages of this enqueue command share.
     public var options: PublishOptions
-    /// Where in the headers the checksums start: a little-endian u32 (CRC32C) per body.
+    /// The offset of the bodies' checksums within the command headers. Each is a little-endian CRC32C (u32).
     public var checksumsOffset: Int
 
     /// Length of all bodies in bytes; cannot overflow, as `count` and `length` are bounded.
     @inlinable public var bodiesLength: Int { count * length }
 
-    /// A run with all its fields.
     public init(count: Int, length: Int, options: PublishOptions = PublishOptions(), checksumsOffset: Int) {
         self.count = count
         self.length = length

@@ -11,7 +11,6 @@ public enum CommandLimits {
 /// Commands as encoded in a log entry. Several batches can share an entry, which then holds all their headers, followed
 /// by all their bodies in the same order.
 public struct CommandBatch: Hashable, Sendable {
-    /// The command headers.
     public var headers: Bytes
     /// The bodies of the messages, in the order of the headers.
     public var bodies: Bytes
@@ -25,7 +24,6 @@ public struct CommandBatch: Hashable, Sendable {
         self.commandCount = commandCount
     }
 
-    /// Bytes of headers and bodies.
     @inlinable public var byteCount: Int { headers.count + bodies.count }
 
     /// Returns a copy with one command replaced by a no-op; nil if that command is an enqueue or is not in the batch.

@@ -13,7 +13,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     private var inSession = false
     /// The last header, if it is an enqueue. A message with the same length and options extends it.
     private var run: OpenRun?
-    /// The sizes of the previous batch. The next one reserves them up front, to avoid copying as it grows.
+    /// The sizes of the previous batch. The next batch reserves as much, to avoid copying as it grows.
     private var headersHint = 0
     private var bodiesHint = 0
 
@@ -24,20 +24,19 @@ public struct CommandEncoder: ~Copyable, Sendable {
         var options: PublishOptions
     }
 
-    /// An empty batch.
     public init() {}
 
-    /// Bytes of headers and bodies so far.
+    /// The size of the batch so far, including command headers and message bodies.
     public var byteCount: Int { headers.count + bodies.count }
-    /// Whether nothing was added, not even a session header.
+    /// Whether the batch has no commands and no session header.
     public var isEmpty: Bool { headers.isEmpty }
     /// Whether the batch has reached the command or size limit of a log entry.
     public var isFull: Bool {
         commandCount >= EntryHeader.commandLimit || byteCount >= EntryHeader.sizeLimit - 2 * CommandLimits.tag
     }
 
-    /// The following session commands are those of `id` and carry consecutive sequence numbers from `firstSequence` (at
-    /// least 1). `lowWater`: the client received every outcome up to it; 0 for none.
+    /// Writes a session header: the following commands belong to `id` and are numbered from `firstSequence` (at least
+    /// 1). The client has received the results of all commands up to the sequence number `lowWater`; 0 for none.
     public mutating func session(_ id: SessionID, firstSequence: UInt64, lowWater: UInt64) {
         precondition(firstSequence >= 1 && max(firstSequence, lowWater, id.number) <= CommandLimits.number)
         begin(.session)
@@ -47,7 +46,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         inSession = true
     }
 
-    /// Opens the session; must be its command number 1.
+    /// Opens the session. This must be the session's first command, with sequence number 1.
     public mutating func open() { sessionCommand(.open) }
 
     /// Closes the session, which removes its consumers and requeues their unsettled messages.
@@ -135,7 +134,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         write(consumer, numbers)
     }
 
-    /// As `return`, but the messages are ready again at the given time.
+    /// Requeues messages, and delays their redelivery until the given time.
     public mutating func postpone(
         consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason, until time: WallTime
     ) {
@@ -153,7 +152,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         annotations.encode(into: &headers)
     }
 
-    /// Sets the highest delivery number of a consumer with credit.
+    /// Grants AMQP 1.0 link credit: the consumer may receive deliveries up to the number `limit`.
     public mutating func credit(consumer: UInt32, limit: UInt64, drains: Bool) {
         precondition(consumer != 0 && limit <= CommandLimits.number)
         sessionCommand(.credit)
@@ -168,7 +167,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         write(consumer, numbers)
     }
 
-    /// Reports the dead letters that the dead-letter consumer cannot publish. Each name must have at most 1,024 bytes.
+    /// Reports dead letters that cannot be forwarded. The queue name and routing key may have 1,024 bytes each.
     public mutating func blocked(consumer: UInt32, _ letters: BlockedLetters) {
         precondition(consumer != 0)
         sessionCommand(.blocked)
@@ -176,7 +175,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         letters.encode(into: &headers)
     }
 
-    /// Requests copies of messages that the dead-letter consumer holds.
+    /// Asks the queue to resend unsettled dead letters to the consumer that forwards them.
     public mutating func reread(consumer: UInt32, _ numbers: ClosedRange<UInt64>, numberedFrom first: UInt64) {
         precondition(consumer != 0 && first >= 1 && first <= CommandLimits.number)
         sessionCommand(.reread)
@@ -184,13 +183,12 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(first)
     }
 
-    /// Takes one message for the session's consumer 0.
+    /// Fetches one message, as for `basic.get`. It is delivered under the reserved consumer number 0.
     public mutating func get(autoAck: Bool) {
         sessionCommand(.get)
         headers.write((autoAck ? 1 : 0) as UInt8)
     }
 
-    /// Adds the command for a bulk action.
     public mutating func perform(_ action: BulkAction) { sessionCommand(action.tag) }
 
     /// Peeks at ready messages without removing them.
@@ -203,13 +201,13 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Makes the queue deliver earlier messages before it applies the next command.
     public mutating func serve() { sessionCommand(.serve) }
 
-    /// Seals the queue for deletion if the conditions hold.
+    /// Closes the queue to new commands ahead of its deletion, if the conditions (such as if-empty) hold.
     public mutating func seal(_ conditions: SealConditions) {
         sessionCommand(.seal)
         headers.write(conditions.rawValue)
     }
 
-    /// Begins a round of a link that publishes through the session.
+    /// Announces that a shovel or federation link starts or restarts publishing through the session.
     public mutating func link(_ round: LinkRound) {
         sessionCommand(.link)
         round.encode(into: &headers)
@@ -221,7 +219,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.write(node.rawValue)
     }
 
-    /// Leader only: closes a reachable node's sessions of older incarnations, and reactivates its other sessions.
+    /// Leader only: reactivates the sessions of a node that is reachable again, and closes those from before a restart.
     public mutating func gatewayUp(_ node: NodeID, _ incarnation: Incarnation) {
         leaderCommand(.gatewayUp)
         headers.write(node.rawValue)
@@ -234,7 +232,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.write(node.rawValue)
     }
 
-    /// Leader only: detaches a consumer that its gateway does not know.
+    /// Leader only: detaches a consumer that the queue still has but the client's node no longer knows.
     public mutating func detachUnknown(_ consumer: ConsumerID) {
         leaderCommand(.detachUnknown)
         consumer.encode(into: &headers)
@@ -243,7 +241,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Leader only: advances the state machine's clock to the entry's timestamp.
     public mutating func tick() { leaderCommand(.tick) }
 
-    /// Leader only: sets the rules from the queue's arguments and policies at a metadata log index.
+    /// Leader only: applies the queue's arguments and policies as of a metadata log index.
     public mutating func configure(_ rules: QueueRules, asOf index: LogIndex) {
         leaderCommand(.configure)
         rules.encode(into: &headers)
@@ -256,10 +254,10 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(UInt64(version))
     }
 
-    /// Leader only: seals the queue unless it has consumers. Requires state machine version 3 on all nodes.
+    /// Leader only: closes the queue for deletion unless it has consumers. Requires state machine version 3 everywhere.
     public mutating func sealUnused() { leaderCommand(.sealUnused) }
 
-    /// Adds a command for the stream, as a command of the session or of the leader.
+    /// Adds a stream command, issued by the leader if `isLeaderOnly` and otherwise by the current session.
     package mutating func stream(_ command: StreamCommand, isLeaderOnly: Bool) {
         if isLeaderOnly { leaderCommand(.leaderStream) } else { sessionCommand(.stream) }
         command.encode(into: &headers)

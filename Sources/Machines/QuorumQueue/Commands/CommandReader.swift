@@ -5,10 +5,9 @@ import StreamLog
 public struct CommandReader {
     private var reader: ByteReader
 
-    /// The memory must outlive the reader.
+    /// The reader does not copy `headers`, so that memory must outlive it.
     public init(_ headers: UnsafeRawBufferPointer) { reader = ByteReader(headers) }
 
-    /// Bytes read so far.
     public var offset: Int { reader.offset }
 
     /// The next command; nil at the end.
@@ -100,7 +99,7 @@ public struct CommandReader {
 
     private mutating func readEnqueue() throws(DecodingFailure) -> EnqueueRun {
         let flags = try reader.read(UInt8.self)
-        // A link's message always has a publishing id and the `isKept` flag.
+        // A message from a shovel or federation link (flag 128) must have a publishing ID (16) and `isKept` (32).
         guard flags < 128 || flags & 48 == 48 else { throw .invalid("enqueue flags") }
         let count = Int(try reader.read(UInt16.self))
         guard (1...EntryHeader.commandLimit).contains(count) else { throw .invalid("enqueue count") }

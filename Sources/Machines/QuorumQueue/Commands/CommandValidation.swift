@@ -2,7 +2,7 @@ public import Primitives
 
 /// The source of a batch, which determines the commands that it may contain.
 public enum CommandOrigin: Hashable, Sendable {
-    /// A gateway, which may send only session commands, and only for sessions of its own node.
+    /// A gateway (an event loop that serves clients). It may send only commands of its own node's sessions.
     case gateway(NodeID)
     /// The queue's leader, which may issue any command.
     case leader
@@ -10,8 +10,8 @@ public enum CommandOrigin: Hashable, Sendable {
 
 extension CommandReader {
     /// Validates a batch in one pass before it is proposed. Every header must be well-formed and allowed for `origin`.
-    /// Session commands must follow a session header and have sequence numbers within bounds. Only `open` has number 1,
-    /// and it has no other. There may be at most 4,096 commands, and `bodiesLength` must match the headers.
+    /// Session commands must follow a session header and have sequence numbers within bounds. A command has number 1 if
+    /// and only if it is `open`. There may be at most 4,096 commands, and `bodiesLength` must match the headers.
     /// - Returns: the number of commands.
     /// - Throws: at the first violation. The batch must then not be proposed.
     public static func validate(

@@ -15,13 +15,12 @@ public struct ConsumerOptions: Hashable, Sendable {
     /// Whether this is the dead-letter consumer, which receives the queue's dead letters in order to forward them. A
     /// queue has one at a time, and does not include it in its consumer count.
     public var takesDeadLetters: Bool
-    /// The shovel or federation link that consumes; 0 for other consumers. The consumer replaces earlier ones of the
-    /// same link, and is told the positions of its messages. All nodes have to know the feature `links`.
+    /// The ID of the shovel or federation link that consumes; 0 for other consumers. Such a consumer replaces earlier
+    /// ones with the same ID, and is told its messages' log positions. Requires the feature `links` on all nodes.
     public var link: UInt64 = 0
-    /// The consumer gets messages only as far as `credit` commands allow. It needs the feature `amqp_1_0`.
+    /// Whether AMQP 1.0 link credit limits the deliveries to the consumer. Requires the feature `amqp_1_0`.
     public var usesCredit = false
 
-    /// Creates consumer options.
     public init(
         prefetch: UInt32 = 0, autoAck: Bool = false, exclusive: Bool = false, priority: Int32 = 0, tag: String = "",
         takesDeadLetters: Bool = false
@@ -42,8 +41,8 @@ public struct ConsumerOptions: Hashable, Sendable {
 }
 
 extension ConsumerOptions {
-    /// Writes the flags (u8), prefetch (varint), priority (i32), the tag (varint length, UTF-8) and the link (u64), if
-    /// there is one.
+    /// Writes the flags (u8), prefetch (varint), priority (i32), tag (varint length, UTF-8) and, for a shovel or
+    /// federation link, its ID (u64).
     public func encode(into writer: inout ByteWriter) {
         writer.write(flags)
         writer.writeVarint(UInt64(prefetch))

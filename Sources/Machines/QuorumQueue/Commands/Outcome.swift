@@ -1,25 +1,25 @@
 public import Primitives
 
-/// The result of a session command, other than plain success. The session keeps it until the client's low-water mark
-/// passes it, so that a retransmitted command gets the same answer.
+/// The result of a session command, other than plain success. The session keeps it until the client confirms that it
+/// has received it, so that a retransmitted command gets the same answer.
 public enum Outcome: Hashable, Sendable {
     /// The queue rejected the message.
     case rejected(RejectReason)
-    /// The number of messages that a `BulkAction` affected.
+    /// The number of messages that were purged, or of dead letters that were purged or requeued.
     case purged(UInt64)
-    /// The get found no message.
+    /// A `basic.get` found no message.
     case getEmpty
-    /// The get was given the delivery `number` of the session's consumer 0; `remaining` messages are ready after it.
+    /// A `basic.get` found a message, which follows with this delivery `number`. `remaining` messages are still ready.
     case got(number: UInt64, remaining: UInt64)
     /// The consumer was not attached.
     case consumerRefused(ConsumerRefusal)
-    /// The queue was sealed for deletion while it had `ready` ready messages.
+    /// The queue was closed for deletion while it had `ready` ready messages.
     case sealed(ready: UInt64)
     /// A peek sends `count` messages as deliveries that need no settlement. `remaining` ready messages follow them.
     case shown(count: UInt64, remaining: UInt64)
-    /// The queue was not sealed. The counts are the ready messages, other messages and consumers that prevented it.
+    /// A conditional delete failed. The counts are the ready messages, other messages and consumers that prevented it.
     case inUse(ready: UInt64, others: UInt64, consumers: UInt64)
-    /// The consumer's last delivery has the number `through`, and it has no credit left. `ready` messages remain.
+    /// An AMQP 1.0 drain has ended the consumer's credit after delivery number `through`. `ready` messages remain.
     case drained(through: UInt64, ready: UInt64)
 }
 
@@ -45,7 +45,7 @@ public enum ConsumerRefusal: UInt8, Hashable, Sendable {
 public enum SessionRefusal: UInt8, Hashable, Sendable {
     /// No such session: it was closed, or it expired.
     case unknown = 1
-    /// An open at or below the highest session ever opened by that gateway.
+    /// The `open` command is outdated: its gateway has already opened this session or a later one.
     case stale = 2
     /// The queue has as many sessions as its settings allow.
     case limit = 3

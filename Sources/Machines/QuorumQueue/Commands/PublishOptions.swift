@@ -2,10 +2,9 @@
 public struct PublishingID: Hashable, Sendable {
     /// A hash of the publisher's name.
     public let publisher: UInt64
-    /// Increases with each message of the publisher.
+    /// The sequence number, which increases with each message of the publisher.
     public let number: UInt64
 
-    /// Creates a publishing id.
     public init(publisher: UInt64, number: UInt64) {
         self.publisher = publisher
         self.number = number
@@ -37,25 +36,24 @@ public struct PublishOptions: Hashable, Sendable {
         get { headAndMarks & PublishOptions.dead != 0 }
         set { headAndMarks = newValue ? headAndMarks | PublishOptions.dead : headAndMarks & ~PublishOptions.dead }
     }
-    /// The message is from a link: `publishingID` holds the link and the message's fingerprint. All nodes have to know
-    /// the feature `links`.
+    /// Whether the message comes from a shovel or federation link. `publishingID` then holds the link's ID and a
+    /// fingerprint for deduplication. Requires the feature `links` on all nodes.
     @inlinable public var isLinked: Bool { headAndMarks & PublishOptions.linked != 0 }
-    /// The link may have sent the message before.
+    /// Whether the shovel or federation link may have sent this message before.
     @inlinable public var mayRepeat: Bool { isLinked && headAndMarks & PublishOptions.repeated != 0 }
     /// Whether the queue must store the message even if it is full. See `admit`.
     @inlinable public var isAdmitted: Bool { !isLinked && headAndMarks & PublishOptions.repeated != 0 }
-    /// `headLength` and the flags share one word, because options are compared for each message.
+    /// Packs `headLength` and four flags into one word, to speed up the comparison of options for each message.
     @usableFromInline var headAndMarks: UInt32
     @inlinable static var kept: UInt32 { 1 << 31 }
     @inlinable static var dead: UInt32 { 1 << 30 }
     @inlinable static var linked: UInt32 { 1 << 29 }
-    /// It means `mayRepeat` for the message of a link, and `isAdmitted` for any other.
+    /// This bit means `mayRepeat` for a message from a shovel or federation link, and `isAdmitted` for any other.
     @inlinable static var repeated: UInt32 { 1 << 28 }
     @inlinable static var marks: UInt32 { kept | dead | linked | repeated }
     /// The id for deduplication. The queue confirms and drops a duplicate.
     public var publishingID: PublishingID?
 
-    /// Creates publish options. None is set by default.
     @inlinable public init(
         priority: UInt8? = nil, expiration: UInt64? = nil, delay: UInt64? = nil, headLength: UInt32 = 0,
         publishingID: PublishingID? = nil, isKept: Bool = false
@@ -73,11 +71,11 @@ public struct PublishOptions: Hashable, Sendable {
         headAndMarks |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
     }
 
-    /// Forbids the queue to refuse the message, because the acknowledgements of its transaction do not wait for the
-    /// answer. It has no effect on the message of a link. All nodes have to know version 6 of the machine.
+    /// Makes the queue store the message even if it is full, because the consumer acknowledgements in the same
+    /// transaction take effect regardless. Ignored for shovels and federation links. Requires state machine version 6.
     public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
 
-    /// `headLength` as encoded in a command header, with `isAdmitted` in bit 28.
+    /// The header field that combines `headLength` (bytes exempt from the byte limit) with `isAdmitted` in bit 28.
     var encodedHead: UInt32 {
         get { isAdmitted ? headLength | PublishOptions.repeated : headLength }
         set {
@@ -86,7 +84,6 @@ public struct PublishOptions: Hashable, Sendable {
         }
     }
 
-    /// The flags byte of the command header.
     var flags: UInt8 {
         var flags: UInt8 = priority == nil ? 0 : 1
         if expiration != nil { flags |= 2 }

@@ -5,19 +5,19 @@ extension QueueMachine {
     mutating func serveActive(into effects: inout [QueueEffect]) {
         replaceSuspended()
         while hasMessage(), let slot = activate(), consumers[slot].credit > 0, !isOutranked(slot) {
-            // This kind of queue must preserve message order at any prefetch count, so a back-off stops delivery.
+            // A single active consumer must get messages in order, so delivery stops while one waits for a retry.
             guard delayed.backOffCount == 0 else { break }
             assign(to: slot, limit: consumers[slot].credit, into: &effects)
         }
-        // Consumers with credit are told who is active, so for them the choice cannot wait for a message.
+        // AMQP 1.0 consumers are told whether they are active, so choose the active one even if the queue is empty.
         guard activeCreditConsumer != nil || firstEligible.map({ consumers[$0].options.usesCredit }) == true else {
             return
         }
         _ = activate()
     }
 
-    /// Deactivates a suspended active consumer if another one can take over. Its unsettled messages are requeued first,
-    /// to preserve message order.
+    /// Deactivates the single active consumer if its node is unreachable and another consumer can take over. Its
+    /// unsettled messages are requeued first, to preserve message order.
     private mutating func replaceSuspended() {
         guard let slot = activeSlot, consumers[slot].isSuspended,
             service.levels.contains(where: { hasEligible($0) })
@@ -27,8 +27,8 @@ extension QueueMachine {
         requeueLost()
     }
 
-    /// Returns the active consumer's slot (nil while it is suspended), activating the next in the rotation if needed.
-    /// In a quorum queue, a higher-priority consumer takes over once the active one has no unsettled messages.
+    /// Returns the index of the single active consumer, choosing one if needed; nil while its node is unreachable. In a
+    /// quorum queue, a higher-priority consumer takes over once the active one has no unsettled messages.
     private mutating func activate() -> Int? {
         if let slot = activeSlot {
             if consumers[slot].isSuspended { return nil }
@@ -45,14 +45,14 @@ extension QueueMachine {
         return nil
     }
 
-    /// The slot of the active consumer, or of the one that `activate` would choose for the next message.
+    /// The index in `consumers` of the single active consumer, or of the one that the next message would activate.
     var nextActiveSlot: Int? {
         guard rules.singleActiveConsumer else { return nil }
         if let slot = activeSlot, consumers[slot].unsettled.count > 0 || !isOutranked(slot) { return slot }
         return firstEligible
     }
 
-    /// The first consumer in the rotation that can be served.
+    /// The first consumer in round-robin order that can receive a message.
     private var firstEligible: Int? {
         for level in service.levels {
             for turn in 0..<level.slots.count where consumers[Int(level.slots[turn])].isEligible {

@@ -82,7 +82,7 @@ extension QueueMachine {
         case .link(let round): publishers.links.begin(round, by: sessions[index].id, at: time)
         case .seal(let conditions): record(seal(conditions), at: index, sequence: sequence, into: &effects)
         default:
-            // A second `open` has no effect, `prepare` handles `serve`, and no other command reaches this function.
+            // Only a repeated `open`, which has no effect, and `serve`, which is already handled, reach this case.
             break
         }
     }
@@ -125,7 +125,7 @@ extension QueueMachine {
         return nil
     }
 
-    /// Updates the counters and the exclusive or dead-letter slot for a newly attached consumer.
+    /// Counts a newly attached consumer, and records whether it is exclusive or forwards the dead letters.
     mutating func recordAttached(_ slot: Int) {
         if consumers[slot].options.takesDeadLetters {
             deadLetterSlot = slot
@@ -149,7 +149,7 @@ extension QueueMachine {
         return slot
     }
 
-    /// Stops deliveries to a consumer. It keeps its slot as long as it has unsettled messages.
+    /// Stops deliveries to a consumer. The queue keeps the consumer's state as long as it has unsettled messages.
     mutating func detach(_ slot: Int) {
         withdraw(slot)
         if consumers[slot].isQueued { service.remove { $0 == UInt32(slot) } }
@@ -170,8 +170,8 @@ extension QueueMachine {
         if activeSlot == slot { activeSlot = nil }
     }
 
-    /// Frees the slot of a consumer without unsettled messages. The caller must remove the consumer from the rotation
-    /// and from its session.
+    /// Deletes the state of a consumer without unsettled messages. The caller must remove the consumer from the
+    /// round-robin order and from its session.
     mutating func free(_ slot: Int) {
         withdraw(slot)
         let id = consumers[slot].id
@@ -181,7 +181,7 @@ extension QueueMachine {
         freeSlots.append(UInt32(slot))
     }
 
-    /// Adds a consumer to the rotation if it can receive messages.
+    /// Adds a consumer to the round-robin delivery order if it can receive messages.
     mutating func addToRotation(_ slot: Int) {
         if consumers[slot].isQueued || !consumers[slot].isEligible || activeSlot == slot || deadLetterSlot == slot {
             return
@@ -190,7 +190,7 @@ extension QueueMachine {
         service.append(UInt32(slot), priority: consumers[slot].options.priority)
     }
 
-    /// Call after a consumer gives up messages. Returns it to the rotation, or frees it if it is detached and empty.
+    /// Once a consumer has settled or requeued messages, lets it receive more, or deletes it if detached and empty.
     private mutating func rejoinOrFree(_ slot: Int) {
         if consumers[slot].suspect != 0 { consumers[slot].reviewSuspect() }
         addToRotation(slot)
@@ -235,14 +235,15 @@ extension QueueMachine {
         rejoinOrFree(slot)
     }
 
-    /// Moves messages from a consumer to `scratch.returning`. A link's messages are requeued directly.
+    /// Takes unsettled messages from a consumer and collects them in `scratch.returning` for requeueing. Those of a
+    /// shovel or federation link are requeued directly.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason, isLost: Bool = false) {
         guard consumers[slot].options.link == 0 else { return requeue(numbers, fromLink: slot) }
         // Use a local array: exclusive access forbids the closure to use `self` while a consumer is mutated.
         var runs: [MessageRun] = []
         swap(&runs, &scratch.returning)
         var taken = 0
-        // From version 4, the broker's own retries of dead letters do not count as deliveries.
+        // From state machine version 4, retries of forwarding a dead letter do not count as deliveries.
         let countsLetters = version < 4
         let (recordsLoss, threshold) = (isLost && version >= 6, isLost ? rules.suspectThreshold : nil)
         consumers[slot].unsettled.remove(numbers) { run in
@@ -260,7 +261,7 @@ extension QueueMachine {
         swap(&runs, &scratch.returning)
     }
 
-    /// Moves everything a consumer holds to `scratch.returning`.
+    /// Takes all unsettled messages from a consumer and collects them in `scratch.returning` for requeueing.
     mutating func takeAll(from slot: Int, _ reason: ReturnReason) {
         if consumers[slot].unsettled.count == 0 { return }
         take(1...CommandLimits.number, from: slot, reason)
@@ -296,7 +297,7 @@ extension QueueMachine {
     }
 
     #if TEST_HOOKS
-        /// A planted bug: redistributes all unsettled deliveries, as a snapshot without them would.
+        /// A bug for the simulator to inject: redelivers all unsettled messages, as if a snapshot had omitted them.
         package mutating func forgetDeliveries() {
             for slot in consumers.indices where !consumers[slot].isGone { takeAll(from: slot, .unused) }
             requeueReturning(.unused)

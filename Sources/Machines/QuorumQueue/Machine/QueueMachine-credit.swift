@@ -1,7 +1,7 @@
-// Consumers with credit, whose gateway names the highest delivery number that they may get. The number is absolute, so
-// it cannot drift when a command is repeated or the leader changes.
+// AMQP 1.0 link credit. It is expressed as the highest delivery number that a consumer may receive. That number is
+// absolute, so it cannot drift when a command is repeated or the leader changes.
 extension QueueMachine {
-    /// - Parameter drains: the consumer is served now, and then gives up the credit that it could not use.
+    /// Sets a consumer's AMQP 1.0 link credit. With `drains`, the consumer is served now and gives up unused credit.
     mutating func setCredit(
         _ limit: UInt64, drains: Bool, of number: UInt32, at index: Int, sequence: UInt64,
         into effects: inout [QueueEffect]
@@ -16,13 +16,13 @@ extension QueueMachine {
         record(.drained(through: last, ready: UInt64(ready.count)), at: index, sequence: sequence, into: &effects)
     }
 
-    /// The single active consumer, if it uses credit. Only such consumers are told whether they are active.
+    /// The single active consumer, if it uses AMQP 1.0 link credit. Only such consumers are told that they are active.
     var activeCreditConsumer: ConsumerID? {
         guard let slot = activeSlot, consumers[slot].options.usesCredit else { return nil }
         return consumers[slot].id
     }
 
-    /// Reports a change of the single active consumer since the start of the entry.
+    /// Reports a change of the single active consumer caused by the log entry being applied.
     func reportActivity(formerly former: ConsumerID?, into effects: inout [QueueEffect]) {
         let current = activeCreditConsumer
         guard current != former else { return }
@@ -30,7 +30,7 @@ extension QueueMachine {
         if let current { effects.append(.activity(current, isActive: true)) }
     }
 
-    /// What the gateway of a consumer with credit may have missed while it was not attached to a leader.
+    /// Returns the state of an AMQP 1.0 consumer that its gateway may have missed while disconnected from the leader.
     ///
     /// - Parameter received: the last delivery number that the gateway has.
     /// - Returns: nil for other consumers. No delivery up to `skippedThrough` will be sent any more.

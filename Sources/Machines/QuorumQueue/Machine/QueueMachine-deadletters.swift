@@ -1,7 +1,7 @@
 // Dead letters, which stay in the queue until they have been published to the dead-letter exchange.
 extension QueueMachine {
-    /// Makes messages dead letters, or drops them if there is no dead-letter exchange. Messages over the delivery limit
-    /// are kept even then, unless `dropsFailed` is set, so that an operator can inspect them.
+    /// Dead-letters messages, or drops them if there is no dead-letter exchange. Messages over the delivery limit are
+    /// kept even then, unless `dropsFailed` is set, so that an operator can inspect them.
     mutating func deadLetter(_ run: MessageRun, _ reason: DeathReason) {
         traffic.ended += UInt64(run.count)
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
@@ -15,21 +15,21 @@ extension QueueMachine {
         deadLetters.append(run)
     }
 
-    /// The number of dead letters, excluding `deadLettersInFlight`.
+    /// The number of dead letters in the queue, excluding those that are being forwarded.
     public var messagesDead: Int { deadLetters.count }
 
-    /// The number of dead letters that dead-letter consumers hold. They count in `messagesUnacknowledged`.
+    /// The number of dead letters that are being forwarded. They count in `messagesUnacknowledged`.
     public var deadLettersInFlight: Int {
         consumers.reduce(0) { $1.options.takesDeadLetters ? $0 + $1.unsettled.count : $0 }
     }
 
-    /// Whether dead letters are waiting to be published while the dead-letter consumer is missing or suspended.
+    /// Whether dead letters are waiting while the consumer that forwards them is missing or on an unreachable node.
     public var lacksDeadLetterConsumer: Bool {
         guard rules.hasDeadLetterExchange, deadLetters.count > 0 else { return false }
         return deadLetterSlot.map { consumers[$0].isSuspended } ?? true
     }
 
-    /// Detaches the dead-letter consumer if it is suspended. Returns whether a new one may attach.
+    /// Detaches the consumer that forwards dead letters if its node is unreachable. Returns whether another may attach.
     mutating func replaceDeadLetterConsumer() -> Bool {
         guard let slot = deadLetterSlot else { return true }
         guard consumers[slot].isSuspended else { return false }
@@ -47,7 +47,8 @@ extension QueueMachine {
         }
     }
 
-    /// Ends the dead-letter consumer if it holds blocked letters, so that an operator's command includes them.
+    /// Detaches the consumer that forwards dead letters if it holds some that it cannot publish. They return to the
+    /// queue, so that an operator's purge or requeue includes them.
     mutating func recallBlockedLetters(into effects: inout [QueueEffect]) {
         guard let slot = deadLetterSlot, deadLetters.blocked.count > 0 else { return }
         requeueAll(from: slot, .unused)
@@ -55,7 +56,7 @@ extension QueueMachine {
         detach(slot)
     }
 
-    /// Requeues the waiting dead letters and resets their delivery and loss counts.
+    /// Requeues the waiting dead letters and resets their counts of failed deliveries and lost consumers.
     mutating func reviveDeadLetters() {
         while var run = deadLetters.popFirst(limit: .max) {
             // A rejected message has already been delivered.

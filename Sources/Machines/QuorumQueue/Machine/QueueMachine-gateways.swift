@@ -1,7 +1,6 @@
 import Primitives
 
 extension QueueMachine {
-    /// Applies a command of the leader.
     mutating func apply(leaders command: Command, of entry: Entry, into effects: inout [QueueEffect]) {
         switch command {
         case .gatewayDown(let node): suspend(node)
@@ -16,7 +15,7 @@ extension QueueMachine {
         case .sealUnused: if attachedConsumers == 0 { isSealed = true } else { effects.append(.stays) }
         case .leaderStream(let embedded): _ = apply(embedded, from: nil, of: entry)
         default:
-            // A tick only advances the time, which the entry's timestamp has already done.
+            // A `tick` command only advances the clock, which the log entry's timestamp has already done.
             break
         }
     }
@@ -50,7 +49,8 @@ extension QueueMachine {
         }
     }
 
-    /// Records a node's incarnation and closes its sessions of older ones. Returns false if a newer one is known.
+    /// Records a node's incarnation (start count), and closes the sessions from its earlier starts. Returns false if a
+    /// newer incarnation is known.
     mutating func raiseIncarnation(
         of node: NodeID, to incarnation: Incarnation, into effects: inout [QueueEffect]
     ) -> Bool {

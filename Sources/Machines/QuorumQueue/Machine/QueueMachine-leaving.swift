@@ -1,9 +1,9 @@
-// Requeueing the messages of lost consumers, and replacing suspended consumers.
+// Requeueing the messages of consumers that have gone, and replacing consumers whose node is unreachable.
 extension QueueMachine {
-    /// Removes the unsettled messages of a lost consumer. The caller must call `requeueLost` afterwards.
+    /// Removes the unsettled messages of a consumer that has gone. The caller must call `requeueLost` afterwards.
     ///
-    /// The loss counts as a failed delivery of its suspects or, if it has none, of its oldest message. Every message of
-    /// a `basic.get` has failed, because the client asked for each one in order to work on it.
+    /// Only suspected poison messages count as failed deliveries or, if there are none, the oldest message. All
+    /// messages fetched with `basic.get` count as failed, because the client asked for each one in order to work on it.
     mutating func takeLost(_ numbers: ClosedRange<UInt64> = 1...CommandLimits.number, from slot: Int) {
         guard version >= 2 else { return take(numbers, from: slot, .failed) }
         guard !consumers[slot].options.takesDeadLetters else { return take(numbers, from: slot, .unused) }
@@ -18,7 +18,7 @@ extension QueueMachine {
         take(numbers, from: slot, .unused, isLost: true)
     }
 
-    /// Requeues the messages that one or more calls of `takeLost` have collected.
+    /// Requeues the messages that `takeLost` has collected from consumers that have gone.
     mutating func requeueLost() {
         guard version >= 2 else { return requeueReturning(.failed) }
         swap(&scratch.failing, &scratch.returning)
@@ -27,13 +27,13 @@ extension QueueMachine {
         requeueReturning(.unused)
     }
 
-    /// Resolves a conflict over exclusive access by detaching the existing consumers, if all of them are suspended.
-    /// Their gateways are notified if they return.
+    /// Resolves a conflict over exclusive access by detaching the existing consumers, if all of them are on unreachable
+    /// nodes. Those nodes are notified if they return.
     /// - Returns: whether the new consumer may attach.
     mutating func resolveExclusivity(for options: ConsumerOptions, into effects: inout [QueueEffect]) -> Bool {
         guard exclusiveSlot != nil || options.exclusive && attachedConsumers > 0 else { return true }
         guard version >= 2 else { return false }
-        // Iterate by session, because the order of slots differs between replicas.
+        // Iterate by session to stay deterministic: the order of the `consumers` array differs between replicas.
         let slots = sessions.flatMap { $0.consumers.map { Int($0.slot) } }.filter {
             consumers[$0].isAttached && !consumers[$0].options.takesDeadLetters
         }

@@ -2,7 +2,7 @@ import Primitives
 
 // The queue as the target and as the source of shovels and federation links.
 extension QueueMachine {
-    /// Stores one message of a link, unless the queue has it already or must refuse it.
+    /// Stores one message from a shovel or federation link, unless the queue has it already or must refuse it.
     ///
     /// - Parameter store: stores the message, and returns false if the queue is full.
     mutating func enqueue(
@@ -26,8 +26,8 @@ extension QueueMachine {
         }
     }
 
-    /// Ends the consumers of a link that attaches again. Their messages must come first, and the queue may not notice
-    /// for a long time that their connection is dead.
+    /// Detaches the old consumers of a shovel or federation link that has reconnected. Their unsettled messages must be
+    /// redelivered first, and the queue may not notice for a long time that their connection is dead.
     mutating func replaceConsumers(of link: UInt64, into effects: inout [QueueEffect]) {
         let slots = sessions.flatMap { $0.consumers.map { Int($0.slot) } }.filter { consumers[$0].options.link == link }
         for slot in slots where !planted(.keepsOldLinkConsumers) {
@@ -37,8 +37,8 @@ extension QueueMachine {
         }
     }
 
-    /// Puts messages that a link holds back in their positions. No application has seen them, so the requeue is neither
-    /// counted nor delayed.
+    /// Requeues messages that a shovel or federation link holds, in their original order. No application has seen them,
+    /// so the requeue is neither counted as a delivery nor delayed.
     mutating func requeue(_ numbers: ClosedRange<UInt64>, fromLink slot: Int) {
         var runs: [MessageRun] = []
         consumers[slot].unsettled.remove(numbers) { run in

@@ -1,8 +1,8 @@
 public import Primitives
 
 extension QueueMachine {
-    /// The indices of the entries that hold a message the queue still needs: ascending, disjoint, no two adjacent.
-    /// Costs time in proportion to the runs of messages.
+    /// The indices of the log entries with messages that are still in the queue, as ascending, non-adjacent ranges.
+    /// Takes time in proportion to the number of runs of consecutive messages.
     public var liveIndices: [ClosedRange<LogIndex>] {
         var live: [ClosedRange<LogIndex>] = []
         func add(_ first: LogIndex, _ last: LogIndex) {
@@ -28,7 +28,7 @@ extension QueueMachine {
         return live
     }
 
-    /// The positions of all returned, unsettled, delayed and dead-lettered messages, in ascending order. Each range
+    /// The log positions of all requeued, unsettled, delayed and dead-lettered messages, in ascending order. Each range
     /// lies within one entry.
     var nonFreshRanges: [Range<UInt64>] {
         var ranges: [Range<UInt64>] = []

@@ -1,8 +1,9 @@
 import Primitives
 
-// Delivery can pause despite free prefetch capacity: a refused message backs off, or the consumer holds a suspect.
+// Delivery can pause although a consumer is below its prefetch limit: while a nacked message waits for its retry, or
+// while the consumer holds a suspected poison message.
 extension QueueMachine {
-    /// How many more messages consumers may get while some messages back off; it may be negative.
+    /// How many more messages consumers may get while nacked messages wait for their retry; it may be negative.
     ///
     /// Each message in back-off counts against the consumers' prefetch, as it would if it were redelivered at once. It
     /// is therefore overtaken only by messages that could have overtaken it without the back-off.
@@ -10,7 +11,7 @@ extension QueueMachine {
         consumers.reduce(-delayed.backOffCount) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 }
     }
 
-    /// If a consumer is about to get suspects, puts all but the first back and pauses the consumer.
+    /// Delivers suspected poison messages singly: requeues all but the first, and pauses the receiving consumer.
     ///
     /// - Returns: the messages to deliver.
     @inline(never)
@@ -28,7 +29,7 @@ extension QueueMachine {
         return first
     }
 
-    /// Ends expired pauses. Iterates by session, because the order of slots differs between replicas.
+    /// Resumes delivery to consumers whose pause has expired. Iterates by session, which is the same on all replicas.
     mutating func resumeConsumers() {
         service.nextResume = MessageState.never
         for slot in sessions.flatMap({ $0.consumers.map { Int($0.slot) } }) where consumers[slot].pausedUntil != 0 {

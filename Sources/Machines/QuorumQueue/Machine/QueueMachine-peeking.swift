@@ -21,7 +21,7 @@ extension QueueMachine {
         return shown
     }
 
-    /// Delivers copies of messages to the session's consumer 0. The messages stay in the queue.
+    /// Sends copies of peeked messages to the session, like `basic.get` deliveries. The messages stay in the queue.
     mutating func deliverPeeked(_ messages: [MessageRun], at index: Int, into effects: inout [QueueEffect]) {
         guard !messages.isEmpty else { return }
         let slot = sessions[index].slot(of: 0) ?? addGetter(at: index)

@@ -2,48 +2,44 @@ public import Primitives
 
 /// The state of a message that is still in the queue, for invariant checkers.
 package enum MessageWait: Hashable, Sendable {
-    /// Ready for delivery.
     case ready
-    /// Waiting for its due time.
+    /// The message waits for a publish delay or retry delay to end.
     case delayed
-    /// A dead letter that waits to be published, or for an operator.
+    /// The message is dead-lettered, and waits to be forwarded or for an operator to purge or requeue it.
     case dead(DeathReason)
-    /// Delivered to this consumer and not yet settled.
+    /// The message was delivered to this consumer and not yet settled.
     case held(ConsumerID)
 }
 
 /// A consumer's state, for monitoring.
 public struct ConsumerStatus: Hashable, Sendable {
-    /// The consumer.
     public var id: ConsumerID
-    /// The options of its `attach` command.
+    /// The options with which the consumer was attached.
     public var options: ConsumerOptions
     /// The effective prefetch limit.
     public var prefetch: UInt32
-    /// The number of unacknowledged messages.
     public var unacknowledged: Int
-    /// False if the consumer is suspended, or if another one is the single active consumer.
+    /// False if the consumer's node is unreachable, or if another one is the single active consumer.
     public var isActive: Bool
 }
 
 extension QueueMachine {
-    /// The number of messages that are ready for delivery.
     public var messagesReady: Int { ready.count }
     /// The number of messages that are delivered but not settled.
     public var messagesUnacknowledged: Int { unsettledCount }
-    /// The number of messages that wait for their due time.
+    /// The number of messages that wait for a publish delay or retry delay to end.
     public var messagesDelayed: Int { delayed.count }
     /// Whether the queue has no ready, unsettled, delayed or dead-lettered messages.
     public var isEmpty: Bool { ready.isEmpty && unsettledCount == 0 && delayed.count == 0 && deadLetters.count == 0 }
-    /// The number of attached consumers, excluding the dead-letter consumer.
+    /// The number of attached consumers, excluding the internal one that forwards dead letters.
     public var consumerCount: Int { attachedConsumers }
-    /// Open sessions, suspended ones included.
+    /// The number of open client sessions, including those of unreachable nodes.
     public var sessionCount: Int { sessions.count }
 
-    /// The sessions of a node's gateways, ascending.
+    /// The IDs of the client sessions that a node has open on this queue, ascending.
     public func sessions(of node: NodeID) -> [SessionID] { sessionIndices(of: node).map { sessions[$0].id } }
 
-    /// The nodes that have suspended sessions, ascending.
+    /// The nodes whose sessions get no deliveries because the leader reported them unreachable, ascending.
     public var suspendedNodes: [NodeID] {
         var found: [NodeID] = []
         for session in sessions where session.isSuspended && session.id.gateway.node != found.last {
@@ -52,8 +48,8 @@ extension QueueMachine {
         return found
     }
 
-    /// The nodes that have sessions, in ascending order, each with its newest known incarnation. A new leader compares
-    /// them with the nodes that are reachable.
+    /// The nodes that have sessions, in ascending order, each with its newest known incarnation (start count). A new
+    /// leader compares them with the nodes that are reachable.
     public var gatewayNodes: [(node: NodeID, incarnation: Incarnation)] {
         nodes.compactMap { sessionIndices(of: $0.id).isEmpty ? nil : ($0.id, $0.incarnation) }
     }
@@ -61,8 +57,8 @@ extension QueueMachine {
     /// The number of the session's last applied command; nil when there is no such session.
     public func lastApplied(_ session: SessionID) -> UInt64? { known(session).map { sessions[$0].lastApplied } }
 
-    /// The consumers that the session's gateway should know, in ascending order. Detached consumers and consumer 0 are
-    /// included only if they have unsettled messages.
+    /// The session's consumers, in ascending order. Detached consumers and the `basic.get` pseudo-consumer (number 0)
+    /// are included only if they have unsettled messages.
     public func consumers(of session: SessionID) -> [ConsumerID] {
         guard let index = known(session) else { return [] }
         return sessions[index].consumers.compactMap {
@@ -71,7 +67,7 @@ extension QueueMachine {
         }
     }
 
-    /// Returns the nonzero `numbers` whose consumers are not attached, possibly because `attach` is still in flight.
+    /// Returns those of the given consumers that are not attached: removed, or not yet applied. Skips the number 0.
     public func replacedConsumers(of session: SessionID, among numbers: [UInt32]) -> [UInt32] {
         guard version >= 2, let index = known(session) else { return [] }
         return numbers.filter { number in
@@ -90,14 +86,14 @@ extension QueueMachine {
         return found
     }
 
-    /// The recorded outcomes of the session's commands above `sequence`, ascending.
+    /// The recorded results of the session's commands with sequence numbers above `sequence`, ascending.
     public func outcomes(of session: SessionID, after sequence: UInt64) -> [(sequence: UInt64, outcome: Outcome)] {
         guard let index = known(session) else { return [] }
         let first = sessions[index].firstOutcome(after: sequence)
         return sessions[index].outcomes[first...].map { ($0.sequence, $0.outcome) }
     }
 
-    /// Attached consumers, ascending.
+    /// The monitoring state of each attached consumer, by ascending ID.
     public var consumerStatus: [ConsumerStatus] {
         sessions.flatMap { session in
             session.consumers.compactMap { known in
@@ -111,8 +107,8 @@ extension QueueMachine {
         }
     }
 
-    /// Visits all messages in the queue, in ranges that each lie within one entry. The order is returned, fresh,
-    /// delayed, dead-lettered, and then unsettled messages by consumer.
+    /// Visits all messages in the queue, in ranges that each lie within one entry. The order is requeued, never
+    /// delivered, delayed, dead-lettered, and then unsettled messages by consumer.
     public func forEachLive(_ visit: (_ index: LogIndex, _ ordinals: Range<Int>) -> Void) {
         func visitRun(_ first: Position, _ count: Int) {
             visit(first.index, Int(first.ordinal)..<Int(first.ordinal) + count)
@@ -129,7 +125,7 @@ extension QueueMachine {
         }
     }
 
-    /// Every message that the queue still needs, ascending; for checkers.
+    /// The IDs of all messages that are still in the queue, ascending. For invariant checkers.
     public func liveMessages() -> [MessageID] {
         var found: [MessageID] = []
         forEachLive { index, ordinals in

@@ -62,7 +62,7 @@ extension QueueMachine {
         if let last = sessions.last, last.id >= id { throw .invalid("order of sessions") }
         try checkOpened(id)
         var session = Session(id: id, lastApplied: try reader.readVarint())
-        // The bound is twice the largest sequence number, and low enough that additions cannot overflow.
+        // 2⁶³ is twice the largest valid sequence number, and low enough that additions cannot overflow.
         guard session.lastApplied >= 1 && session.lastApplied < 1 << 63 else { throw .invalid("sequence") }
         session.lowWater = try reader.readVarint()
         guard session.lowWater <= session.lastApplied else { throw .invalid("low-water mark") }
@@ -86,7 +86,7 @@ extension QueueMachine {
         sessions.append(session)
     }
 
-    /// Checks that the session's gateway has opened it, in the node's current incarnation.
+    /// Checks that the snapshot records the session as opened since its node last started.
     private func checkOpened(_ id: SessionID) throws(DecodingFailure) {
         guard let node = nodes.first(where: { $0.id == id.gateway.node }), node.incarnation == id.incarnation,
             let gateway = gateways.first(where: { $0.id == id.gateway }), gateway.incarnation == id.incarnation,
@@ -159,7 +159,7 @@ extension QueueMachine {
         }
     }
 
-    /// Gives a consumer the next slot and counts it.
+    /// Adds a restored consumer to `consumers`, checks exclusivity and updates the counters.
     private mutating func admit(_ consumer: Consumer) throws(DecodingFailure) {
         consumers.append(consumer)
         if consumer.isAttached && consumer.options.takesDeadLetters {
@@ -199,7 +199,7 @@ extension QueueMachine {
                 service.append(UInt32(slot), priority: priority)
             }
         }
-        // An eligible consumer that is missing from the rotation would never be served again.
+        // A consumer that can receive but is missing from the round-robin order would never be served again.
         for (slot, consumer) in consumers.enumerated() where !consumer.isQueued && consumer.isEligible {
             guard slot == activeSlot || slot == deadLetterSlot else { throw .invalid("consumer out of turn") }
         }
@@ -207,7 +207,7 @@ extension QueueMachine {
 
     // MARK: Messages
 
-    /// Checks that `count` messages fit into one applied entry, and returns the position of the first.
+    /// Checks that `count` messages fit into one applied log entry, and returns the log position of the first.
     private func position(
         _ index: UInt64, _ ordinal: UInt64, count: UInt64
     ) throws(DecodingFailure) -> Position {
@@ -217,7 +217,7 @@ extension QueueMachine {
         return Position(index: LogIndex(index), ordinal: Int(ordinal))
     }
 
-    /// Reads a run whose log index is a zigzag-encoded difference from `index`, and updates `index`.
+    /// Reads a run of consecutive messages. Its log index is a zigzag-encoded delta from `index`, which is updated.
     private func restoreRun(behind index: inout UInt64, _ reader: inout ByteReader) throws(DecodingFailure)
         -> MessageRun
     {
@@ -229,7 +229,7 @@ extension QueueMachine {
         return MessageRun(first: first, count: UInt16(count), state: try MessageState(decoding: &reader))
     }
 
-    /// The minimum size of an encoded run, in bytes.
+    /// The minimum size of an encoded run of consecutive messages, in bytes.
     private static var runSize: Int { 4 }
 
     private mutating func restoreReady(_ reader: inout ByteReader) throws(DecodingFailure) {
@@ -270,7 +270,7 @@ extension QueueMachine {
             }
             index += UInt64(entries) - 1
             end = first.advanced(entries: entries - 1).advanced(by: Int(count))
-            // The total must match the snapshot's header, where it is below 2⁶⁰. Checking here prevents an overflow.
+            // A valid snapshot has fewer than 2⁶⁰ messages. Checking that here keeps the count from overflowing.
             guard fresh.count < 1 << 60 else { throw .invalid("total") }
             fresh.append(first, entries: entries, count: Int(count))
         }
@@ -333,7 +333,7 @@ extension QueueMachine {
         }
     }
 
-    /// Checks that no returned, unsettled, delayed or dead-lettered message occurs twice or is also fresh.
+    /// Checks that each message is in only one state: never delivered, requeued, unsettled, delayed or dead-lettered.
     private func checkPositions() throws(DecodingFailure) {
         var end: UInt64 = 0
         let ranges = nonFreshRanges
@@ -345,7 +345,7 @@ extension QueueMachine {
         ready.forEachLevel { _, fresh in
             var at = 0
             fresh.forEachRun { first, entries, count in
-                // Compare the run with each stretch between its first and last message. A stretch lies in one entry.
+                // Check these never-delivered messages for overlap with other messages of the same log entries.
                 let last = first.advanced(entries: entries - 1).advanced(by: count).rawValue
                 while at < ranges.count && ranges[at].upperBound <= first.rawValue { at += 1 }
                 while at < ranges.count && ranges[at].lowerBound < last {

@@ -2,7 +2,8 @@ public import Primitives
 
 // The rules from queue arguments and policies: message TTL, length limits, delivery limit and delayed retry.
 extension QueueMachine {
-    /// Ignores rules from older metadata. Otherwise a lagging leader could restore a lifted limit and drop messages.
+    /// Applies new queue arguments and policies, unless they come from older metadata than the current ones. Otherwise
+    /// a leader with stale metadata could restore a lifted limit and drop messages.
     mutating func configure(_ rules: QueueRules, asOf index: LogIndex) {
         guard index >= rulesIndex else { return }
         rulesIndex = index
@@ -14,8 +15,8 @@ extension QueueMachine {
 
     // MARK: Enqueueing
 
-    /// Enqueues the last `count` messages of a run, starting at position `first`. If the overflow rule rejects
-    /// publishes, the messages that do not fit are rejected.
+    /// Stores the last `count` messages of an enqueue command, starting at log position `first`. If the queue's
+    /// overflow setting rejects publishes, the messages that do not fit are rejected.
     /// - Returns: whether all messages were accepted.
     @discardableResult
     mutating func enqueue(
@@ -35,7 +36,7 @@ extension QueueMachine {
         if rules.maxLengthBytes != nil {
             state.length = UInt32(clamping: run.countedLength)
         } else if version >= 5 {
-            // A limit may be set later. With the entry's mean, messages of similar lengths still form one run.
+            // Record a length in case a byte limit is set later. Using the log entry's mean length saves memory.
             state.length = context.meanLength ?? UInt32(clamping: run.countedLength)
         }
         defer {
@@ -54,7 +55,7 @@ extension QueueMachine {
             return true
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
-        // The sender does not yet know that an earlier dead letter was rejected, and these must not overtake it.
+        // Preserve order: reject a session's dead letters until it has learned that an earlier one was rejected.
         if version >= 6, options.isDeadLetter, sessions[index].outcomes.last?.outcome == .rejected(.full) {
             for sequence in context.sequence - UInt64(count)..<context.sequence {
                 record(.rejected(.full), at: index, sequence: sequence, into: &effects)
@@ -116,7 +117,7 @@ extension QueueMachine {
 
     // MARK: Time
 
-    /// Handles what is due at a new entry's time: ends pauses, releases delayed messages and expires messages.
+    /// Ends consumer pauses, releases delayed messages and expires messages, as of the new log entry's timestamp.
     mutating func wake() {
         if time.milliseconds >= service.nextResume { resumeConsumers() }
         while let run = delayed.pop(due: time.milliseconds) { scratch.returning.append(run) }
@@ -126,13 +127,13 @@ extension QueueMachine {
 
     mutating func expire() { expire(before: time.milliseconds + 1) }
 
-    /// - Parameter time: an exclusive bound. During delivery it is the current time, so that a message with a TTL of 0
-    ///   still reaches a waiting consumer.
+    /// Removes messages that expire strictly before `time`. During delivery that is the current time, so that a message
+    /// with a TTL of 0 still reaches a waiting consumer.
     mutating func expire(before time: UInt64) {
         while let run = ready.popExpired(before: time) { deadLetter(run, .expired) }
     }
 
-    /// When the next message expires, or a delay or pause ends. The leader of an idle queue proposes a tick then.
+    /// When the next TTL, delay or consumer pause ends. An idle queue's leader then proposes a `tick` command.
     public var nextTimeout: WallTime? {
         let next = min(ready.nextExpiry, delayed.nextDue, service.nextResume)
         return next == MessageState.never ? nil : WallTime(milliseconds: next)
@@ -157,12 +158,12 @@ extension QueueMachine {
 
     // MARK: Requeueing
 
-    /// Puts the runs in `scratch.returning` back. Dead letters and messages that have failed too often go to the dead
-    /// letters, and the others to their old positions, at once or after a delay.
+    /// Requeues the messages in `scratch.returning` at their original positions, at once or after a retry delay. Dead
+    /// letters and messages over the delivery limit join the queue's dead letters instead.
     ///
     /// - Parameters:
-    ///   - due: replaces the queue's delayed retry.
-    ///   - getter: the slot of a session's gets. They have no prefetch, so they pause while the messages back off.
+    ///   - due: the time of redelivery, which overrides the queue's retry delay.
+    ///   - getter: the session's `basic.get` pseudo-consumer. It has no prefetch limit, so it pauses during a back-off.
     mutating func requeueReturning(_ reason: ReturnReason, until due: WallTime? = nil, getter: Int? = nil) {
         let asked = due.map { $0.milliseconds - min($0.milliseconds, time.milliseconds) }
         var kept: [MessageRun] = []
@@ -205,6 +206,6 @@ extension QueueMachine {
 }
 
 extension EnqueueRun {
-    /// The bytes of each message that count towards a limit.
+    /// The bytes of each message that count towards the queue's byte limit.
     var countedLength: Int { max(0, length - Int(options.headLength)) }
 }

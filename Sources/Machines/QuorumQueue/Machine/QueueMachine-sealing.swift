@@ -1,4 +1,4 @@
-// Conditional deletion. A command in the queue's log checks the conditions and seals the queue, so they remain true.
+// Conditional deletion. A log command checks if-empty and if-unused and *seals* (freezes) the queue, so they stay true.
 extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
@@ -17,7 +17,7 @@ extension QueueMachine {
     /// The number of dead letters whose publication to the dead-letter exchange is not yet confirmed.
     public var unconfirmedLetters: Int { rules.hasDeadLetterExchange ? deadLetters.count + deadLettersInFlight : 0 }
 
-    /// Delayed messages and dead letters.
+    /// The number of delayed and dead-lettered messages, which are neither ready nor held by a client.
     private var unheldCount: Int { delayed.count + deadLetters.count + deadLettersInFlight }
 
     /// The number of delayed, dead-lettered and unsettled messages. From version 4 it includes those in flight to

@@ -3,7 +3,7 @@ import Primitives
 extension QueueMachine.CommandContext {
     /// Applies or refuses a session command. For a duplicate, it repeats the recorded outcome.
     ///
-    /// - Parameter messages: for an enqueue, the ordinal of its first message and the end of its last body.
+    /// - Parameter messages: for an enqueue, its first message's number in the log entry and its bodies' end offset.
     mutating func apply(
         _ command: Command, at messages: (ordinal: Int, bodiesEnd: Int), of entry: Entry,
         to machine: inout QueueMachine, into effects: inout [QueueEffect]
@@ -13,7 +13,7 @@ extension QueueMachine.CommandContext {
             sessionIndex = machine.revive(id, lastApplied: sequence - 1)
         }
         guard let sessionIndex else {
-            // A sealed queue does not reply. The sender is notified when the queue is deleted.
+            // A queue that awaits deletion does not reply. The sender is notified when the queue is deleted.
             guard !machine.isSealed else {
                 isRefused = true
                 return
@@ -79,7 +79,7 @@ extension QueueMachine.CommandContext {
     ) -> Int {
         let expected = machine.sessions[sessionIndex].lastApplied + 1
         let first = sequence
-        // A sealed queue replies only to duplicates. Senders of new commands are notified of the deletion instead.
+        // A queue that awaits deletion answers only duplicates. Senders of new commands learn of the deletion instead.
         if machine.isSealed && first + UInt64(count) > expected {
             isRefused = true
             return 0
@@ -106,7 +106,7 @@ extension QueueMachine.CommandContext {
 }
 
 extension QueueMachine {
-    /// Notes that the session's progress is to be reported at the end of the entry.
+    /// Schedules a report of the session's last applied sequence number for the end of the current log entry.
     mutating func touch(_ sessionIndex: Int) {
         if sessions[sessionIndex].touchedBy == appliedIndex {
             scratch.touched[sessions[sessionIndex].touchedIndex].through = sessions[sessionIndex].lastApplied
@@ -142,7 +142,7 @@ extension QueueMachine {
         return nil
     }
 
-    /// Notes the highest session that a gateway opened; false when `id` is not above it.
+    /// Records `id` as the highest session ID that its gateway has opened. Returns false if it is not the highest.
     private mutating func raiseOpened(_ id: SessionID) -> Bool {
         var at = 0
         while at < gateways.count && gateways[at].id < id.gateway { at += 1 }
@@ -165,7 +165,7 @@ extension QueueMachine {
         if hadConsumers { sweep() }
     }
 
-    /// Collects the unsettled messages of the session's consumers and frees their slots. `sweep` must follow.
+    /// Deletes a closing session's consumers and collects their unsettled messages, which `sweep` must then requeue.
     mutating func release(at sessionIndex: Int) {
         for consumer in sessions[sessionIndex].consumers {
             takeLost(from: Int(consumer.slot))
@@ -175,7 +175,7 @@ extension QueueMachine {
         endStreamSession(sessions[sessionIndex].id)
     }
 
-    /// Requeues the messages that calls of `release` have collected, and removes freed consumers from the rotation.
+    /// Requeues the messages of closed sessions, and removes their consumers from the round-robin order.
     mutating func sweep() {
         requeueLost()
         let all = consumers
@@ -186,7 +186,7 @@ extension QueueMachine {
         }
     }
 
-    /// Reopens a closed session. Only the planted bug `opensUnknownSessions` calls it.
+    /// Reopens a closed session. Only the simulator's injected bug `opensUnknownSessions` calls it.
     fileprivate mutating func revive(_ id: SessionID, lastApplied: UInt64) -> Int {
         let sessionIndex = sessionIndex(of: id)
         sessions.insert(Session(id: id, lastApplied: lastApplied), at: sessionIndex)
@@ -194,7 +194,7 @@ extension QueueMachine {
     }
 
     #if TEST_HOOKS
-        /// A planted bug: closes every session, as a snapshot without sessions would.
+        /// A bug for the simulator to inject: closes every session, as if a snapshot had omitted them.
         package mutating func forgetSessions() {
             for sessionIndex in sessions.indices.reversed() { close(at: sessionIndex) }
         }

@@ -19,8 +19,8 @@ extension QueueMachine {
         }
     }
 
-    /// Writes the whole state, without bodies, in the format on the module's page; equal states give equal bytes,
-    /// whatever led to them. Costs time and bytes in proportion to the runs of messages, not to the messages.
+    /// Writes a snapshot, without message bodies, in the format that the module's documentation describes. Equal states
+    /// give equal bytes. Time and size grow with the number of runs of consecutive messages, not of messages.
     public func encodeSnapshot(into writer: inout ByteWriter) {
         summary.encode(into: &writer)
         writer.writeVarint(ignoredCount)
@@ -64,7 +64,7 @@ extension QueueMachine {
         for known in session.consumers { encode(consumers[Int(known.slot)], into: &writer) }
     }
 
-    /// Omits derived state: suspension follows from the session, and exclusive access from the options.
+    /// Writes a consumer to the snapshot, without the state that can be derived from its session and its options.
     private func encode(_ consumer: Consumer, into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(consumer.id.number))
         if consumer.id.number != 0 {
@@ -89,12 +89,13 @@ extension QueueMachine {
         consumer.unsettled.forEach { run in
             writer.writeVarint(run.number - number)
             number = run.end
-            // A redelivered message may have a lower log index than the previous run, so the difference is signed.
+            // A redelivered message may have a lower log index than the previous delivery, so the difference is signed.
             run.messages.encode(behind: &index, into: &writer)
         }
     }
 
-    /// Identifies consumers by session index and number, and omits empty levels: slots and those levels are local.
+    /// Writes the consumers' round-robin order. Indices into `consumers` and empty priority levels differ between
+    /// replicas, so consumers are identified by session and number, and empty levels are omitted.
     private func encodeService(into writer: inout ByteWriter) {
         var count: UInt64 = 0
         for level in service.levels where !level.slots.isEmpty { count += 1 }
@@ -142,7 +143,7 @@ extension QueueMachine {
 }
 
 extension MessageRun {
-    /// Writes the zigzag-encoded difference from the previous log index, the ordinal, the count and the state.
+    /// Writes a run of consecutive messages: log index (zigzag delta), first number in the entry, count and state.
     func encode(behind index: inout UInt64, into writer: inout ByteWriter) {
         let step = Int64(bitPattern: first.index.rawValue &- index)
         writer.writeVarint(UInt64(bitPattern: step << 1 ^ step >> 63))

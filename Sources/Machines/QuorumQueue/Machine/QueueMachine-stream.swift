@@ -1,19 +1,19 @@
 import Primitives
 package import StreamLog
 
-// A stream shares the sessions of a queue. Its messages go to `stream` instead of the ready set.
+// Streams reuse the queue's state machine for client sessions, but store their messages in `stream`.
 extension QueueMachine {
-    /// Starts the stream's part of a snapshot, which follows the queue's part.
+    /// The byte that starts the stream's section of a snapshot, after the queue's sections.
     static let streamMarker: UInt8 = 0x53
 
-    /// Whether the group is a stream, as opposed to a queue with or without a history.
+    /// Whether this Raft group is a stream. False for a queue, even one that archives its messages in a stream.
     package var isStream: Bool { stream?.role == .stream }
     var keepsHistory: Bool { stream?.role == .history }
 
     /// The number that clients and operators see as ready messages. For a stream, that is all of its messages.
     package var listedMessages: Int { isStream ? Int(stream?.messageCount ?? 0) : messagesReady }
 
-    /// Appends the last `count` messages of a run, whose bodies end at `end`.
+    /// Appends the last `count` messages of an enqueue command to the stream. Their bodies end at the offset `end`.
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
         if let id = run.options.publishingID {
             guard !publishers.isDuplicate(id) else { return }
@@ -32,7 +32,7 @@ extension QueueMachine {
         }
     }
 
-    /// Returns false if a consumer could not join its group.
+    /// Applies a stream command. Returns false if a stream consumer could not join its consumer group.
     mutating func apply(_ embedded: EmbeddedStreamCommand, from session: SessionID?, of entry: Entry) -> Bool {
         if stream == nil {
             switch embedded.command {
@@ -62,13 +62,14 @@ extension QueueMachine {
     }
 
     #if TEST_HOOKS
-        /// The planted bug `StreamBug.forgetsSequences`.
+        /// A bug for the simulator to inject: the stream forgets its publishers' sequence numbers.
         package mutating func forgetStreamSequences() { stream?.forgetSequences() }
     #endif
 }
 
 extension Entry {
-    /// Whether a run, whose bodies end at `end`, holds chunks for a queue's history instead of messages.
+    /// Whether an enqueue command carries stream chunks for the queue's archive of acknowledged messages, instead of
+    /// new messages. Its bodies end at the offset `end`.
     func hasCopiedChunks(_ run: EnqueueRun, _ end: Int) -> Bool {
         bodies.withUnsafeBytes {
             RestoredChunk.origin(of: UnsafeRawBufferPointer(rebasing: $0[end - run.length..<end]))

@@ -7,13 +7,12 @@ package import StreamLog
 /// order or the host. `apply` never traps on a malformed entry; it ignores and counts the malformed parts.
 ///
 /// Invariants: A message is ready, delayed, a waiting dead letter, or held by exactly one consumer. A consumer gets no
-/// messages beyond its prefetch limit, not counting blocked dead letters. A session's commands are applied exactly once
-/// and in order.
+/// messages beyond its prefetch limit, not counting dead letters that cannot be forwarded. A session's commands are
+/// applied exactly once and in order.
 public struct QueueMachine: Sendable {
     let settings: QueueSettings
-    /// The machine version in effect.
+    /// The version of the state machine's behaviour, which the leader raises once all nodes support a newer one.
     public internal(set) var version: UInt32 { didSet { ready.delayedWait = version >= 3 } }
-    /// The last entry applied.
     public internal(set) var appliedIndex = LogIndex.zero
     /// The highest timestamp of any applied entry. It never decreases.
     public internal(set) var time = WallTime.zero
@@ -24,7 +23,7 @@ public struct QueueMachine: Sendable {
     public internal(set) var isSealed = false
     /// The rules from the queue's arguments and policies.
     public internal(set) var rules = QueueRules()
-    /// The metadata log index from which `rules` were derived.
+    /// The index in the cluster's metadata log at which the queue's arguments and policies were read.
     var rulesIndex = LogIndex.zero
 
     var ready = ReadySet()
@@ -33,17 +32,17 @@ public struct QueueMachine: Sendable {
     package internal(set) var annotations = MessageAnnotations()
     var publishers = Publishers()
     var service = ServiceQueue()
-    /// Ascending by id.
+    /// The open client sessions, by ascending ID.
     var sessions: [Session] = []
-    /// Indexed by slot. A consumer keeps its slot until it is freed. Slot numbers are local, not replicated.
+    /// All consumers. A consumer's index here, its *slot*, is stable until it is freed, but differs between replicas.
     var consumers: [Consumer] = []
     var freeSlots: [UInt32] = []
-    /// Sorted by ID, as is `nodes`. Both are used to refuse stale `open` commands.
+    /// Each gateway's highest session ID, sorted. Together with `nodes`, it keeps a late `open` from being applied.
     var gateways: [GatewayRecord] = []
     var nodes: [NodeRecord] = []
-    /// Messages held by consumers.
+    /// The number of messages that consumers hold unsettled.
     var unsettledCount = 0
-    /// The number of occupied slots, excluding each session's consumer 0.
+    /// The number of consumers, including detached ones that hold messages, but no `basic.get` pseudo-consumers.
     var knownConsumers = 0
     var attachedConsumers = 0
     /// How many consumers have attached since this instance was created. Not replicated.
@@ -52,33 +51,33 @@ public struct QueueMachine: Sendable {
     public internal(set) var traffic = QueueTraffic()
     var exclusiveSlot: Int?
     var deadLetterSlot: Int?
-    /// The slot of the single active consumer.
+    /// The index in `consumers` of the single active consumer.
     var activeSlot: Int?
 
     var scratch = Scratch()
-    /// Set if the group is a stream, or a queue that keeps or once kept a history.
+    /// The state of a stream, or of a queue's current or former archive of acknowledged messages; otherwise nil.
     package internal(set) var stream: StreamState?
-    /// The simulator's deliberate bugs; not part of the replicated state. `planted(…)` is always false in a server.
+    /// The bug that the simulator injects; not replicated. `planted(…)` is always false in a server.
     package var planted = BugSwitch<QueueBug>()
 
     /// Reusable buffers, which are not part of the replicated state.
     struct Scratch: Sendable {
-        /// Sessions that the current entry touched, in order of first touch; empty between entries.
+        /// The sessions with commands in the log entry being applied, in order of appearance; empty between entries.
         var touched: [(session: SessionID, through: UInt64)] = []
-        /// Runs that go back to the queue; empty between commands.
+        /// The messages that the current command is about to requeue; empty between commands.
         var returning: [MessageRun] = []
-        /// Runs of lost consumers that go back to the queue as failed deliveries; empty between commands.
+        /// The messages of lost consumers that are about to be requeued as failed deliveries; empty between commands.
         var failing: [MessageRun] = []
     }
 
-    /// The highest session that a gateway opened.
+    /// The highest session ID that a gateway (an event loop that serves clients) has opened.
     struct GatewayRecord: Sendable {
         let id: GatewayID
         var incarnation: Incarnation
         var number: UInt64
     }
 
-    /// The newest known incarnation of a node.
+    /// The newest known incarnation (start count) of a node.
     struct NodeRecord: Sendable {
         let id: NodeID
         var incarnation: Incarnation
@@ -89,15 +88,14 @@ public struct QueueMachine: Sendable {
         let id: SessionID
         /// The session's index in `sessions`; nil unless it is open.
         var sessionIndex: Int?
-        /// The number of the next command.
+        /// The sequence number of the session's next command.
         var sequence: UInt64
-        /// Whether the remaining commands under this header are ignored.
+        /// Whether the session's remaining commands, up to the next session header, are ignored.
         var isRefused = false
-        /// The mean length of the bodies in the entry; nil unless they are similar.
+        /// The mean body length of the log entry's messages; nil if the lengths differ by more than a factor of two.
         var meanLength: UInt32?
     }
 
-    /// The state of a queue that was just created.
     public init(settings: QueueSettings = QueueSettings()) {
         self.settings = settings
         self.version = settings.version
@@ -135,7 +133,7 @@ public struct QueueMachine: Sendable {
         trim()
     }
 
-    /// Runs `processArrivals` before a command that must see the consequences of earlier commands in the same entry.
+    /// Delivers, expires and drops messages before a command that must see the effects of the entry's earlier commands.
     mutating func prepare(for command: Command, into effects: inout [QueueEffect]) {
         guard version >= 2 else { return }
         switch command {
@@ -186,8 +184,8 @@ public struct QueueMachine: Sendable {
         }
     }
 
-    /// The mean length of the bodies that an entry enqueues, rounded; nil if one is more than twice as long as
-    /// another. Short messages must not be charged for a long one that has left the queue.
+    /// The rounded mean body length of a log entry's messages, for the queue's byte count. Nil if one body is more than
+    /// twice as long as another, because the count would be far too high once the long message has left.
     private static func meanLength(in headers: UnsafeRawBufferPointer) -> UInt32? {
         var reader = CommandReader(headers)
         var (bytes, count, shortest, longest) = (0, 0, Int.max, 0)
@@ -212,8 +210,8 @@ public struct QueueMachine: Sendable {
         sessions.indices.partitioningIndex { sessions[$0].id >= id }
     }
 
-    /// Delivers ready messages to eligible consumers. The only consumer at a priority gets whole runs. Several
-    /// consumers at the same priority get one message each, round-robin.
+    /// Delivers ready messages to eligible consumers. The only consumer at a priority gets many messages at once.
+    /// Several consumers at the same priority get one message each, round-robin.
     mutating func serve(into effects: inout [QueueEffect]) {
         if rules.singleActiveConsumer { return serveActive(into: &effects) }
         let maxUnsettled = delayed.backOffCount == 0 ? Int.max : unsettledCount + creditDuringBackOff
@@ -239,7 +237,7 @@ public struct QueueMachine: Sendable {
         return !ready.isEmpty
     }
 
-    /// Gives up to `limit` messages of one run to a consumer.
+    /// Delivers up to `limit` consecutive ready messages of one log entry to a consumer.
     mutating func assign(to slot: Int, limit: Int, into effects: inout [QueueEffect]) {
         guard var run = ready.popFirst(limit: limit) else { return }
         if run.state.losses > 0 { run = isolateIfSuspect(run, at: slot) }

@@ -4,11 +4,10 @@ import Primitives
 /// The dead letters that wait to be published, in the order in which they were dead-lettered.
 struct DeadLetters: Sendable {
     private var runs = Ring<MessageRun>()
-    /// The number of messages.
     private(set) var count = 0
-    /// Bytes that count towards a limit.
+    /// The size of the dead letters, as counted towards the queue's byte limit.
     private(set) var bytes = 0
-    /// The last report of the attached dead-letter consumer. It holds these letters, so they are not in `count`.
+    /// The dead letters that the forwarding consumer last reported as unpublishable. They are not in `count`.
     var blocked = BlockedLetters()
 
     private mutating func adjustTotals(_ run: MessageRun, _ change: Int) {
@@ -25,7 +24,7 @@ struct DeadLetters: Sendable {
         }
     }
 
-    /// Puts returned runs back at the front, preserving their order.
+    /// Puts dead letters that were not forwarded back at the front, preserving their order.
     mutating func prepend(_ returned: [MessageRun]) {
         for var run in returned.reversed() {
             adjustTotals(run, 1)
@@ -38,7 +37,7 @@ struct DeadLetters: Sendable {
         }
     }
 
-    /// Takes up to `limit` (at least 1) messages of one run from the front.
+    /// Removes up to `limit` (at least 1) consecutive dead letters of one log entry from the front.
     mutating func popFirst(limit: Int) -> MessageRun? {
         guard var run = runs.popFirst() else { return nil }
         if Int(run.count) > limit {
@@ -60,10 +59,10 @@ struct DeadLetters: Sendable {
 /// Messages that wait for a due time, because of a delayed retry or because they were published with a delay.
 struct DelayedMessages: Sendable {
     struct Waiting: Comparable, Sendable {
-        /// Wall time in milliseconds.
+        /// The wall time at which the messages become ready, in milliseconds.
         var due: UInt64
         var run: MessageRun
-        /// Whether the delay is the default back-off after repeated refusals, as opposed to a requested delay.
+        /// Whether the delay is the default back-off after repeated nacks, as opposed to a requested delay.
         var isBackOff: Bool
 
         static func < (a: Waiting, b: Waiting) -> Bool { (a.due, a.run.first) < (b.due, b.run.first) }
@@ -71,9 +70,8 @@ struct DelayedMessages: Sendable {
     }
 
     private var heap = Heap<Waiting>()
-    /// The number of messages.
     private(set) var count = 0
-    /// The messages whose delay is a back-off.
+    /// The number of messages that are delayed by the default back-off after repeated nacks.
     private(set) var backOffCount = 0
 
     mutating func insert(_ run: MessageRun, due: UInt64, isBackOff: Bool = false) {
@@ -82,7 +80,7 @@ struct DelayedMessages: Sendable {
         heap.insert(Waiting(due: due, run: run, isBackOff: isBackOff))
     }
 
-    /// Removes and returns the earliest run if it is due.
+    /// Removes and returns the messages with the earliest due time, if that time has come.
     mutating func pop(due time: UInt64) -> MessageRun? {
         guard let first = heap.min, first.due <= time else { return nil }
         count -= Int(first.run.count)
@@ -91,7 +89,6 @@ struct DelayedMessages: Sendable {
     }
 
     var nextDue: UInt64 { heap.min?.due ?? MessageState.never }
-    /// In the order in which they are due.
     var sorted: [Waiting] { heap.unordered.sorted() }
     var unordered: [Waiting] { heap.unordered }
     var runCount: Int { heap.count }

@@ -1,19 +1,18 @@
 import Primitives
 
-/// Messages that were never delivered, in log order. A *stretch* of consecutive entries with the same ordinals takes 16
-/// bytes. Unless all states are `plain`, each run of messages with the same state takes another 32 bytes.
+/// Messages that were never delivered, in log order. A *stretch* (consecutive log entries with equally many messages)
+/// takes 16 bytes. Each run of messages with the same expiry and length takes 32 more, unless no message has either.
 struct FreshRuns: Sendable {
-    /// `entries` consecutive entries with `count` messages each, the first of each at the ordinal of `first`.
+    /// `entries` consecutive log entries with `count` messages each, starting at the same offset in every entry.
     private struct Run {
         var first: Position
         var entries: UInt32
         var count: UInt16
     }
 
-    /// Ascending; never an empty run; a run of one entry ends at or before the entry's end.
+    /// The messages in log order, run-length encoded. No run is empty or extends past its log entry's last message.
     private var runs = Ring<Run>()
     private(set) var states = StateRuns()
-    /// The number of messages.
     private(set) var count = 0
 
     /// Appends messages of one entry. They must follow all previously added messages in log order.
@@ -31,10 +30,9 @@ struct FreshRuns: Sendable {
         }
     }
 
-    /// See `StateRuns.averageLengths`.
     mutating func averageLengths() -> Int { states.averageLengths() }
 
-    /// Appends a run of one entry. It extends the last run if it has the same ordinals in the next entry.
+    /// Appends one log entry's messages, extending the last run if the previous entry has messages at the same offsets.
     private mutating func join(_ run: Run) {
         if var last = runs.last, last.count == run.count, last.entries < .max,
             last.first.advanced(entries: last.entries) == run.first
@@ -46,7 +44,7 @@ struct FreshRuns: Sendable {
         }
     }
 
-    /// Takes up to `limit` (at least 1) messages of one entry and one state from the front.
+    /// Removes up to `limit` (at least 1) messages from the front, all of one log entry and with equal attributes.
     mutating func popFirst(limit: Int) -> MessageRun? {
         guard let run = runs.first else { return nil }
         let (state, alike) = states.first
@@ -65,23 +63,23 @@ struct FreshRuns: Sendable {
         return MessageRun(first: run.first, count: UInt16(taken), state: state)
     }
 
-    /// Appends a stretch from a snapshot, in the order of `forEachRun`. `restore` sets the states afterwards.
+    /// Restores `entries` consecutive log entries of `count` messages each from a snapshot, without their attributes.
     mutating func append(_ first: Position, entries: UInt32, count added: Int) {
         count += Int(entries) * added
         runs.append(Run(first: first, entries: entries, count: UInt16(added)))
     }
 
-    /// Sets the states of all messages from a snapshot. No states may have been recorded before.
+    /// Sets the attributes (such as expiry and length) of all messages from a snapshot. None may have been set before.
     mutating func restore(_ states: StateRuns) { self.states = states }
 
-    /// The oldest message.
+    /// The log position of the oldest message that was never delivered.
     var first: Position? { runs.first?.first }
     var firstState: MessageState { states.first.state }
-    /// The number of stored stretches, which is at least the number that `forEachRun` visits.
+    /// The number of message runs in memory. `forEachRun` may visit fewer, because it merges adjacent ones.
     var storedRunCount: Int { runs.count }
 
-    /// Visits the stretches in order, merging adjacent ones. The same messages therefore yield the same stretches,
-    /// however they are stored.
+    /// Visits each run of consecutive log entries with equally many messages, in order. Adjacent runs are merged, so
+    /// that the result does not depend on how a replica happens to store them.
     func forEachRun(_ visit: (_ first: Position, _ entries: UInt32, _ count: Int) -> Void) {
         guard var run = runs.first else { return }
         for number in 1..<runs.count {
@@ -99,7 +97,7 @@ struct FreshRuns: Sendable {
         visit(run.first, run.entries, Int(run.count))
     }
 
-    /// Visits the messages in order, a stretch of one entry at a time.
+    /// Visits the messages in order, passing the first position and the count for one log entry at a time.
     func forEach(_ visit: (Position, Int) -> Void) {
         for number in 0..<runs.count {
             let run = runs[number]

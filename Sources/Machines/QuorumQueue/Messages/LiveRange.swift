@@ -1,23 +1,23 @@
 public import Primitives
 
-/// Consecutive messages of one entry that a queue still needs.
+/// Consecutive messages of one log entry that are still in the queue.
 public struct LiveRange: Hashable, Sendable {
-    /// The entry that enqueued them.
+    /// The index of the log entry that enqueued the messages.
     public let index: LogIndex
-    /// The first message's ordinal within the entry.
+    /// The number of the first message within its log entry, from 0.
     public let firstOrdinal: UInt16
-    /// At least 1.
+    /// The number of messages; at least 1.
     public let count: UInt16
     /// The earliest time at which the messages may be delivered; zero if they are not delayed.
     public let due: WallTime
 
-    /// The messages' ordinals within the entry.
+    /// The numbers of the messages within their log entry, from 0.
     public var ordinals: Range<Int> { Int(firstOrdinal)..<Int(firstOrdinal) + Int(count) }
 }
 
 extension QueueMachine {
-    /// All messages that the queue still needs, whoever holds them, in the order in which they were published. Costs
-    /// time and memory in proportion to the entries that they came in.
+    /// All messages that are still in the queue, including unsettled ones, in publish order. Takes time and memory in
+    /// proportion to the number of log entries that contain them.
     public var liveRanges: [LiveRange] {
         let dues = Dictionary(
             delayed.unordered.map { ($0.run.first.messageID, $0.due) }, uniquingKeysWith: { first, _ in first })

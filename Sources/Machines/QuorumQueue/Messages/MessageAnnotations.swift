@@ -1,26 +1,23 @@
 public import Primitives
 
-/// A value that a consumer attaches to a message which it gives back. Both parts are opaque to the queue.
+/// A key and value that a consumer attaches to a message when it requeues it. Both are opaque to the queue.
 public struct Annotation: Hashable, Sendable {
     /// The most bytes that one message's annotations can have, as counted by `size`.
     public static let sizeLimit = 8 << 10
 
     /// An annotation replaces an earlier one with the same key.
     public let key: Bytes
-    /// The encoded value.
     public let value: Bytes
 
-    /// Creates an annotation.
     public init(key: Bytes, value: Bytes) { (self.key, self.value) = (key, value) }
 
-    /// An estimate of the memory that it takes.
+    /// The estimated memory use of the annotation, in bytes.
     public var size: Int { Annotation.overhead + key.count + value.count }
 
     fileprivate static let overhead = 128
 }
 
 extension [Annotation] {
-    /// The sum of the annotations' sizes.
     public var size: Int { reduce(0) { $0 + $1.size } }
 
     /// Writes a varint count, then each key and value with its length as a varint.
@@ -49,7 +46,7 @@ extension [Annotation] {
 /// The annotations of a queue's messages. The log entry of a message cannot change, so they are part of the state, and
 /// the leader adds them to each delivery.
 package struct MessageAnnotations: Sendable {
-    /// The most bytes of annotations in one queue. Beyond it, messages keep the annotations that they have.
+    /// The maximum total size of one queue's annotations, in bytes. New annotations beyond it are ignored.
     static let sizeLimit = 64 << 20
     /// The first byte of the annotations section of a snapshot.
     private static let marker: UInt8 = 0x41
@@ -59,14 +56,14 @@ package struct MessageAnnotations: Sendable {
     private var size = 0
     private var count = 0
 
-    /// An annotation's overhead in memory is much larger than its two lengths in a snapshot.
+    /// The estimated size of the annotations in a snapshot, where each has about 4 bytes of overhead.
     var approximateSnapshotSize: Int { size - count * (Annotation.overhead - 4) }
 
     package var isEmpty: Bool { byMessage.isEmpty }
 
     package subscript(position: Position) -> [Annotation]? { byMessage[position] }
 
-    /// Adds annotations to each message of a run. A message's oldest ones make room if it has too many.
+    /// Adds annotations to each of the messages. A message over its size limit loses its oldest annotations.
     mutating func add(_ new: [Annotation], to run: MessageRun) {
         for offset in 0..<Int(run.count) {
             let position = run.first.advanced(by: offset)
@@ -91,7 +88,7 @@ package struct MessageAnnotations: Sendable {
         if isEmpty { byMessage = [:] }
     }
 
-    /// Writes nothing if there are none, so that earlier releases can read the snapshot.
+    /// Writes the annotations to a snapshot. The section is omitted if empty, so that earlier releases can read it.
     func encode(into writer: inout ByteWriter) {
         guard !isEmpty else { return }
         writer.write(MessageAnnotations.marker)

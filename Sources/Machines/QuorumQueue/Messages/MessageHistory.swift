@@ -6,18 +6,18 @@ public struct MessageHistory: Hashable, Sendable {
     public var deliveryCount: UInt32
     /// The number of times that the message was requeued, with or without a failure.
     public var acquiredCount: UInt32
-    /// Whether it was delivered before.
+    /// Whether the message was delivered before.
     public var redelivered: Bool
     /// The dead-letter reason; nil unless the message is a dead letter.
     public var death: DeathReason?
-    /// How many consumers were lost while they held it. Only queues of machine version 6 count that.
+    /// How many consumers disappeared while they held the message unsettled. Counted from state machine version 6.
     public var losses: UInt8 = 0
 
-    /// The deliveries that have failed or were lost with their consumer. A loss counts towards the delivery limit for
-    /// only some of a consumer's messages, but the consumer may have processed any of them.
+    /// The number of deliveries that failed or whose consumer disappeared. It can exceed `deliveryCount`, which a
+    /// vanished consumer raises for only some of its messages, although it may have processed any of them.
     public var unsuccessfulCount: UInt32 { max(deliveryCount, UInt32(losses)) }
 
-    /// Creates a history. The defaults describe a message that was never delivered.
+    /// The defaults describe a message that was never delivered.
     @inlinable public init(
         deliveryCount: UInt32 = 0, acquiredCount: UInt32 = 0, redelivered: Bool = false, death: DeathReason? = nil
     ) {

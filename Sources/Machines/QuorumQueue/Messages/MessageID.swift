@@ -2,25 +2,23 @@ public import Primitives
 
 /// A message's position in its queue's log, which also orders the messages of one priority.
 public struct MessageID: Hashable, Comparable, Sendable {
-    /// The entry that enqueued it.
+    /// The index of the log entry that enqueued the message.
     public var index: LogIndex
-    /// Its number among the enqueues of that entry, from 0; at most 4,095.
+    /// The message's number within its log entry, from 0 to 4,095.
     public var ordinal: UInt16
 
-    /// The message with this ordinal in the entry at `index`.
     @inlinable public init(index: LogIndex, ordinal: UInt16) {
         self.index = index
         self.ordinal = ordinal
     }
 
-    /// In log order.
     @inlinable public static func < (a: MessageID, b: MessageID) -> Bool {
         (a.index.rawValue, a.ordinal) < (b.index.rawValue, b.ordinal)
     }
 }
 
-/// A `MessageID` in one word: the index in the upper 52 bits, the ordinal in the lower 12, so that order is integer
-/// order and the messages of one entry are consecutive.
+/// A `MessageID` packed into one word: the log index in the upper 52 bits, and the message's number within the entry in
+/// the lower 12. Integer order is therefore log order, and the messages of one entry are consecutive.
 package struct Position: Hashable, Comparable, Sendable {
     package var rawValue: UInt64
 
@@ -34,7 +32,7 @@ package struct Position: Hashable, Comparable, Sendable {
     package var messageID: MessageID { MessageID(index: index, ordinal: ordinal) }
     /// The position `count` messages later. It must lie within the entry, or one past its end.
     package func advanced(by count: Int) -> Position { Position(rawValue: rawValue &+ UInt64(count)) }
-    /// The position of the same ordinal `count` entries later.
+    /// The position of the message at the same offset within its log entry, `count` entries later.
     package func advanced(entries count: UInt32) -> Position { Position(rawValue: rawValue &+ UInt64(count) << 12) }
 
     /// The exclusive upper bound of the log indices that a position can represent.
@@ -42,6 +40,5 @@ package struct Position: Hashable, Comparable, Sendable {
 }
 
 extension MessageID: CustomStringConvertible {
-    /// Such as `i7#0`.
     public var description: String { "\(index)#\(ordinal)" }
 }

@@ -1,40 +1,41 @@
 import Primitives
 
-/// Why a message became a dead letter; the raw value is part of the formats.
+/// Why a message became a dead letter; the raw value is part of the snapshot and wire formats.
 public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
-    /// A consumer rejected it without requeueing.
+    /// A consumer rejected the message without requeueing.
     case rejected = 1
-    /// Its time to live was over.
+    /// The message's time to live has elapsed.
     case expired = 2
     /// The queue was over its length limit.
     case maxlen = 3
-    /// It failed more often than the delivery limit allows.
+    /// The message's delivery failed more often than the delivery limit allows.
     case deliveryLimit = 4
 }
 
-/// A message's state apart from its position. All messages of a run share it.
+/// A message's attributes, such as expiry and delivery count. Consecutive messages with equal ones share one value.
 struct MessageState: Hashable, Sendable {
-    /// Wall time in milliseconds at which it expires.
+    /// The wall time at which the message expires, in milliseconds.
     var expiry = MessageState.never
-    /// The bytes that count towards the byte limit. It may be a mean if the queue had no such limit at enqueue time.
+    /// The message's size for the queue's byte limit. If no limit was set at enqueue time, it may be an average.
     var length: UInt32 = 0
     /// The number of failed deliveries.
     var deliveryCount: UInt32 = 0
     /// The number of times that the message was requeued, with or without a failure.
     var acquiredCount: UInt32 = 0
     var redelivered = false
-    /// Valid only outside `FreshRuns`. Fresh messages are grouped by priority, so they do not store it.
+    /// The message's priority. Not set for never-delivered ready messages, which are kept in one list per priority.
     var priority = ReadySet.defaultPriority
-    /// Set as soon as it is a dead letter.
+    /// Why the message was dead-lettered; nil if it was not.
     var death: DeathReason?
-    /// How many consumers were lost while they held it; see `QueueRules.suspectThreshold`.
+    /// How many consumers disappeared while they held the message. Used to detect poison messages.
     var losses: UInt8 = 0
 
     static let never = UInt64.max
-    /// The default state, which `StateRuns` need not store.
+    /// The default attributes: no expiry, recorded length or earlier delivery. They take no memory in `StateRuns`.
     static let plain = MessageState()
 
-    /// Records that the message's consumer was lost. The losses that made a message a suspect now count as failures.
+    /// Counts a consumer that disappeared while holding the message. If that had already happened `threshold` times,
+    /// the message is probably poison, and those earlier deliveries now count as failed.
     mutating func recordLoss(threshold: UInt8?) {
         if let threshold, losses >= threshold { deliveryCount = max(deliveryCount, UInt32(threshold)) }
         if losses < .max { losses += 1 }
@@ -91,7 +92,7 @@ extension MessageState {
     }
 }
 
-/// Consecutive messages of one entry and one state.
+/// A *run*: consecutive messages of one log entry with equal attributes, stored as one value.
 struct MessageRun: Hashable, Sendable {
     var first: Position
     var state: MessageState
@@ -103,12 +104,12 @@ struct MessageRun: Hashable, Sendable {
         self.count = count
     }
 
-    /// Whether `next` starts where this run ends, in the same entry and with the same state.
+    /// Whether the messages of `next` directly follow these in the same log entry, and have equal attributes.
     func isContinued(by next: MessageRun) -> Bool {
         first.index == next.first.index && first.advanced(by: Int(count)) == next.first && state == next.state
     }
 
-    /// Whether this run is redelivered before `other`: by descending priority, then in log order.
+    /// Whether these messages are redelivered before `other`: by descending priority, then in log order.
     func precedes(_ other: MessageRun) -> Bool {
         state.priority == other.state.priority ? first < other.first : state.priority > other.state.priority
     }
@@ -121,27 +122,27 @@ struct MessageRun: Hashable, Sendable {
         return front
     }
 
-    /// Bytes that count towards a limit.
+    /// The total size of the messages, as counted towards the queue's byte limit.
     var bytes: Int { Int(count) * Int(state.length) }
 }
 
-/// The run-length encoded states of a sequence of messages. Nothing is stored while all states are `plain`.
+/// The run-length encoded attributes of a sequence of messages. Nothing is stored while all have the defaults.
 struct StateRuns: Sendable {
     private struct Run {
         var state: MessageState
         var count: Int
     }
 
-    /// Beyond this many runs, lengths are averaged over up to `averagedCount` messages and `averagedBytes` bytes. The
-    /// latter bounds the error once a part of those messages has left.
+    /// Once this many runs of equal messages are stored, lengths are averaged to save memory. One average covers at
+    /// most `averagedCount` messages and `averagedBytes` bytes, which bounds the error in the queue's byte count.
     private static let exactRuns = 4_096
     private static let averagedCount = 256
     private static let averagedBytes = 64 << 10
 
     private var runs = Ring<Run>()
 
-    /// Joins the last runs of a long backlog if they differ in length only, so that its memory does not grow by a run
-    /// for each entry. Runs join like the digits of a binary counter, so each length is rounded only a few times.
+    /// Saves memory in a long backlog: merges the newest runs of messages that differ only in length, and gives them
+    /// their mean length. Runs merge like carries in a binary counter, so each length is rounded only a few times.
     /// - Returns: by how much the rounding has changed the sum of all lengths.
     mutating func averageLengths() -> Int {
         var change = 0
@@ -174,10 +175,10 @@ struct StateRuns: Sendable {
         }
     }
 
-    /// The state and length of the first run. The length is `Int.max` if all messages are plain.
+    /// The first message's attributes, and how many consecutive messages share them; `Int.max` if all are defaults.
     var first: (state: MessageState, count: Int) { runs.first.map { ($0.state, $0.count) } ?? (.plain, .max) }
 
-    /// Removes `count` messages, which must all belong to the first run.
+    /// Removes the first `count` messages, which must all have equal attributes.
     mutating func removeFirst(_ count: Int) {
         guard let first = runs.first else { return }
         if first.count > count {
@@ -190,7 +191,7 @@ struct StateRuns: Sendable {
 
     mutating func removeAll() { runs.removeAll() }
 
-    /// The number of runs; 0 if all messages are plain.
+    /// The number of runs of messages with equal attributes; 0 if all messages have the defaults.
     var runCount: Int { runs.count }
 
     func forEach(_ visit: (MessageState, Int) -> Void) {

@@ -4,16 +4,15 @@ public import Primitives
 public struct MessageTable: Sendable {
     /// The location and attributes of one message body.
     public struct Location: Hashable, Sendable {
-        /// Bytes from the start of the entry's bodies.
+        /// The body's byte offset from the start of the log entry's bodies.
         public var offset: Int
-        /// Bytes of the body.
         public var length: Int
         /// CRC32C of the body.
         public var checksum: UInt32
         /// The options with which the message was published.
         public var options: PublishOptions
 
-        /// The bytes within the entry's bodies.
+        /// The body's byte range within the log entry's bodies.
         @inlinable public var range: Range<Int> { offset..<offset + length }
     }
 
@@ -23,10 +22,10 @@ public struct MessageTable: Sendable {
         var run: EnqueueRun
     }
 
-    /// Ordered by ordinal, without gaps.
+    /// The log entry's enqueue commands, in order. Together they cover all of its messages.
     private var runs: [Run] = []
     private let headers: Bytes
-    /// Messages in the entry.
+    /// The number of messages in the log entry.
     public private(set) var count = 0
 
     /// Parses an entry's headers. Like the state machine, it stops at the first header that is malformed or whose
@@ -52,13 +51,13 @@ public struct MessageTable: Sendable {
         self.count = count
     }
 
-    /// The table of an entry; empty when it holds no commands.
+    /// Builds the table of a log entry's message bodies. It is empty if the entry holds no commands.
     public init(_ entry: Entry) {
         let isBatch = entry.header.kind == .commands
         self.init(headers: isBatch ? entry.headers : Bytes(), bodiesLength: entry.header.bodiesLength)
     }
 
-    /// The location of the message with this ordinal; nil if there is none.
+    /// The location of the message with this number within the log entry; nil if there is none.
     public subscript(ordinal: Int) -> Location? {
         guard ordinal >= 0 && ordinal < count else { return nil }
         let run = runs[runs.partitioningIndex { $0.firstOrdinal > ordinal } - 1]

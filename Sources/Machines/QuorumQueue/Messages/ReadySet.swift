@@ -1,9 +1,9 @@
 import Primitives
 
-/// The messages that are ready for delivery, by priority and then in log order. Within a priority, returned messages
+/// The messages that are ready for delivery, by priority and then in log order. Within a priority, requeued messages
 /// are older than all fresh (never delivered) ones, unless they were published with a delay.
 struct ReadySet: Sendable {
-    /// The fresh messages of one priority other than the default.
+    /// The never-delivered messages of one priority other than the default.
     struct Level: Sendable {
         let priority: UInt8
         var fresh = FreshRuns()
@@ -15,20 +15,19 @@ struct ReadySet: Sendable {
     static let defaultPriority: UInt8 = 4
 
     private(set) var returned = ReturnedRuns()
-    /// The fresh messages of the default priority.
+    /// The never-delivered messages of the default priority.
     private(set) var usual = FreshRuns()
-    /// The fresh messages of other priorities, highest first. No level is empty.
+    /// The never-delivered messages of each non-default priority that has any, highest first.
     private(set) var others: [Level] = []
     private var otherCount = 0
-    /// Bytes that count towards a limit.
+    /// The size of the ready messages, as counted towards the queue's byte limit.
     private(set) var bytes = 0
     /// The number of messages with an expiry time.
     private(set) var expiringCount = 0
     /// Whether a delayed message that is due is delivered in log order within its priority. Before machine version 3,
-    /// it precedes all fresh messages of that priority.
+    /// it precedes all never-delivered messages of that priority.
     var delayedWait = false
 
-    /// The number of messages.
     var count: Int { returned.count + usual.count + otherCount }
     var isEmpty: Bool { count == 0 }
 
@@ -37,7 +36,7 @@ struct ReadySet: Sendable {
         if state.expiry != MessageState.never { expiringCount += change }
     }
 
-    /// Appends fresh messages of one entry. They must follow all previously added messages in log order.
+    /// Appends newly published messages of one log entry. They must follow all earlier messages in log order.
     mutating func append(
         _ first: Position, count: Int, state: MessageState = .plain, priority: UInt8 = defaultPriority
     ) {
@@ -47,7 +46,7 @@ struct ReadySet: Sendable {
         others[level(of: priority)].fresh.append(first, count: count, state: state)
     }
 
-    /// Bounds the memory that the lengths of a priority's newest messages take; see `StateRuns.averageLengths`.
+    /// Saves memory in a long backlog by replacing the lengths of a priority's newest messages with their mean.
     mutating func averageLengths(of priority: UInt8) {
         if priority == ReadySet.defaultPriority {
             bytes &+= usual.averageLengths()
@@ -56,7 +55,7 @@ struct ReadySet: Sendable {
         }
     }
 
-    /// Returns the index in `others` of a priority's level, creating the level if needed.
+    /// Returns the index in `others` of a priority's message list, creating the list if needed.
     private mutating func level(of priority: UInt8) -> Int {
         var at = 0
         while at < others.count && others[at].priority > priority { at += 1 }
@@ -70,14 +69,14 @@ struct ReadySet: Sendable {
         returned.insert(&runs)
     }
 
-    /// Takes up to `limit` (at least 1) messages of one entry and one state from the front.
+    /// Removes up to `limit` (at least 1) messages from the front, all of one log entry and with equal attributes.
     mutating func popFirst(limit: Int) -> MessageRun? {
         guard let run = isReturnedDue ? returned.popFirst(limit: limit) : popFresh(limit: limit) else { return nil }
         if run.state != .plain { adjustTotals(run.state, -Int(run.count)) }
         return run
     }
 
-    /// Whether the next message to deliver is in `returned`, which includes delayed messages that are due.
+    /// Whether the next message to deliver is a requeued or formerly delayed one.
     private var isReturnedDue: Bool {
         guard let run = returned.first else { return false }
         return precedes(run, usual, ReadySet.defaultPriority)
@@ -104,7 +103,7 @@ struct ReadySet: Sendable {
         return run
     }
 
-    /// Removes an expired run from the head of `returned` or of a priority. As in RabbitMQ, only heads are checked.
+    /// Removes expired messages. As in RabbitMQ, only the heads are checked: of requeued messages and of each priority.
     mutating func popExpired(before time: UInt64) -> MessageRun? {
         guard expiringCount > 0 else { return nil }
         var run: MessageRun?
@@ -119,7 +118,7 @@ struct ReadySet: Sendable {
         return run
     }
 
-    /// The earliest expiry time among the heads that `popExpired` checks.
+    /// The earliest expiry time of the first requeued message and the first message of each priority.
     var nextExpiry: UInt64 {
         guard expiringCount > 0 else { return MessageState.never }
         var next = returned.first?.state.expiry ?? MessageState.never
@@ -128,7 +127,7 @@ struct ReadySet: Sendable {
         return next
     }
 
-    /// Restores the returned messages from a snapshot.
+    /// Restores the requeued messages from a snapshot.
     mutating func restore(returned runs: [MessageRun]) {
         for run in runs {
             adjustTotals(run.state, Int(run.count))
@@ -136,7 +135,7 @@ struct ReadySet: Sendable {
         }
     }
 
-    /// Restores one priority's fresh messages from a snapshot. Call it in descending order of priority.
+    /// Restores one priority's never-delivered messages from a snapshot. Call it in descending order of priority.
     mutating func restore(_ fresh: FreshRuns, priority: UInt8) {
         fresh.states.forEach { adjustTotals($0, $1) }
         if priority == ReadySet.defaultPriority {
@@ -160,7 +159,7 @@ struct ReadySet: Sendable {
         if isDefaultDue { visit(ReadySet.defaultPriority, usual) }
     }
 
-    /// Removes all messages, but keeps `delayedWait`.
+    /// Removes all messages, but keeps the `delayedWait` setting.
     mutating func removeAll() {
         let delayedWait = delayedWait
         self = ReadySet()

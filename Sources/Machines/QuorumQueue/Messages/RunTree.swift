@@ -1,17 +1,17 @@
 import Primitives
 
-/// A B+ tree of message runs in delivery order. A run is inserted anywhere in logarithmic time, and removed only from
-/// the front.
+/// A B+ tree of runs of consecutive messages, in delivery order. A run is inserted anywhere in logarithmic time, and
+/// removed only from the front.
 ///
 /// Every node is stored in reverse, with the front of the queue last, so that removing it moves nothing.
 struct RunTree: Sendable {
-    /// In a leaf, the runs. In an inner node, `runs[i]` is the first run that `children[i]` had when it was split off;
-    /// the last child, which holds the front, needs no such bound.
+    /// A leaf's runs of consecutive messages, or an inner node's separator keys: `runs[i]` is the lower bound of
+    /// `children[i]`. The last child holds the front of the queue and needs no bound.
     private var runs: [MessageRun] = []
-    /// Empty in a leaf. No child is empty.
+    /// The subtrees of an inner node, none of them empty. A leaf has none.
     private var children: [RunTree] = []
 
-    /// A node is split when it has more runs than this.
+    /// A tree node is split when it has more elements than this.
     private static let nodeLimit = 64
 
     init() {}
@@ -23,10 +23,10 @@ struct RunTree: Sendable {
 
     private var isEmpty: Bool { runs.isEmpty && children.isEmpty }
 
-    /// The run that is delivered first.
+    /// The run of consecutive messages that is delivered first.
     var first: MessageRun? { children.isEmpty ? runs.last : children[children.count - 1].first }
 
-    /// Inserts a run that overlaps no other, and joins it with adjacent runs in the same leaf.
+    /// Inserts a run of consecutive messages that overlaps no other, merging it with adjacent runs in the same leaf.
     /// - Returns: by how much the number of stored runs changed.
     mutating func insert(_ run: MessageRun) -> Int {
         let change = insertBelow(run)
@@ -49,7 +49,7 @@ struct RunTree: Sendable {
         return change
     }
 
-    /// `runs[index]` may end where `run` begins, and `runs[index - 1]` may begin where it ends.
+    /// Inserts messages into a leaf at `index`, merging them with either neighbour if they are consecutive.
     private mutating func insertInLeaf(_ run: MessageRun, at index: Int) -> Int {
         if index < runs.count && runs[index].isContinued(by: run) {
             runs[index].count += run.count
@@ -67,7 +67,7 @@ struct RunTree: Sendable {
         return 1
     }
 
-    /// Moves the half that is delivered later into a new node, and returns that node with its lower bound.
+    /// Splits a tree node. Returns a new node with the half that is delivered later, and that node's lower bound.
     private mutating func split() -> (bound: MessageRun, later: RunTree) {
         let half = runs.count / 2
         let bound = runs[half - 1]
@@ -80,7 +80,7 @@ struct RunTree: Sendable {
         return (bound, later)
     }
 
-    /// Removes the run that is delivered first.
+    /// Removes the run of consecutive messages that is delivered first.
     mutating func popFirst() -> MessageRun? {
         let run = popFirstBelow()
         while children.count == 1 { self = children[0] }
@@ -98,7 +98,7 @@ struct RunTree: Sendable {
         return run
     }
 
-    /// Visits the runs in delivery order.
+    /// Visits the runs of consecutive messages in delivery order.
     func forEach(_ visit: (MessageRun) -> Void) {
         if children.isEmpty {
             for run in runs.reversed() { visit(run) }

@@ -1,21 +1,21 @@
 import Primitives
 
-/// Consecutive messages of one entry and one state, delivered under consecutive numbers.
+/// Consecutive messages of one log entry with equal attributes, delivered under consecutive delivery numbers.
 struct UnsettledRun: Sendable {
     /// The first message's delivery number.
     var number: UInt64
-    /// A count of 0 marks a *hole*: a removed run that stays in the array until the next compaction.
+    /// The messages. A count of 0 marks a *hole*: a removed element that stays in the array until it is compacted.
     var messages: MessageRun
 
     var count: UInt16 { messages.count }
     var end: UInt64 { number + UInt64(messages.count) }
 
-    /// Whether `next` directly follows this run in delivery number and log position, and has the same state.
+    /// Whether `next` directly follows these messages in delivery number and log position, and has equal attributes.
     func isContinued(by next: UnsettledRun) -> Bool {
         end == next.number && count > 0 && messages.isContinued(by: next.messages)
     }
 
-    /// The part with the delivery numbers `range`, which must lie within.
+    /// Returns the messages with the delivery numbers in `range`, all of which must be present.
     func part(_ range: Range<UInt64>) -> UnsettledRun {
         var part = self
         part.number = range.lowerBound
@@ -25,24 +25,23 @@ struct UnsettledRun: Sendable {
     }
 }
 
-/// The messages that a consumer holds, by delivery number: 48 bytes a run, found by binary search.
+/// A consumer's unsettled messages, searchable by delivery number. Each run of consecutive messages takes 48 bytes.
 struct UnsettledRuns: Sendable {
-    /// Sorted by delivery number from `head` on. Holes keep their numbers, so that binary search still works.
+    /// The deliveries by ascending number, from `head` on. Removed elements keep their numbers for binary search.
     private var runs: [UnsettledRun] = []
-    /// The index of the first run that is still in use.
+    /// The index of the first element of `runs` that still holds unsettled messages.
     private var head = 0
-    /// Holes from `head` on.
+    /// The number of removed elements that remain in `runs` after `head`, until the array is compacted.
     private var holes = 0
-    /// The number of messages.
     private(set) var count = 0
 
-    /// Runs, without the holes.
+    /// The number of runs of consecutive unsettled messages.
     var runCount: Int { runs.count - head - holes }
 
     /// The message with the lowest delivery number.
     var firstPosition: Position? { runs[head...].first { $0.count > 0 }?.messages.first }
 
-    /// Adds messages with higher numbers than any before.
+    /// Adds delivered messages, whose delivery numbers must exceed all earlier ones.
     mutating func append(_ run: UnsettledRun) {
         count += Int(run.count)
         if head < runs.count && runs[runs.count - 1].isContinued(by: run) {
@@ -52,7 +51,7 @@ struct UnsettledRuns: Sendable {
         }
     }
 
-    /// Removes the messages with these delivery numbers and passes each run to `visit`. Ignores unknown numbers.
+    /// Removes the messages with these delivery numbers and passes them to `visit`. Ignores unknown numbers.
     mutating func remove(_ numbers: ClosedRange<UInt64>, _ visit: (UnsettledRun) -> Void) {
         var at = lastRun(upTo: numbers.lowerBound)
         let end = numbers.upperBound + 1
@@ -73,7 +72,7 @@ struct UnsettledRuns: Sendable {
     /// Returns the messages with these delivery numbers. Ignores unknown numbers.
     func runs(in numbers: ClosedRange<UInt64>) -> [MessageRun] { parts(in: numbers).map(\.messages) }
 
-    /// As `runs(in:)`, with the delivery numbers.
+    /// Returns the unsettled messages in a range of delivery numbers, together with their numbers.
     func parts(in numbers: ClosedRange<UInt64>) -> [UnsettledRun] {
         let end = numbers.upperBound + 1
         return runs[lastRun(upTo: numbers.lowerBound)...].prefix { $0.number < end }
@@ -81,7 +80,7 @@ struct UnsettledRuns: Sendable {
             .map { $0.part(max($0.number, numbers.lowerBound)..<min($0.end, end)) }
     }
 
-    /// Cuts `taken` out of the run at `at`, and returns the next index to examine.
+    /// Removes the messages `taken` from `runs[at]`, splitting it if needed, and returns the next index to examine.
     private mutating func cut(_ taken: UnsettledRun, from at: Int) -> Int {
         let run = runs[at]
         let before = taken.number > run.number
@@ -102,7 +101,7 @@ struct UnsettledRuns: Sendable {
         return at + 1
     }
 
-    /// Advances `head` past leading holes, and compacts the array when more than half of it is unused.
+    /// Advances `head` past removed elements, and compacts the array when more than half of it is unused.
     private mutating func rejoinOrFree() {
         while head < runs.count && runs[head].count == 0 {
             head += 1
@@ -125,13 +124,13 @@ struct UnsettledRuns: Sendable {
         }
     }
 
-    /// The index of the last run that starts at or below `number`, or else `head`. It may be a hole or end earlier.
+    /// Where a search for a delivery number begins: the last element that starts at or below `number`, or else `head`.
     private func lastRun(upTo number: UInt64) -> Int {
         let found = (head..<runs.count).partitioningIndex { runs[$0].number > number }
         return max(found - 1, head)
     }
 
-    /// Visits the runs in order of delivery number.
+    /// Visits the unsettled messages in order of delivery number.
     func forEach(_ visit: (UnsettledRun) -> Void) {
         for at in head..<runs.count where runs[at].count > 0 { visit(runs[at]) }
     }

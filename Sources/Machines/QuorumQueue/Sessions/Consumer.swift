@@ -6,22 +6,22 @@ struct Consumer: Sendable {
     var prefetch: UInt32
     /// The next delivery number. It never decreases.
     var nextNumber: UInt64 = 1
-    /// The highest delivery number that it may get, if `options.usesCredit` is set.
+    /// The highest delivery number that the consumer's AMQP 1.0 link credit allows, if `options.usesCredit` is set.
     var creditLimit: UInt64 = 0
-    /// Bounded by the prefetch limit at the time of delivery, except for consumer 0 and blocked dead letters.
+    /// The unsettled messages. The prefetch limit bounds them, except for `basic.get` and unforwardable dead letters.
     var unsettled = UnsettledRuns()
-    /// The delivery number of the suspect for which it was paused, as long as it holds that message; otherwise 0.
+    /// The delivery number of the suspected poison message that the consumer holds in isolation; 0 if there is none.
     var suspect: UInt64 = 0
-    /// It gets no messages before this wall time in milliseconds; 0 unless it is paused.
+    /// The consumer gets no messages before this wall time in milliseconds; 0 unless it is paused.
     var pausedUntil: UInt64 = 0
-    /// False after a detach, and always false for consumer 0.
+    /// False once the consumer is cancelled, and always false for the `basic.get` pseudo-consumer.
     var isAttached: Bool
     var isSuspended = false
-    /// Whether the consumer is in the rotation (`ServiceQueue`).
+    /// Whether the consumer is in the round-robin delivery order (`ServiceQueue`).
     var isQueued = false
-    /// Whether the slot is free.
+    /// Whether the consumer was deleted, so that its array element can be reused.
     var isGone = false
-    /// The number of auto-ack gets that the gateway has yet to settle. For statistics only, and not replicated.
+    /// The number of auto-ack `basic.get` messages that are not settled yet. For statistics only, and not replicated.
     var autoAckGets: UInt32 = 0
 
     init(id: ConsumerID, options: ConsumerOptions, prefetch: UInt32, isAttached: Bool) {
@@ -34,7 +34,7 @@ struct Consumer: Sendable {
     /// How many more messages the consumer may receive.
     var credit: Int { pausedUntil == 0 ? credit(exempting: 0) : 0 }
 
-    /// - Parameter exempt: how many of its messages do not count against the prefetch.
+    /// How many more messages the consumer may receive if `exempt` unsettled ones do not count against its prefetch.
     @inline(__always)
     func credit(exempting exempt: Int) -> Int {
         let available = max(0, Int(prefetch) &+ exempt - unsettled.count)
@@ -42,17 +42,17 @@ struct Consumer: Sendable {
         return min(available, Int(creditLimit + 1 - min(creditLimit + 1, nextNumber)))
     }
 
-    /// Whether it can be served now.
+    /// Whether the consumer can receive a message now.
     var isEligible: Bool { isAttached && !isSuspended && credit > 0 }
 
-    /// Ends the pause for a suspect that it no longer holds.
+    /// Unpauses the consumer once it no longer holds the suspected poison message.
     mutating func reviewSuspect() {
         guard unsettled.parts(in: suspect...suspect).isEmpty else { return }
         suspect = 0
         pausedUntil = 0
     }
 
-    /// Returns copies of unsettled deliveries for the session's consumer 0, with `numbers` shifted to start at `first`.
+    /// Returns copies of unsettled deliveries, renumbered from `first` and addressed like `basic.get` deliveries.
     func copies(of numbers: ClosedRange<UInt64>, numberedFrom first: UInt64) -> [Delivery] {
         unsettled.parts(in: numbers).map { run in
             var copy = delivery(of: run)

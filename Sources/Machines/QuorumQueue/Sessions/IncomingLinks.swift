@@ -1,27 +1,28 @@
 import Primitives
 
-/// What a queue remembers of one link that publishes to it, so that it stores each message once and in order.
+/// A queue's state for one shovel or federation link that publishes to it, so that each message is stored once and in
+/// order. The link starts a new *round* whenever it may resend messages: after a reconnect or a rejection.
 struct IncomingLink: Sendable {
     enum Verdict { case store, drop, refuse }
 
-    /// How long after the start of a round a message of the previous one is still recognized by its content. A source
-    /// may notice late that the link's old connection is dead, but a stale hash could match another, identical message.
+    /// How long after a shovel or federation link restarts its resent messages are recognized by content hash, in ms.
+    /// The source may be slow to redeliver them, but an old hash could match a new message with identical content.
     private static let contentLifetime: UInt64 = 10 * 60_000
 
     var round: LinkRound
-    /// The session that began the round. Messages of other sessions are refused.
+    /// The session through which the shovel or federation link publishes. Its messages from other sessions are refused.
     var session: SessionID
     var began: WallTime
-    /// The queue has refused a message of this round. It refuses the rest too, or they would overtake that one.
+    /// Whether the queue has rejected a message. To preserve order, it rejects all later ones until the sender rewinds.
     var isBlocked = false
-    /// The fingerprints of the last `round.window` messages that this round has stored or found stored.
+    /// The deduplication fingerprints of the last `round.window` messages since the sender last reconnected or rewound.
     var current = Ring<UInt64>()
-    /// The fingerprints of earlier rounds, oldest first. 0 marks one that has moved to `current`.
+    /// The fingerprints of stored messages that the sender may resend, oldest first. 0 marks one that it has resent.
     var previous: [UInt64] = []
-    /// The index in `previous` after the last match; 0 before the first.
+    /// The index in `previous` of the next expected duplicate; 0 until the first duplicate is found.
     var cursor = 0
 
-    /// The most fingerprints that the link can hold.
+    /// The maximum number of message fingerprints that the queue keeps for this shovel or federation link.
     var capacity: Int { Int(round.window) + max(previous.count, Int(round.window)) }
 
     mutating func begin(_ next: LinkRound, by session: SessionID, at time: WallTime) {
@@ -46,12 +47,13 @@ struct IncomingLink: Sendable {
         } else if !next.matchesContent {
             previous = Array((previous.filter { $0 != 0 } + recent).suffix(2 * window))
         } else if cursor > 0 {
-            // The link was interrupted while resending the previous round, so the rest of that round will follow.
+            // The sender was interrupted while resending, so keep the hashes of the messages that it has yet to resend.
             previous = Array((recent + previous[cursor...]).suffix(window))
         } else if !recent.isEmpty || isStale(at: time) {
             previous = recent
         }
-        // A shared source may redeliver out of order. Only the last hash cannot be of a long-acknowledged message.
+        // A source queue with other consumers may redeliver out of order. Keep only the newest content hash, because
+        // older ones may belong to messages that were acknowledged long ago and would match a new, identical message.
         if next.matchesContent && (round.sharesSource || next.sharesSource) { previous = previous.suffix(1) }
     }
 
@@ -59,7 +61,7 @@ struct IncomingLink: Sendable {
         time.milliseconds > began.milliseconds + IncomingLink.contentLifetime
     }
 
-    /// - Parameter mayRepeat: whether the link may have sent the message before.
+    /// Decides whether to store, drop (as a duplicate) or reject a message. Only one with `mayRepeat` can be dropped.
     mutating func judge(_ fingerprint: UInt64, mayRepeat: Bool, from sender: SessionID, at time: WallTime) -> Verdict {
         guard sender == session, !isBlocked else { return .refuse }
         guard mayRepeat, fingerprint != 0, !previous.isEmpty else { return .store }
@@ -74,8 +76,8 @@ struct IncomingLink: Sendable {
         previous[cursor...].firstIndex(of: fingerprint) ?? previous[..<cursor].firstIndex(of: fingerprint)
     }
 
-    /// Redeliveries repeat a suffix of the previous round: at least its last message, which the link has not
-    /// acknowledged. If identical messages make the start of that suffix ambiguous, only the last message can match.
+    /// Finds a duplicate by content hash. The sender resends a suffix of its earlier messages, in order, including at
+    /// least the last one. If identical messages make the suffix's start ambiguous, only the last message can match.
     private mutating func matchContent(_ fingerprint: UInt64, at time: WallTime) -> Int? {
         if cursor == 0 && !isStale(at: time) {
             guard let last = previous.lastIndex(of: fingerprint) else { return nil }
@@ -92,15 +94,15 @@ struct IncomingLink: Sendable {
     }
 }
 
-/// The links that publish to a queue.
+/// The deduplication state of the shovels and federation links that publish to a queue.
 struct IncomingLinks: Sendable {
-    /// Starts the links' part of a snapshot, which is left out if there are none.
+    /// The byte that starts a snapshot's section on shovels and federation links. An empty section is omitted.
     static let marker: UInt8 = 0x4C
-    /// Beyond either limit, the link whose last round began first is forgotten.
+    /// Limits on tracked shovel and federation links and their fingerprints. The least recently started is evicted.
     static let linkLimit = 1_024
     static let fingerprintLimit = 1 << 19
 
-    /// Ascending by link.
+    /// One record for each shovel or federation link, by ascending ID.
     var records: [IncomingLink] = []
 
     private func insertionIndex(of link: UInt64) -> Int { records.partitioningIndex { $0.round.link >= link } }
@@ -145,7 +147,7 @@ struct IncomingLinks: Sendable {
         }
     }
 
-    /// Reads the links' part of a snapshot, if that comes next.
+    /// Reads a snapshot's section on shovels and federation links, if it comes next.
     mutating func restore(_ reader: inout ByteReader) throws(DecodingFailure) {
         var ahead = reader
         guard (try? ahead.read(UInt8.self)) == IncomingLinks.marker else { return }

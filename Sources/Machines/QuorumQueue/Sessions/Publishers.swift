@@ -4,12 +4,12 @@ import Primitives
 struct Publishers: Sendable {
     struct Record: Sendable {
         let publisher: UInt64
-        /// The lowest tracked number. Lower numbers are accepted, because a duplicate is better than a lost message.
+        /// The publisher's lowest tracked sequence number. Lower ones are accepted: a duplicate is better than a loss.
         var first: UInt64
-        /// The highest number received from the publisher.
+        /// The highest sequence number received from the publisher.
         var last: UInt64
-        /// The numbers in `first...last` that were not stored and may be resent, as ascending, non-adjacent ranges.
-        /// Either the queue was full, or the message was returned or rejected before it reached the queue.
+        /// The sequence numbers in `first...last` that were not stored and may be resent, as ascending, non-adjacent
+        /// ranges. Either the queue was full, or the message was returned or rejected before it reached the queue.
         var missing: [ClosedRange<UInt64>] = []
         /// The log index of the publisher's last message that was not a duplicate.
         var used: LogIndex
@@ -19,10 +19,10 @@ struct Publishers: Sendable {
             return at < missing.count && missing[at].contains(number)
         }
 
-        /// Returns the index of the first missing range that ends at or above `number`.
+        /// Returns the index of the first gap in the stored sequence numbers that ends at or above `number`.
         private func missingIndex(of number: UInt64) -> Int { missing.partitioningIndex { $0.upperBound >= number } }
 
-        /// Lowers `first` to `number`, and marks the numbers in between as missing.
+        /// Extends the tracked sequence numbers down to `number`, and marks those in between as not stored.
         mutating func lowerFirst(to number: UInt64) {
             guard number < first else { return }
             if first - number > 1 {
@@ -36,7 +36,7 @@ struct Publishers: Sendable {
             first = number
         }
 
-        /// Marks the numbers between `last` and `number` as missing.
+        /// Marks the sequence numbers that the publisher skipped, between `last` and `number`, as not stored.
         mutating func skip(to number: UInt64) {
             guard number > last, number - last > 1 else { return }
             restore(missing: last + 1...number - 1)
@@ -55,7 +55,7 @@ struct Publishers: Sendable {
             }
         }
 
-        /// Appends a missing range, merging it with the last one if they are adjacent.
+        /// Appends a range of sequence numbers that were not stored, merging it with the last range if adjacent.
         mutating func restore(missing range: ClosedRange<UInt64>) {
             guard let last = missing.last, last.upperBound &+ 1 == range.lowerBound else {
                 return missing.append(range)
@@ -63,7 +63,7 @@ struct Publishers: Sendable {
             missing[missing.count - 1] = last.lowerBound...range.upperBound
         }
 
-        /// Removes an accepted number from `missing`.
+        /// Records that the message with this sequence number, which may have been skipped or rejected, is now stored.
         mutating func removeMissing(_ number: UInt64) {
             let at = missingIndex(of: number)
             guard at < missing.count, missing[at].contains(number) else { return }
@@ -72,8 +72,8 @@ struct Publishers: Sendable {
             if number > range.lowerBound { missing.insert(range.lowerBound...number - 1, at: at) }
         }
 
-        /// Enforces the size limit of `missing` by raising `first` past its lowest ranges. In machine version 1, the
-        /// limit counts numbers instead of ranges.
+        /// Stops tracking the publisher's lowest sequence numbers while there are too many gaps among them. In state
+        /// machine version 1, the limit counts missing numbers instead of gaps.
         mutating func forgetLowest(version: UInt32) {
             let areRanges = version >= 2
             func excess() -> Bool {
@@ -90,15 +90,15 @@ struct Publishers: Sendable {
 
     /// The maximum number of tracked publishers. Beyond it, the least recently active one is evicted.
     static let limit = 4_096
-    /// The maximum number of missing ranges per publisher. Beyond it, the lowest are discarded. A publisher that
-    /// spreads its numbers over several queues leaves gaps in each.
+    /// The maximum number of gaps tracked in a publisher's sequence numbers. Beyond it, the lowest are discarded. A
+    /// publisher that spreads its messages over several queues leaves gaps in each.
     static let missingLimit = 4_096
-    /// The limit before machine version 3, where only rejected numbers are missing. Version 1 counts single numbers.
+    /// The maximum number of rejected sequence numbers (state machine version 1) or ranges (version 2) per publisher.
     static let refusedLimit = 256
 
-    /// The shovels and federation links, whose messages have fingerprints instead of numbers.
+    /// The state of shovels and federation links, which are deduplicated by fingerprint instead of sequence number.
     var links = IncomingLinks()
-    /// Ascending by publisher.
+    /// The deduplication state of each publisher, sorted by the hash of its name.
     private(set) var records: [Record] = []
 
     /// Returns the publisher's index in `records`, or its insertion point.
@@ -153,7 +153,7 @@ struct Publishers: Sendable {
         return position
     }
 
-    /// Adds the next record of a snapshot.
+    /// Adds a publisher's deduplication state from a snapshot, in ascending order of publishers.
     mutating func restore(_ record: Record) { records.append(record) }
 }
 

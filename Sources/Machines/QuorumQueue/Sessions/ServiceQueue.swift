@@ -2,20 +2,20 @@ import Primitives
 
 /// The round-robin rotation of consumers: one ring for each priority, highest first.
 ///
-/// A consumer that has lost its credit or is suspended may remain in its ring. It is skipped when it reaches the front.
+/// A consumer without credit or on an unreachable node may remain in its ring. It is skipped when it reaches the front.
 struct ServiceQueue: Sendable {
     struct Level: Sendable {
         var priority: Int32
-        /// Consumer slots, without duplicates.
+        /// The indices of this priority's consumers, in round-robin order and without duplicates.
         var slots = Ring<UInt32>()
     }
 
-    /// Sorted by descending priority. An empty level is kept for reuse until the next `remove(where:)`.
+    /// The consumers by descending priority. An empty level is kept for reuse until the next `remove(where:)`.
     private(set) var levels: [Level] = []
-    /// No consumer's pause ends before this time. It is derived, and not part of the state.
+    /// A lower bound on the time at which delivery to a paused consumer resumes. Derived, and not in snapshots.
     var nextResume = MessageState.never
 
-    /// - Parameter time: 0 for no pause.
+    /// Records that a consumer is paused until `time`; 0 means that it is not paused.
     mutating func recordPause(until time: UInt64) {
         if time != 0 { nextResume = min(nextResume, time) }
     }
@@ -36,7 +36,7 @@ struct ServiceQueue: Sendable {
         return nil
     }
 
-    /// Like `popFirst()`, unless the bug `servesByHash` is planted.
+    /// Removes and returns the next consumer, in hash order if the simulator has injected the bug `servesByHash`.
     mutating func popFirst(_ planted: BugSwitch<QueueBug>) -> (slot: UInt32, isAlone: Bool)? {
         #if TEST_HOOKS
             if case .servesByHash(let seed) = planted.activeBug { return popLowestHash(seed: seed) }
@@ -59,7 +59,7 @@ struct ServiceQueue: Sendable {
         }
     #endif
 
-    /// Removes the consumers for which `isGone` returns true, and then all empty levels.
+    /// Removes the consumers for which `isGone` returns true, and then all empty priority levels.
     mutating func remove(where isGone: (UInt32) -> Bool) {
         for at in levels.indices {
             var kept = Ring<UInt32>()

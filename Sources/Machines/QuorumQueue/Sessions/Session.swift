@@ -1,7 +1,7 @@
 import Primitives
 
 struct Session: Sendable {
-    /// A consumer of the session and its slot.
+    /// Maps a consumer's number within the session to its index in `QueueMachine.consumers`.
     struct Consumer: Sendable {
         var number: UInt32
         var slot: UInt32
@@ -16,15 +16,15 @@ struct Session: Sendable {
     let id: SessionID
     /// The sequence number of the last applied command. It is at least 1, the number of `open`.
     var lastApplied: UInt64
-    /// The client has received every outcome up to this sequence number.
+    /// The client has received the result of every command up to this sequence number.
     var lowWater: UInt64 = 0
-    /// Ascending by sequence, all above `lowWater`.
+    /// The command results that the client may not have received, by ascending sequence number.
     var outcomes: [RecordedOutcome] = []
-    /// Sorted by number. Consumer 0 is added by the first `get` or `peek` that finds a message.
+    /// The session's consumers by number. Number 0 is a pseudo-consumer, added when a `get` or `peek` first succeeds.
     var consumers: [Consumer] = []
-    /// Whether the gateway's node is unreachable.
+    /// Whether the node that opened the session is unreachable, so that its consumers get no deliveries.
     var isSuspended = false
-    /// The last entry with a command of this session. `touchedIndex` is the session's index in `scratch.touched`.
+    /// The last log entry with a command of this session. With `touchedIndex`, it ensures one report per entry.
     var touchedBy = LogIndex.zero
     var touchedIndex = 0
 
@@ -48,13 +48,13 @@ struct Session: Sendable {
         if index < consumers.count && consumers[index].number == number { consumers.remove(at: index) }
     }
 
-    /// Records an outcome. If there are already `limit` outcomes, the oldest eighth is discarded.
+    /// Keeps a command's result for retransmissions. At `limit` results, the oldest eighth is discarded.
     mutating func record(_ outcome: Outcome, sequence: UInt64, limit: Int) {
         if outcomes.count >= limit { outcomes.removeFirst(max(1, limit / 8)) }
         outcomes.append(RecordedOutcome(sequence: sequence, outcome: outcome))
     }
 
-    /// Forgets the outcomes that the client has received.
+    /// Forgets the command results that the client has received.
     mutating func raiseLowWater(to newLowWater: UInt64) {
         let newLowWater = min(newLowWater, lastApplied)
         guard newLowWater > lowWater else { return }
@@ -64,7 +64,7 @@ struct Session: Sendable {
         if outcomes.isEmpty { outcomes = [] }
     }
 
-    /// Returns the index of the first outcome above `sequence`.
+    /// Returns the index of the first recorded result whose command has a sequence number above `sequence`.
     func firstOutcome(after sequence: UInt64) -> Int {
         outcomes.indices.partitioningIndex { outcomes[$0].sequence > sequence }
     }

@@ -4,18 +4,18 @@ public struct QueueContents: Sendable {
     public var readyBytes: Int
     /// Bytes of the bodies of messages that consumers hold.
     public var unacknowledgedBytes = 0
-    /// The oldest message among the heads of the ready messages and of each consumer's unsettled messages.
+    /// The oldest message, considering the first ready ones and each consumer's first unsettled one.
     public var head: MessageID?
     /// The single active consumer, or the consumer that the next message will activate.
     public var active: (id: ConsumerID, tag: String)?
     /// The tag of the consumer that has exclusive use.
     public var exclusiveTag: String?
-    /// The dead letters that wait for a target.
+    /// The dead letters that cannot be forwarded to their target queues at present.
     public var blockedLetters = BlockedLetters()
 }
 
 extension QueueMachine {
-    /// Costs time in proportion to the consumers and the runs that they hold.
+    /// Collects the monitoring details, in time proportional to the consumers and their unsettled deliveries.
     public var contents: QueueContents {
         var contents = QueueContents(readyBytes: ready.bytes)
         var heads = [ready.returned.first?.first]

@@ -2,24 +2,22 @@ public import Primitives
 
 /// The header of a queue's snapshot, for display and validation. It can be read without restoring the machine.
 public struct QueueSnapshotSummary: Hashable, Sendable {
-    /// The machine version in effect.
+    /// The version of the state machine's behaviour at the time of the snapshot.
     public var version: UInt32
-    /// The last entry applied.
     public var appliedIndex: LogIndex
-    /// The latest timestamp of an entry.
+    /// The highest timestamp of any applied log entry.
     public var time: WallTime
     /// The number of messages that are ready for delivery.
     public var messagesReady: Int
-    /// Messages that consumers hold.
+    /// The number of messages that consumers hold unsettled.
     public var messagesUnacknowledged: Int
-    /// Open sessions, suspended ones included.
+    /// The number of open client sessions, including those of unreachable nodes.
     public var sessionCount: Int
-    /// Attached consumers.
     public var consumerCount: Int
 }
 
 extension QueueSnapshotSummary {
-    /// The version of the format that is written and read.
+    /// The version of the snapshot format that is written and read.
     static let formatVersion: UInt8 = 2
 
     /// Reads a snapshot's header and ignores the rest.
@@ -60,7 +58,7 @@ extension QueueSnapshotSummary {
 }
 
 extension ByteReader {
-    /// Reads a varint total that does not size an allocation. It must be below 2⁶⁰, so that sums cannot overflow.
+    /// Reads a varint counter that does not size an allocation. It must be below 2⁶⁰, so that sums cannot overflow.
     mutating func readTotal() throws(DecodingFailure) -> Int {
         let total = try readVarint()
         guard total < 1 << 60 else { throw .invalid("total") }

@@ -14,18 +14,17 @@ public struct QueueTraffic: Hashable, Sendable {
     public var autoAckGets: UInt64 = 0
     /// Requests of `basic.get` that found no message.
     public var emptyGets: UInt64 = 0
-    /// Acknowledged, by a client or automatically.
+    /// Messages acknowledged, by a client or automatically.
     public var acknowledged: UInt64 = 0
     /// The part of `acknowledged` that clients acknowledged explicitly.
     public var manuallyAcknowledged: UInt64 = 0
     /// Messages that were dropped, dead-lettered or purged.
     public var ended: UInt64 = 0
-    /// The breakdown of `ended` by cause.
+    /// The dropped, dead-lettered and purged messages, by cause.
     public var removals = RemovalCounts()
 
     /// Messages delivered to consumers with manual acknowledgement.
     public var toConsumers: UInt64 { delivered &- toAutoAckConsumers &- gets &- autoAckGets }
 
-    /// Creates zeroed counters.
     public init() {}
 }

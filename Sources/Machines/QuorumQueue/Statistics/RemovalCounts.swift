@@ -1,6 +1,5 @@
 /// Counts the messages that left a queue without an acknowledgement, as applied on this node since it started.
 public struct RemovalCounts: Hashable, Sendable {
-    /// A counter for each dead-letter reason.
     public struct Deaths: Hashable, Sendable {
         private var rejected: UInt64 = 0
         private var expired: UInt64 = 0
@@ -37,7 +36,6 @@ public struct RemovalCounts: Hashable, Sendable {
     /// Messages deleted with their queue.
     public var deleted: UInt64 = 0
 
-    /// Creates zeroed counters.
     public init() {}
 
     /// Adds each counter's increase from `earlier` to `later`.
