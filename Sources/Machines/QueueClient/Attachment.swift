@@ -1,14 +1,14 @@
 import Primitives
 import QuorumQueue
 
-/// The leader's state for one gateway: its incoming batches and outgoing events.
+/// A queue leader's state for one gateway (an event loop that serves clients): incoming batches and outgoing events.
 struct Attachment: Sendable {
     enum Phase: Hashable, Sendable {
-        /// A resume was received. It is answered once the state machine has caught up.
+        /// The gateway has asked to attach. The leader answers once it has applied all entries of earlier terms.
         case waiting
-        /// Resumed and answered: effects are streamed.
+        /// The gateway is attached, and the leader sends it command results and deliveries.
         case streaming
-        /// The peer link was reset or a message from the gateway was lost. The gateway must resume.
+        /// The peer link was reset or a message from the gateway was lost. The gateway must attach again.
         case gone
     }
 
@@ -16,35 +16,35 @@ struct Attachment: Sendable {
     let incarnation: Incarnation
     let epoch: UInt64
     var phase = Phase.waiting
-    /// The number of the next command or flow message expected in this epoch.
+    /// The sequence number that the gateway's next command batch or flow-control message must have.
     var expectedNumber: UInt64 = 1
-    /// The newest batch of the gateway that is in this leader's log of this term; 0 for none.
+    /// The ID of the gateway's last command batch that this leader appended to its log in this term; 0 for none.
     var acceptedThrough: UInt64 = 0
-    /// The number of the next `LeaderEvents` message in this epoch.
+    /// The sequence number of the next `LeaderEvents` message to the gateway. It restarts at 1 with each attachment.
     var nextNumber: UInt64 = 1
-    /// The sessions listed in the resume request; empty once it is answered.
+    /// The sessions that the gateway listed when it asked to attach; empty once the leader has answered.
     var sessions: [ResumedSession]
 
-    /// The answer to the resume, to be sent before any event.
+    /// The answer to the gateway's request to attach, which must be sent before any event.
     var reply: ResumeReply?
-    /// The events for the next flush, such as outcomes and refusals.
+    /// The events to send to the gateway in the next flush, such as command results.
     var events: [LeaderEvent] = []
-    /// Deliveries of this tick.
+    /// The deliveries that the state machine has produced for this gateway since the last flush.
     var deliveries: [Delivery] = []
-    /// Pending `applied` events. Each is sent after its session's deliveries.
+    /// Unsent reports of how far each session's commands are applied. Each is sent after its session's deliveries.
     var applied: [(session: UInt64, through: UInt64)] = []
-    /// Replaced consumers, which are reported a second time after their sessions' progress. A gateway ignores the first
-    /// report if it has not heard yet that the consumer was attached.
+    /// Consumers that the queue has removed. Each removal is reported again after the session's `applied` event,
+    /// because a gateway ignores the report until it knows that the consumer's `attach` command was applied.
     var replaced: [(session: UInt64, consumer: UInt32)] = []
-    /// Deliveries from earlier ticks that wait for a disk read or for send capacity, in order. Bounded by the prefetch
-    /// limits of the gateway's consumers.
+    /// Deliveries that wait for a disk read or for send capacity, in order. Bounded by the prefetch limits of the
+    /// gateway's consumers.
     var waiting = Ring<Delivery>()
     /// Whether the last flush reached its byte limit with deliveries left, so that another can follow at once.
     var isPostponed = false
     /// The number of deliveries in `waiting` for each session. Used only for lookups, never iterated.
     var waitingSessions: [UInt64: Int] = [:]
-    /// The consumers that the gateway has paused, each with the deliveries that were held back, in order. These are
-    /// older than the consumer's deliveries in `waiting`, and do not delay the progress of their session.
+    /// The consumers that the gateway has paused, each with its withheld deliveries in order. These are older than the
+    /// consumer's deliveries in `waiting`, and do not delay the confirmation of their session's commands.
     var paused: [ConsumerID: [Delivery]] = [:]
 
     init(_ request: ResumeRequest) {
@@ -63,7 +63,7 @@ struct Attachment: Sendable {
         SessionID(gateway: id, incarnation: incarnation, number: number)
     }
 
-    /// Ends the attachment and drops its pending output. `acceptedThrough` is kept for the next resume.
+    /// Detaches the gateway and drops its pending output. `acceptedThrough` is kept to recognize resent batches.
     mutating func leave() {
         phase = .gone
         sessions = []
@@ -78,7 +78,7 @@ struct Attachment: Sendable {
         paused = [:]
     }
 
-    /// Pauses a consumer, continues it, or forgets it.
+    /// Pauses or resumes a consumer's deliveries, or drops the withheld deliveries of a consumer that is gone.
     mutating func apply(_ change: FlowChange) {
         let consumer = ConsumerID(session: sessionID(change.session), number: change.consumer)
         switch change.state {
@@ -93,8 +93,7 @@ struct Attachment: Sendable {
         }
     }
 
-    /// Holds a delivery back if its consumer is paused.
-    /// - Returns: whether it did.
+    /// Withholds a delivery and returns true if its consumer is paused.
     @inline(__always)
     mutating func holdIfPaused(_ delivery: Delivery) -> Bool {
         guard !paused.isEmpty, paused[delivery.consumer]?.append(delivery) != nil else { return false }
@@ -108,8 +107,8 @@ struct Attachment: Sendable {
         events.append(.held(session: session, consumer: consumer, through: delivery.lastNumber))
     }
 
-    /// Answers the resume from the machine's state: per session what is applied, the outcomes that the gateway may not
-    /// have, and the deliveries that it has not received.
+    /// Answers a gateway's request to attach. For each session, the state machine supplies the last applied command,
+    /// and the command results and deliveries that the gateway may have missed.
     mutating func answer(_ term: Term, _ machine: borrowing QueueMachine) {
         guard phase == .waiting else { return }
         phase = .streaming

@@ -11,8 +11,8 @@ extension ClientMessage {
         case demand = 6
     }
 
-    /// Writes a tag (u8), the gateway (u16 node, u16 shard) and the message's fields. Counters are varints, and byte
-    /// strings have a varint length prefix.
+    /// Writes a tag (u8), the gateway (u16 node, u16 event loop) and the message's fields. Counters are varints, and
+    /// byte strings have a varint length prefix.
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .commands(let message):
@@ -51,7 +51,7 @@ extension ClientMessage {
         writer.write(gateway.loop)
     }
 
-    /// Reads a message that fills `bytes`, and shares its memory with the batch.
+    /// Decodes a message that occupies all of `bytes`. A command batch refers to that memory instead of copying it.
     /// - Parameter node: the authenticated sender. The message may name only that node's gateways and sessions.
     /// - Throws: if the message is malformed. A batch is checked by `CommandReader.validate`, without body checksums,
     ///   because the peer link has its own checksums.

@@ -3,14 +3,14 @@ public import QuorumQueue
 
 /// A message from a gateway's `QueueClient` to the queue's leader.
 public enum ClientMessage: Sendable {
-    /// A batch for the log.
+    /// A batch of commands for the leader to append to the queue's log.
     case commands(CommandMessage)
-    /// Attaches the gateway to this leader under a new epoch. It precedes the epoch's command and flow messages.
+    /// Attaches the gateway to this leader before it sends commands or pauses. Attempts are numbered by their *epoch*.
     case resume(ResumeRequest)
-    /// Asks for the queue's counts; needs no attachment.
+    /// Asks for the queue's message and consumer counts. The sender need not be attached to the leader.
     case status(gateway: GatewayID, requestID: UInt64)
-    /// Like `status`, but the answer counts only the consumers that wait for a message, and the request does not count
-    /// as a use of the queue. It is sent only when all nodes know the feature `links`.
+    /// Asks for the queue's message counts and the number of consumers that wait for a message. Unlike `status`, it
+    /// does not count as a use of the queue. Requires the feature `links` on all nodes.
     case demand(gateway: GatewayID, requestID: UInt64)
     /// Pauses or continues deliveries. It is sent only when all nodes know the feature `pausedDeliveries`.
     case flow(FlowMessage)
@@ -29,21 +29,18 @@ public enum ClientMessage: Sendable {
     }
 }
 
-/// A batch of commands, numbered within the gateway's attachment to one leader.
+/// A batch of queue commands from a gateway to the leader, numbered so that losses and duplicates are detected.
 public struct CommandMessage: Sendable {
-    /// The sender.
     public var gateway: GatewayID
-    /// The epoch of the resume that attached the gateway; a leader drops commands of any other.
+    /// The number of the gateway's current attachment to the leader. The leader drops commands from any other.
     public var epoch: UInt64
-    /// The sequence number among the epoch's command and flow messages, from 1. A gap forces the gateway to resume.
+    /// The message's sequence number since the gateway attached, from 1. A gap forces the gateway to attach again.
     public var number: UInt64
     /// Identifies the batch across retransmissions, and increases in creation order. A leader ignores a batch that it
     /// has already appended in this term. A batch with id 0 is never deduplicated.
     public var batchID: UInt64
-    /// The commands.
     public var batch: CommandBatch
 
-    /// Creates a command message.
     public init(gateway: GatewayID, epoch: UInt64, number: UInt64, batchID: UInt64, batch: CommandBatch) {
         self.gateway = gateway
         self.epoch = epoch
@@ -53,19 +50,17 @@ public struct CommandMessage: Sendable {
     }
 }
 
-/// The gateway's state, from which a leader continues after a leader change or a peer link reset.
+/// A gateway's request to attach to a queue's leader and continue its sessions, as after a failover or peer link reset.
 public struct ResumeRequest: Sendable, Equatable {
-    /// The sender.
     public var gateway: GatewayID
-    /// The sender's incarnation. A leader that has seen a newer one ignores the request.
+    /// The start count of the sender's node. A leader that has seen a higher one ignores the request.
     public var incarnation: Incarnation
-    /// Increases with each resume for this queue within the gateway's incarnation. The leader echoes it, so that the
-    /// gateway can drop the messages of any older attachment.
+    /// The number of this attempt to attach, which increases until the gateway's node restarts. The leader echoes it,
+    /// so that the gateway can drop replies to earlier attempts.
     public var epoch: UInt64
     /// The gateway's open and closing sessions, by ascending number.
     public var sessions: [ResumedSession]
 
-    /// Creates a resume request.
     public init(gateway: GatewayID, incarnation: Incarnation, epoch: UInt64, sessions: [ResumedSession]) {
         self.gateway = gateway
         self.incarnation = incarnation
@@ -74,9 +69,8 @@ public struct ResumeRequest: Sendable, Equatable {
     }
 }
 
-/// What the gateway knows of one session.
+/// One session's progress, which a gateway reports when it attaches to a leader.
 public struct ResumedSession: Sendable, Equatable {
-    /// The session's number.
     public var number: UInt64
     /// The session's low-water mark: every answer up to this sequence number was received.
     public var answered: UInt64
@@ -85,7 +79,6 @@ public struct ResumedSession: Sendable, Equatable {
     /// The consumers whose deliveries the gateway tracks, by ascending number; 0 stands for `basic.get`.
     public var consumers: [ResumedConsumer]
 
-    /// Creates a session's entry in a resume request.
     public init(number: UInt64, answered: UInt64, lastSequence: UInt64, consumers: [ResumedConsumer]) {
         self.number = number
         self.answered = answered
@@ -94,14 +87,13 @@ public struct ResumedSession: Sendable, Equatable {
     }
 }
 
-/// How far the gateway received a consumer's deliveries.
+/// The last delivery that a gateway received for a consumer, so that the leader can resend later ones.
 public struct ResumedConsumer: Sendable, Equatable {
     /// The consumer's number in its session.
     public var number: UInt32
     /// All deliveries up to this number were received.
     public var received: UInt64
 
-    /// Creates a consumer's entry in a resume request.
     public init(number: UInt32, received: UInt64) {
         self.number = number
         self.received = received

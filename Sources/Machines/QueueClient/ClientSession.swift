@@ -1,30 +1,30 @@
 import Primitives
 
-/// The gateway's side of one session.
+/// The client side of a session: a series of numbered commands that the queue applies once and in order.
 struct ClientSession: Sendable {
     let number: UInt64
     /// The sequence number of the newest command. The `open` command has number 1.
     var lastSequence: UInt64 = 0
-    /// Every command up to here is answered, outcomes included. Invariant: at most `lastSequence`.
+    /// The leader has answered every command up to this sequence number. Invariant: at most `lastSequence`.
     var answered: UInt64 = 0
-    /// Every command up to here is known to be applied, and is not retransmitted even if it is still unanswered.
-    /// Invariant: at least `answered`.
+    /// Every command up to this sequence number is known to be applied, and is not retransmitted even if it is still
+    /// unanswered. Invariant: at least `answered`.
     var knownApplied: UInt64 = 0
-    /// The last command whose outcome was reported. Outcomes are ordered, so one at or below this is a duplicate.
+    /// The sequence number of the last command result received. Results are ordered, so lower ones are duplicates.
     var lastOutcome: UInt64 = 0
     /// The sequence number of the newest publish; 0 without any.
     var lastPublish: UInt64 = 0
-    /// The recent peak of unanswered commands at a publish. Below it, the publisher is expected to keep publishing.
+    /// The recent peak of unanswered commands, which estimates how many publishes the client sends before it waits.
     var peakUnanswered: UInt64 = 0
-    /// The sequence number of the close; 0 while open.
+    /// The sequence number of the session's `close` command; 0 while the session is open.
     var closeSequence: UInt64 = 0
-    /// By ascending number; the first is number 0, which stands for `basic.get`.
+    /// The session's consumers by ascending number. The first is number 0, which stands for `basic.get`.
     var consumers: [ClientConsumer] = [ClientConsumer(number: 0, attachSequence: 0)]
-    /// Whether some consumer's detach is not answered.
+    /// Whether the leader has yet to answer the `detach` command of one of the session's consumers.
     var hasDetaching = false
-    /// Settled delivery numbers that are not yet encoded as commands.
+    /// The acknowledged deliveries that are not yet encoded as `settle` commands.
     var settling: [SettlementRange] = []
-    /// The number of deliveries in `settling`. Counting stops once the client's settlements are due.
+    /// The number of acknowledged deliveries that wait to be sent. Counting stops once there are enough to send.
     var settlingCount: UInt64 = 0
 
     init(number: UInt64) { self.number = number }
@@ -39,7 +39,7 @@ struct ClientSession: Sendable {
         return found < consumers.count && consumers[found].number == number ? found : nil
     }
 
-    /// Adds a consumer, keeping the order.
+    /// Adds a consumer, keeping `consumers` sorted by number.
     mutating func insert(_ consumer: ClientConsumer) {
         var index = consumers.count
         while index > 0 && consumers[index - 1].number > consumer.number { index -= 1 }
@@ -68,22 +68,22 @@ struct ClientSession: Sendable {
 /// The gateway's record of a consumer and the deliveries that it has received.
 struct ClientConsumer: Sendable {
     let number: UInt32
-    /// The sequence number of the attach, which matches a `consumerRefused` outcome to this consumer.
+    /// The sequence number of the consumer's `attach` command, used to match a refusal to this consumer.
     let attachSequence: UInt64
-    /// The sequence number of the detach; 0 while attached.
+    /// The sequence number of the consumer's `detach` command; 0 while it is attached.
     var detachSequence: UInt64 = 0
-    /// All deliveries up to this number were received, or were returned without being sent.
+    /// All deliveries up to this number were received, or were requeued without being sent.
     var received: UInt64 = 0
     /// The maximum number of unsettled messages; 0 selects the queue's default.
     var prefetch: UInt32 = 0
-    /// Whether the leader is to hold its deliveries back.
+    /// Whether the leader has been asked to withhold this consumer's deliveries.
     var isPaused = false
-    /// Whether it was ever paused, so that the leader may hold deliveries that were never sent.
+    /// Whether the consumer was ever paused, so that the leader may hold deliveries that were never sent.
     var wasPaused = false
-    /// The highest delivery number that a leader has reported as held back.
+    /// The highest delivery number that a leader has reported as withheld from this paused consumer.
     var heldThrough: UInt64 = 0
 
-    /// The number of pending settlements that ends deferral, so that the consumer does not exhaust its prefetch.
+    /// How many acknowledgements may be buffered before they must be sent, so that the prefetch limit is not reached.
     var settlementThreshold: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }
 }
 
@@ -95,7 +95,7 @@ struct SettlementRange: Sendable {
 }
 
 extension [SettlementRange] {
-    /// Adds a range, extending the last one where it can.
+    /// Adds a range of acknowledged delivery numbers, extending the last range if the two are adjacent.
     mutating func add(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         if let last, last.consumer == consumer, numbers.lowerBound == last.upper + 1 {
             self[count - 1].upper = numbers.upperBound

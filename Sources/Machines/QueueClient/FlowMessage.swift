@@ -1,17 +1,14 @@
 public import Primitives
 
-/// Tells a leader to pause or continue deliveries. It holds for one epoch and does not enter the log.
+/// Tells a leader to pause or resume deliveries. It is not replicated, and holds until the gateway attaches again.
 public struct FlowMessage: Sendable, Equatable {
-    /// The sender.
     public var gateway: GatewayID
-    /// The epoch of the resume that attached the gateway.
+    /// The number of the gateway's current attachment to the leader. The leader drops messages from any other.
     public var epoch: UInt64
-    /// The sequence number among the epoch's command and flow messages, which lets the leader detect a loss.
+    /// The sequence number, shared with the gateway's command messages, which lets the leader detect a lost message.
     public var number: UInt64
-    /// The changes, in order.
     public var changes: [FlowChange]
 
-    /// A message with all its fields.
     public init(gateway: GatewayID, epoch: UInt64, number: UInt64, changes: [FlowChange]) {
         self.gateway = gateway
         self.epoch = epoch
@@ -20,28 +17,26 @@ public struct FlowMessage: Sendable, Equatable {
     }
 }
 
-/// The new state of the deliveries to one consumer.
+/// A request to pause, resume or end the deliveries to one consumer.
 public struct FlowChange: Sendable, Equatable {
-    /// What the leader does with the deliveries. The raw value is part of the link format.
+    /// What the leader does with a consumer's deliveries. The raw value is part of the wire format.
     public enum State: UInt8, Sendable {
-        /// It sends them, beginning with those that it held back.
+        /// The leader sends the consumer's deliveries, beginning with those that it withheld.
         case flowing = 0
-        /// It holds them back.
+        /// The leader withholds the consumer's deliveries.
         case paused = 1
-        /// It drops those that it held back, because the consumer is gone.
+        /// The leader drops the deliveries that it withheld, because the consumer is gone.
         case ended = 2
     }
 
     /// The number of the consumer's session.
     public var session: UInt64
-    /// The consumer's number in that session.
+    /// The consumer's number in its session.
     public var consumer: UInt32
-    /// The new state.
     public var state: State
-    /// With `flowing`: the held deliveries up to this number were returned, and are not sent.
+    /// When deliveries resume, the leader skips those up to this number: the gateway has received or requeued them.
     public var received: UInt64
 
-    /// A change with all its fields.
     public init(session: UInt64, consumer: UInt32, _ state: State, received: UInt64 = 0) {
         self.session = session
         self.consumer = consumer

@@ -43,7 +43,7 @@ extension LeaderMessage {
         }
     }
 
-    /// Reads a message that fills `bytes`, and shares its memory with the bodies of deliveries.
+    /// Decodes a message that occupies all of `bytes`. Delivered bodies refer to that memory instead of copying it.
     /// - Throws: on anything malformed.
     public init(decoding bytes: Bytes) throws(DecodingFailure) {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
@@ -86,7 +86,7 @@ extension ResumeReply {
             writer.writeVarint(UInt64(list.count))
             for session in list {
                 writer.writeVarint(session.number)
-                // 0 means an unknown session, because a known one has applied at least its `open`, number 1.
+                // 0 encodes an unknown session. A known one has applied at least its `open` command, number 1.
                 writer.writeVarint(session.lastApplied ?? 0)
             }
         }

@@ -3,12 +3,12 @@ public import QuorumQueue
 
 /// A message from a queue's leader to a gateway.
 public enum LeaderMessage: Sendable {
-    /// The node is not the leader. `term` is its current term, and `hint` is the leader if it knows one. `epoch` is
-    /// that of the rejected message or ended attachment, or 0 for a request that has no epoch.
+    /// The node is not the leader. `term` is its current term, and `hint` is the leader if it knows one. `epoch`
+    /// identifies the gateway's attachment that is refused or ended; it is 0 for a request that needs no attachment.
     case notLeader(epoch: UInt64, term: Term, hint: NodeID?)
-    /// The gateway must resume, because it is not attached under this epoch or one of its messages was lost.
+    /// The gateway must attach again: the leader does not know this attachment, or one of its messages was lost.
     case resumeNeeded(epoch: UInt64)
-    /// The answer to a resume; the events that follow bring the gateway up to date.
+    /// The answer to a gateway's request to attach; the events that follow bring the gateway up to date.
     case resumed(ResumeReply)
     /// The next events for the gateway, in order.
     case events(LeaderEvents)
@@ -20,21 +20,19 @@ public enum LeaderMessage: Sendable {
     case stream(StreamAnswer)
 }
 
-/// The answer to a resume.
+/// The leader's answer to a gateway's request to attach. It tells the gateway which commands to retransmit.
 public struct ResumeReply: Sendable, Equatable {
-    /// The request's epoch.
+    /// The number of the attempt to attach, echoed from the request.
     public var epoch: UInt64
-    /// The leader's term.
     public var term: Term
     /// The gateway's last batch that the leader appended in this term, or 0. Batches up to it are not retransmitted.
     public var acceptedThrough: UInt64
-    /// The progress of each session in the request, in the same order. A session that the leader does not know may
-    /// still exist: only a committed refusal proves that it is closed.
+    /// The last applied command of each session in the request, in the same order. A session that the leader does not
+    /// know may still exist: it is known to be closed only once the state machine has refused one of its commands.
     public var sessions: [SessionProgress]
-    /// Sessions of the gateway's incarnation that the leader's machine has and the request does not name.
+    /// Sessions that the gateway opened since its node started and the queue still has, but the request does not list.
     public var unlisted: [SessionProgress]
 
-    /// Creates a resume reply.
     public init(
         epoch: UInt64, term: Term, acceptedThrough: UInt64, sessions: [SessionProgress], unlisted: [SessionProgress]
     ) {
@@ -48,12 +46,10 @@ public struct ResumeReply: Sendable, Equatable {
 
 /// How far a session's commands were applied.
 public struct SessionProgress: Sendable, Equatable {
-    /// The session's number.
     public var number: UInt64
     /// The last sequence number applied; nil for an unknown session.
     public var lastApplied: UInt64?
 
-    /// Creates a session's entry in a resume reply.
     public init(number: UInt64, lastApplied: UInt64?) {
         self.number = number
         self.lastApplied = lastApplied
@@ -62,18 +58,17 @@ public struct SessionProgress: Sendable, Equatable {
 
 /// One numbered message in the leader's event stream to a gateway.
 public struct LeaderEvents: Sendable {
-    /// The epoch of the attachment.
+    /// The number of the gateway's attachment to the leader. The gateway drops events of earlier attachments.
     public var epoch: UInt64
-    /// The sequence number within the epoch, from 1. After a gap, the gateway resumes.
+    /// The message's sequence number since the gateway attached, from 1. After a gap, the gateway attaches again.
     public var number: UInt64
     /// The gateway that all sessions named in `events` belong to.
     public var gateway: GatewayID
-    /// The gateway's incarnation that all sessions named in `events` belong to.
+    /// The incarnation (start count) of the gateway's node, which completes the session IDs in `events`.
     public var incarnation: Incarnation
-    /// The events, in order. An outcome precedes the `applied` that covers it, and a get's precedes its delivery.
+    /// The events, in order. A command's result precedes its `applied` event and, for `basic.get`, the delivery.
     public var events: [LeaderEvent]
 
-    /// Creates a message of events.
     public init(
         epoch: UInt64, number: UInt64, gateway: GatewayID, incarnation: Incarnation, events: [LeaderEvent]
     ) {
@@ -104,10 +99,10 @@ public enum LeaderEvent: Sendable {
     case consumerGone(session: UInt64, consumer: UInt32)
     /// The leader holds back the deliveries up to this number, because the consumer is paused.
     case held(session: UInt64, consumer: UInt32, through: UInt64)
-    /// Precedes each `deliver` for a link's consumer: a message's position in the queue is its delivery number plus
-    /// `offset`, modulo 2⁶⁴.
+    /// Precedes each delivery to a shovel or federation link. A message's position in the queue's log is its delivery
+    /// number plus `offset`, modulo 2⁶⁴.
     case positions(session: UInt64, consumer: UInt32, offset: UInt64)
-    /// Tells a consumer with credit whether it is the single active consumer. No more deliveries numbered up to
-    /// `skippedThrough` will be sent (0 means no change). Messages requeued before they were sent still use up credit.
+    /// Tells an AMQP 1.0 consumer whether it is the single active consumer. Deliveries up to `skippedThrough` that have
+    /// not arrived were requeued and will not be sent, but still use up link credit; 0 means no change.
     case creditStatus(session: UInt64, consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
 }

@@ -4,11 +4,11 @@ public import QuorumQueue
 extension LeaderPort {
     /// The total size of bodies, in bytes, at which a message to a gateway is sent and a new one is started.
     static let messageSize = 1 << 20
-    /// The number of pending `applied` events above which those of each session are coalesced.
+    /// When more `applied` events than this wait to be sent, only the newest of each session is kept.
     static let reportLimit = 1_024
 
     /// Buffers the effects of an applied entry for the attached gateways. Other gateways are brought up to date from
-    /// the state machine when they resume.
+    /// the state machine when they attach.
     public mutating func perform(_ effects: [QueueEffect]) {
         guard isCaughtUp, !gateways.isEmpty else { return }
         for effect in effects {
@@ -30,7 +30,7 @@ extension LeaderPort {
                 gateways[index].events.append(.sessionClosed(session: id.number))
             case .consumerGone(let id):
                 guard let index = streaming(id.session) else { continue }
-                // The gateway must learn that the messages were requeued before it treats a transaction as committed.
+                // Report the removal first, or the gateway could confirm a transaction whose messages were requeued.
                 gateways[index].events.append(.consumerGone(session: id.session.number, consumer: id.number))
                 gateways[index].replaced.append((id.session.number, id.number))
             case .deliver(let delivery):
@@ -54,7 +54,7 @@ extension LeaderPort {
         return index
     }
 
-    /// Appends the messages that can be sent now. Call it at the end of a loop tick and when bodies have been read.
+    /// Appends the messages for gateways to `out`. Call it after each event loop iteration and each read of bodies.
     /// - Parameters:
     ///   - isBackedUp: whether the peer link to a node is congested. Deliveries then wait, but answers are sent.
     ///   - byteLimit: the budget for bodies per gateway. The rest waits for another flush; see `isPostponed`.
@@ -72,8 +72,8 @@ extension LeaderPort {
 extension Attachment {
     var hasDeliveries: Bool { !deliveries.isEmpty || !waiting.isEmpty }
 
-    /// Sends the resume reply, the outcomes, the deliveries whose bodies are in memory, and then the `applied` events.
-    /// A session's `applied` waits for its deliveries, so that a detach is answered after the last delivery.
+    /// Sends the gateway its pending output: the `ResumeReply`, command results, deliveries whose bodies are in memory,
+    /// and `applied` events. Those wait for their session's deliveries, so that no delivery follows a confirmed cancel.
     mutating func flush(
         from source: inout some MessageBodySource, isBackedUp: Bool, byteLimit: Int,
         into out: inout [(GatewayID, LeaderMessage)]
@@ -170,7 +170,7 @@ extension Attachment {
         if kept > LeaderPort.reportLimit { coalesceApplied() }
     }
 
-    /// Repeats `consumerGone` for replaced consumers once their session's `applied` events have been emitted.
+    /// Reports removed consumers again after the `applied` events, because the gateway ignores a premature report.
     private mutating func reportReplaced() {
         guard !replaced.isEmpty else { return }
         let due = replaced
@@ -210,11 +210,11 @@ extension Attachment {
     }
 }
 
-/// The bytes of bodies that one flush sends to one gateway.
+/// Counts and limits the bytes of message bodies that one flush sends to one gateway.
 private struct ByteBudget {
     let limit: Int
     var total = 0
-    /// The part of `total` that is in the message under construction.
+    /// The body bytes in the `LeaderEvents` message that is being built.
     var message = 0
 
     var isFull: Bool { total >= limit }

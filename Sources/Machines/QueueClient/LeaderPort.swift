@@ -1,8 +1,9 @@
 public import Primitives
 public import QuorumQueue
 
-/// The leader's side of one queue. It attaches gateways, admits their batches to the log once and in order, and turns
-/// the state machine's effects into one event stream per gateway. It performs no I/O.
+/// The leader's side of one queue. It attaches gateways (the event loops that serve clients), admits their batches to
+/// the log once and in order, and turns the state machine's effects into one event stream per gateway. It performs no
+/// I/O.
 ///
 /// The host calls `lead` on election, `caughtUp` when the term's first entry is applied, `receive` for each client
 /// message, `perform` for each entry's effects, `flush` at the end of a loop tick, and `stepDown` on losing leadership.
@@ -11,14 +12,14 @@ public struct LeaderPort: Sendable {
     public private(set) var term: Term?
     /// Whether the state machine has applied every entry committed before this term.
     var isCaughtUp = false
-    /// The gateways that resumed in this term, by ascending id.
+    /// The gateways that have attached to this leader in this term, by ascending ID.
     var gateways: [Attachment] = []
-    /// Nodes whose link was reset in this term: the log may hold a `gatewayDown` for them that is not applied yet.
+    /// The nodes whose peer link was reset in this term. The log may hold an unapplied `gatewayDown` command for them.
     var resetNodes: [NodeID] = []
-    /// The nodes that need a `gatewayUp` command because one of their gateways has resumed.
+    /// The nodes that have reconnected, and whose sessions a `gatewayUp` command must reactivate.
     var pendingUps: [(node: NodeID, incarnation: Incarnation)] = []
 
-    /// Creates a port that is not leading.
+    /// Creates the state of a replica that is not the leader.
     public init() {}
 
     /// Starts leading in `term`, and discards all earlier state.
@@ -33,9 +34,8 @@ public struct LeaderPort: Sendable {
     /// Whether the last flush reached its byte limit with deliveries left. The host should flush again soon.
     public var isPostponed: Bool { gateways.contains { $0.isPostponed } }
 
-    /// What the host must do after `receive`.
+    /// What the caller must do after `receive` has handled a gateway's message.
     public enum Action: Sendable {
-        /// Nothing is to be done.
         case none
         /// The host must append the batch to the log, in the order returned. If it cannot, it must call `stepDown` or
         /// `lead` before the next `receive`, so that no later batch overtakes this one.
@@ -60,7 +60,7 @@ public struct LeaderPort: Sendable {
         case .resume(let request):
             attach(request)
             if isCaughtUp { answerResumes(term, machine) }
-        // The host answers these, because only it can confirm leadership with a quorum before reporting counts.
+        // The caller answers read requests, because only it can confirm the leadership with a quorum first.
         case .status, .demand, .stream: break
         }
         return .none
@@ -80,14 +80,14 @@ public struct LeaderPort: Sendable {
         out.append((message.gateway, .notLeader(epoch: epoch, term: term, hint: hint)))
     }
 
-    /// Answers the pending resumes. Call it when the state machine has applied the term's first entry.
+    /// Answers the gateways that wait to attach. Call it when the state machine has applied the term's first entry.
     public mutating func caughtUp(machine: borrowing QueueMachine) {
         guard let term, !isCaughtUp else { return }
         isCaughtUp = true
         answerResumes(term, machine)
     }
 
-    /// Tells every attached gateway to resume. Call it on losing leadership or failing to append an accepted batch.
+    /// Sends `notLeader` to every attached gateway. Call it on losing leadership or failing to append a batch.
     /// - Parameters:
     ///   - term: the newest term the node knows.
     ///   - hint: the leader, if the node knows one.
@@ -98,8 +98,8 @@ public struct LeaderPort: Sendable {
         self = LeaderPort()
     }
 
-    /// Detaches the gateways of a node that is unreachable or whose peer link was lost, until they resume. The port
-    /// remembers which of their batches it accepted. Call it before proposing `gatewayDown`.
+    /// Detaches the gateways of a node that is unreachable or whose peer link was lost. The leader remembers which of
+    /// their batches it has appended, to recognize retransmissions. Call it before proposing `gatewayDown`.
     public mutating func peerLinkReset(_ node: NodeID) {
         guard term != nil else { return }
         pendingUps.removeAll { $0.node == node }
@@ -107,7 +107,7 @@ public struct LeaderPort: Sendable {
         for index in gateways.indices where gateways[index].id.node == node { gateways[index].leave() }
     }
 
-    /// Whether a gateway of the node has resumed in this term, and may therefore have commands that are not applied.
+    /// Whether a gateway of the node has attached in this term, and may therefore have commands that are not applied.
     public func hasResumed(_ node: NodeID) -> Bool { gateways.contains { $0.id.node == node } }
 
     /// Whether a gateway of the node is currently attached.
@@ -119,15 +119,15 @@ public struct LeaderPort: Sendable {
         gateways.contains { $0.id.node == node && $0.acceptedThrough > 0 }
     }
 
-    /// Asks the detached gateways of a node that is reachable again to resume. They may not have noticed the outage.
+    /// Asks the gateways of a node that is reachable again to reattach. They may not have noticed the outage.
     public mutating func nodeUp(_ node: NodeID, into out: inout [(GatewayID, LeaderMessage)]) {
         for gateway in gateways where gateway.id.node == node && gateway.phase == .gone {
             out.append((gateway.id, .resumeNeeded(epoch: gateway.epoch)))
         }
     }
 
-    /// Encodes `gatewayUp` for each node that has resumed and whose sessions are, or may be about to be, suspended.
-    /// Call it after `receive` and `caughtUp`, and propose the result like any batch. It is cheap when there is none.
+    /// Encodes a `gatewayUp` command for each reconnected node whose sessions the queue has suspended, or may be about
+    /// to. Call it after `receive` and `caughtUp`, and propose the result like any batch. Cheap if there is none.
     public mutating func ownCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
         guard !pendingUps.isEmpty else { return }
         for (node, incarnation) in pendingUps where !machine.sessions(of: node).isEmpty || hasAccepted(from: node) {
@@ -145,7 +145,7 @@ extension LeaderPort {
         return index
     }
 
-    /// Checks that a message is the next of its gateway's stream, and counts it.
+    /// Checks that a gateway's message has the next expected sequence number, and advances that number.
     /// - Returns: the gateway's index; nil if the message must be ignored.
     @inline(__always)
     private mutating func admit(
@@ -156,11 +156,11 @@ extension LeaderPort {
             out.append((gateway, .resumeNeeded(epoch: epoch)))
             return nil
         }
-        // The gateway has already given up an older epoch, and needs no answer.
+        // A message from an earlier attachment needs no answer, because the gateway has attached again since.
         guard epoch >= gateways[index].epoch else { return nil }
         guard gateways[index].phase != .gone, epoch == gateways[index].epoch, number <= gateways[index].expectedNumber
         else {
-            // An earlier message was lost, so nothing is accepted until the gateway resumes.
+            // An earlier message was lost, so nothing is accepted until the gateway attaches again.
             gateways[index].leave()
             out.append((gateway, .resumeNeeded(epoch: epoch)))
             return nil
@@ -200,7 +200,7 @@ extension LeaderPort {
         for index in gateways.indices where gateways[index].phase == .waiting {
             gateways[index].answer(term, machine)
             let node = gateways[index].id.node
-            // The state machine has caught up, so it shows earlier terms' suspensions. `resetNodes` covers this term's.
+            // Reactivate the node's sessions if an earlier leader suspended them, or this leader may have proposed to.
             guard resetNodes.contains(node) || machine.suspendedNodes.contains(node) else { continue }
             resetNodes.removeAll { $0 == node }
             pendingUps.append((node, gateways[index].incarnation))
@@ -209,14 +209,14 @@ extension LeaderPort {
 }
 
 extension LeaderMessage {
-    /// The answer to a request for a queue's counts.
+    /// The answer to a request for a queue's message and consumer counts.
     package static func status(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
         .status(
             requestID: requestID, ready: UInt64(machine.listedMessages),
             unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.consumerCount))
     }
 
-    /// The answer to a request for a queue's demand.
+    /// Builds a status reply that counts only the consumers that are waiting for a message.
     package static func demand(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
         .status(
             requestID: requestID, ready: UInt64(machine.listedMessages),

@@ -8,7 +8,6 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
     /// Where each body ends in `bytes`, ascending; empty when there is one body.
     private let ends: [UInt32]
 
-    /// One body.
     public init(_ body: Bytes) {
         bytes = body
         ends = []
@@ -38,7 +37,6 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
         self.ends = ends
     }
 
-    /// Always 0.
     public var startIndex: Int { 0 }
     /// The number of bodies, at least 1.
     public var endIndex: Int { Swift.max(1, ends.count) }
@@ -69,6 +67,5 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
 }
 
 extension MessageBodies: Equatable {
-    /// Whether both hold the same bodies in the same order.
     public static func == (a: MessageBodies, b: MessageBodies) -> Bool { a.elementsEqual(b) }
 }

@@ -4,7 +4,7 @@ public import QuorumQueue
 /// Supplies the leader with the bodies of the messages that it delivers.
 public protocol MessageBodySource {
     /// Returns the delivery's bodies if they are all in memory. Otherwise the source starts a read, returns nil, and
-    /// keeps the result until it is requested again. The host must flush the port when the read completes.
+    /// keeps the result until it is requested again. The caller must call `LeaderPort.flush` when the read completes.
     mutating func bodies(of delivery: Delivery) -> MessageBodies?
     /// Whether the bodies no longer exist, so that the delivery can be dropped. This happens when the delivery's
     /// session was closed and its messages have since been settled.
@@ -12,8 +12,8 @@ public protocol MessageBodySource {
 }
 
 extension MessageBodies {
-    /// The bodies of a run of messages of one entry, as one slice of the entry's bodies.
-    /// - Returns: nil when the run is empty or not all in the entry.
+    /// The bodies of consecutive messages of one log entry, as one slice of the entry's bodies.
+    /// - Returns: nil when the range is empty or not all in the entry.
     public init?(_ ordinals: Range<Int>, of table: MessageTable, in bodies: Bytes) {
         guard let first = table[ordinals.lowerBound], let last = table[ordinals.upperBound - 1], !ordinals.isEmpty,
             last.range.upperBound <= bodies.count

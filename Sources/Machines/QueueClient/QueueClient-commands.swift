@@ -3,7 +3,7 @@ public import QuorumQueue
 
 extension QueueClient {
     /// Opens a session.
-    /// - Parameter number: higher than any earlier one of this gateway and incarnation; at most 2⁶² - 1.
+    /// - Parameter number: higher than any earlier one of this gateway since its node started; at most 2⁶² - 1.
     public mutating func openSession(number: UInt64) -> SessionID {
         precondition(number > highestSession && number <= CommandLimits.number)
         highestSession = number
@@ -16,7 +16,7 @@ extension QueueClient {
     }
 
     /// Closes a session, which removes its consumers and requeues their unsettled messages. Later calls on the session
-    /// are ignored. Only `applied` events report its remaining commands, and the last one covers the close.
+    /// are ignored. Its outstanding commands, including `close`, produce `applied` events but no results.
     @discardableResult
     public mutating func closeSession(_ session: SessionID) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -57,7 +57,7 @@ extension QueueClient {
 
     /// Attaches a consumer.
     /// - Parameter consumer: not 0, and new in the session.
-    /// - Returns: the sequence number; 0 when the session is gone. A refusal is an outcome.
+    /// - Returns: the sequence number; 0 when the session is gone. An `outcome` event reports a refusal.
     @discardableResult
     public mutating func attach(_ session: SessionID, consumer: UInt32, options: ConsumerOptions) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -101,9 +101,9 @@ extension QueueClient {
         return sequence
     }
 
-    /// Acknowledges deliveries. Settlements are coalesced: they are encoded and numbered by the next flush that does
-    /// not defer them (`Deferral`), or before the session's next command. Publishes, `annotate`, `reread` and stream
-    /// commands may overtake them.
+    /// Acknowledges deliveries. Acknowledgements are buffered and merged into ranges, until a flush sends them (see
+    /// `Deferral`) or the session issues another command. Publishes, `annotate`, `reread` and stream commands may
+    /// overtake them.
     public mutating func settle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         guard let index = open(session) else { return }
         if settlingSessions.isEmpty { areSettlementsDue = false }
@@ -130,7 +130,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// As `return`, but the messages are ready again at the given time.
+    /// Requeues messages, and delays their redelivery until the given time.
     public mutating func postpone(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason,
         until time: WallTime
@@ -150,7 +150,7 @@ extension QueueClient {
         encoder.annotate(consumer: consumer, numbers, annotations)
     }
 
-    /// Sets the highest delivery number of a consumer with credit. If it `drains`, the outcome is `drained`.
+    /// Grants AMQP 1.0 link credit up to the delivery number `limit`. With `drains`, the queue answers `drained`.
     @discardableResult
     public mutating func setCredit(_ session: SessionID, consumer: UInt32, limit: UInt64, drains: Bool) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -172,7 +172,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Reports the dead letters that the dead-letter consumer cannot publish at present.
+    /// Tells the queue which dead letters its forwarding consumer cannot publish at present.
     public mutating func report(_ letters: BlockedLetters, of session: SessionID, consumer: UInt32) {
         guard let index = open(session) else { return }
         settleNow(index)
@@ -180,8 +180,8 @@ extension QueueClient {
         encoder.blocked(consumer: consumer, letters)
     }
 
-    /// Asks for copies of letters that the dead-letter consumer holds. They come as deliveries of consumer 0 before the
-    /// command is reported as applied, or not at all if the leader is lost meanwhile.
+    /// Asks the queue to resend dead letters that their forwarding consumer holds. The copies arrive like `basic.get`
+    /// deliveries before the command is reported as applied, or not at all if the leader is lost meanwhile.
     ///
     /// - Parameter first: the delivery number of the first copy; above those of all earlier copies.
     public mutating func reread(
@@ -193,8 +193,8 @@ extension QueueClient {
         return sequence
     }
 
-    /// Takes one message; the outcome is `got` or `getEmpty`, and the message comes as a delivery of consumer 0. The
-    /// caller settles it, at once when `autoAck`.
+    /// Fetches one message for `basic.get`. The result is `got` or `getEmpty`, and the message is delivered under the
+    /// reserved consumer number 0. The caller must settle it, at once if `autoAck` is set.
     @discardableResult
     public mutating func get(_ session: SessionID, autoAck: Bool) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -204,7 +204,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Performs a bulk action. The outcome reports the number of messages affected.
+    /// Purges ready messages, or purges or requeues dead letters. The result is the number of messages affected.
     @discardableResult
     public mutating func perform(_ session: SessionID, _ action: BulkAction) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -214,7 +214,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Begins a round of a link that publishes through the session.
+    /// Announces that a shovel or federation link starts or restarts publishing through the session.
     public mutating func begin(_ round: LinkRound, in session: SessionID) {
         guard let index = open(session) else { return }
         settleNow(index)
@@ -222,8 +222,8 @@ extension QueueClient {
         encoder.link(round)
     }
 
-    /// Peeks at ready messages without removing them. The outcome reports their number. They arrive as deliveries of
-    /// consumer 0 that need no settlement and are not retransmitted after a leader change.
+    /// Peeks at ready messages without removing them. The result is their number. They arrive like `basic.get`
+    /// deliveries, but need no settlement and are not retransmitted after a leader change.
     @discardableResult
     public mutating func peek(_ session: SessionID, skipped: UInt32, count: UInt32) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -233,7 +233,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Seals the queue for deletion if the conditions hold. The outcome is `sealed` or `inUse`.
+    /// Closes the queue to new commands ahead of deletion, if the conditions hold. The result is `sealed` or `inUse`.
     @discardableResult
     public mutating func seal(_ session: SessionID, _ conditions: SealConditions) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -243,7 +243,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Replaces a retained command, other than a publish, with a no-op. A copy that was already sent may still apply.
+    /// Replaces an unanswered command, other than a publish, with a no-op. A copy already sent may still be applied.
     public mutating func withdraw(_ sequence: UInt64, of session: SessionID) {
         seal()
         guard let first = retained.first?.id else { return }
@@ -259,10 +259,10 @@ extension QueueClient {
         }
     }
 
-    /// Requests the queue's counts. A `status` event answers once there is a leader.
+    /// Requests the queue's message and consumer counts. A `status` event answers once there is a leader.
     /// - Parameters:
     ///   - requestID: not in use by another request of this client.
-    ///   - isDemand: whether to send ``ClientMessage/demand(gateway:requestID:)``.
+    ///   - isDemand: whether to count only the consumers that are waiting for a message.
     public mutating func status(requestID: UInt64, isDemand: Bool = false) {
         guard !isGone else { return }
         statuses.append(PendingStatus(requestID: requestID, isSent: false, isDemand: isDemand))
@@ -320,7 +320,7 @@ extension QueueClient {
         }
     }
 
-    /// Closes the batch under construction.
+    /// Finishes the current batch of commands, and keeps it for sending until it is answered.
     mutating func seal() {
         guard !encoder.isEmpty else { return }
         endDeferral()

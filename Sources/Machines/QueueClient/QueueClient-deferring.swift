@@ -3,14 +3,14 @@ import QuorumQueue
 
 /// The kinds of command that may be delayed to share a log entry with later ones, which saves writes and replication.
 public enum Deferral: Int, CaseIterable, Sendable {
-    /// A few publishes from publishers that are not waiting for their confirms, so more are expected.
+    /// A small batch of publishes is delayed, because its publishers are not waiting for confirms and will send more.
     case publishes
-    /// Like `publishes`, after the previous delay collected more publishes. A longer delay gives far fewer batches.
+    /// A small batch of publishes is delayed for longer, because the previous delay did collect more publishes.
     case steadyPublishes
-    /// A few settlements. No application waits for their answer.
+    /// A few consumer acknowledgements are delayed, because no application waits for their answer.
     case settlements
 
-    /// The nominal delay. Clients share a timer, so the actual delay may be shorter, or up to twice as long.
+    /// The nominal batching delay. Clients share a timer, so the actual delay may be shorter, or up to twice as long.
     public var delay: Interval {
         switch self {
         case .publishes: .microseconds(600)
@@ -20,18 +20,18 @@ public enum Deferral: Int, CaseIterable, Sendable {
     }
 }
 
-/// The state of a client's wait for more publishes.
+/// The state of the delay with which a client collects more publishes into one batch.
 public struct PublishWait: Sendable {
-    /// Whether `Deferral.steadyPublishes` is used.
+    /// Whether the batching delay is lengthened while publishes keep arriving (`Deferral.steadyPublishes`).
     public var isAdaptive = false
-    /// The publishes that the batch had when it began to wait; 0 if it does not wait.
+    /// The number of publishes in the batch when its delay began; 0 if the batch is not being delayed.
     var count = 0
-    /// Whether the last wait has brought more publishes.
+    /// Whether more publishes arrived while the previous batch was delayed.
     var isSteady = false
 }
 
 extension QueueClient {
-    /// The reason why `flush` with `isPatient` holds the pending commands back; nil if it does not.
+    /// Why `flush` with `mayDefer` would delay the pending commands to build a larger batch; nil if it would not.
     public var deferral: Deferral? {
         guard phase == .attached, !areSettlementsDue, statuses.isEmpty, nextToSend == nextBatchID, notices.isEmpty
         else { return nil }
@@ -41,16 +41,17 @@ extension QueueClient {
         return publishWait.isSteady && publishWait.isAdaptive ? .steadyPublishes : .publishes
     }
 
-    /// Whether the session recently published with more unanswered commands than it has now. This is false for a
-    /// publisher that waits for each confirm, or whose confirm window is full.
+    /// Whether the publisher will probably send more without waiting: it has fewer unanswered commands than its recent
+    /// peak. False for a publisher that waits for each confirm, or whose confirm window is full.
     private func isBelowPeak(_ number: UInt64) -> Bool {
         guard let index = sessionIndex(of: number) else { return false }
         return sessions[index].unanswered < sessions[index].peakUnanswered
     }
 
-    /// Called when a batch is closed. If no publish came while it waited, its publishers are waiting for the confirms.
+    /// Adapts the batching delay when a batch is finished. If the delay collected no further publish, the publishers
+    /// were waiting for confirms, so their estimated confirm windows are lowered.
     mutating func endDeferral() {
-        // The longer delay must gain more publishes to justify its latency. A full batch leaves the state unchanged.
+        // Use the longer batching delay after a delay that collected a publish, and keep it while it collects two.
         let gain = publishWait.count > 0 ? encodedPublishes - publishWait.count : 0
         if encodedPublishes > 0 && encodedPublishes < QueueClient.enoughPublishes {
             publishWait.isSteady = gain >= (publishWait.isSteady ? 2 : 1)

@@ -1,13 +1,13 @@
 import Primitives
 public import QuorumQueue
 
-/// A group is a series of a session's commands that share one batch, and are therefore stored atomically.
+/// A command group is a series of a session's commands that share one batch, and are therefore stored atomically.
 extension QueueClient {
-    /// Starts a new batch unless the group fits into the current one. A group larger than a batch is still split.
-    /// - Parameter bytes: the total size of the group's messages.
+    /// Keeps the next `commands` commands in one batch, starting a new one if needed. Too many for one are still split.
+    /// - Parameter bytes: the total size of their message bodies.
     public mutating func beginGroup(_ session: SessionID, commands: Int, bytes: Int) {
         guard let index = open(session) else { return }
-        // Earlier settlements do not belong to the group.
+        // Encode earlier acknowledgements first, because they are not among the commands to be stored atomically.
         settleNow(index)
         let size = bytes + commands * QueueClient.headerAllowance
         let fits =
@@ -16,7 +16,7 @@ extension QueueClient {
         if !fits { seal() }
     }
 
-    /// Encodes the group's pending settlements, so that they join its batch.
+    /// Ends a series of commands that are stored atomically, and adds its buffered acknowledgements to their batch.
     public mutating func endGroup(_ session: SessionID) {
         guard let index = open(session) else { return }
         settleNow(index)
@@ -30,6 +30,6 @@ extension QueueClient {
         return sessions[index].unanswered > 0 ? sessions[index].lastSequence : nil
     }
 
-    /// An upper bound on the header size of a command in a group, in bytes.
+    /// An upper bound on a command header's size in bytes, for estimating whether commands fit into one batch.
     private static var headerAllowance: Int { 64 }
 }

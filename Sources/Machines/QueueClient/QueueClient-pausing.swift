@@ -1,11 +1,11 @@
 import Primitives
 public import QuorumQueue
 
-/// Messages for the leader that belong to one epoch. They are not retained: a resume works them out again.
+/// Control messages for the current leader. They are not retransmitted: the client recomputes them when it reattaches.
 struct EpochNotices: Sendable {
     /// Batches that reopen or close sessions on which the leader and the client disagree.
     var repairs: [CommandBatch] = []
-    /// Changes of the flow of deliveries, in order.
+    /// The unsent requests to pause, resume or end consumers' deliveries, in order.
     var flows: [FlowChange] = []
 
     var isEmpty: Bool { repairs.isEmpty && flows.isEmpty }
@@ -13,10 +13,9 @@ struct EpochNotices: Sendable {
 
 extension QueueClient {
     /// Asks the leader to hold a consumer's deliveries back, or to send them again. The messages stay assigned to the
-    /// consumer, and those that are already on their way still arrive. All nodes have to know `pausedDeliveries`.
+    /// consumer, and those that are already on their way still arrive. Requires the feature `pausedDeliveries`.
     ///
-    /// Nothing of this enters the log. If the consumer is detached, the messages that it was never sent go back to the
-    /// queue.
+    /// A pause is not replicated. If the consumer is detached, the messages that it was never sent are requeued.
     public mutating func setPaused(_ session: SessionID, consumer: UInt32, _ isPaused: Bool) {
         precondition(consumer != 0, "the answers to basic.get cannot be paused")
         guard let index = open(session), let slot = sessions[index].consumer(consumer),
@@ -29,8 +28,8 @@ extension QueueClient {
             FlowChange(session: session.number, consumer: consumer, isPaused ? .paused : .flowing, received: received))
     }
 
-    /// Returns the messages that the leader holds back for a paused consumer, so that other consumers can have them.
-    /// They count as received from now on, so no leader's late delivery of them reaches the consumer.
+    /// Requeues the messages that the leader withholds from a paused consumer, so that other consumers can have them.
+    /// If a leader still delivers them to this consumer, the client drops them as duplicates.
     ///
     /// - Returns: the last of their delivery numbers; nil if none is held back.
     @discardableResult
@@ -48,7 +47,7 @@ extension QueueClient {
         sessions[index].consumers[slot].heldThrough = max(sessions[index].consumers[slot].heldThrough, through)
     }
 
-    /// Sends the current pauses again after a resume, because a pause lasts for only one epoch.
+    /// Tells the leader again which consumers are paused, because it forgets that when the client reattaches.
     mutating func repeatPauses() {
         notices.flows.removeAll()
         for session in sessions {

@@ -2,13 +2,13 @@ public import Primitives
 import QuorumQueue
 
 extension QueueClient {
-    /// Handles a message from the leader. Duplicates and messages from another node or epoch are dropped, except
-    /// `groupGone`, which any node may send. A gap in the leader's events makes the client resume.
+    /// Handles a message from the leader. Duplicates and messages from another node or an earlier attachment are
+    /// dropped, except `groupGone`, which any node may send. A gap in the leader's events makes the client reattach.
     public mutating func receive(_ message: LeaderMessage, from node: NodeID, into events: inout [QueueClientEvent]) {
         guard !isGone else { return }
         switch message {
         case .notLeader(let epoch, let term, let hint):
-            // The rejection of a status request has epoch 0. It may be stale, so an attached client ignores it.
+            // A reply to a status request names no attachment (epoch 0) and may be stale, so ignore it while attached.
             guard node == leader, epoch == self.epoch || (epoch == 0 && phase != .attached && term >= self.term) else {
                 return
             }
@@ -37,7 +37,7 @@ extension QueueClient {
         case .groupGone:
             handleQueueGone()
             events.append(.queueGone)
-        // The sender of the `StreamReplicaRequest` handles the answer.
+        // Replies from stream replicas are handled by the code that sent the request, not by this client.
         case .stream: break
         }
     }
@@ -76,7 +76,7 @@ extension QueueClient {
         for session in reply.unlisted { forget(session) }
     }
 
-    /// The sessions with commands in retained batches that the leader has appended, which are not retransmitted.
+    /// The sessions with unanswered commands that are already in the leader's log, and so are not retransmitted.
     private var acceptedSessions: Set<UInt64> {
         var taken: Set<UInt64> = []
         for index in 0..<retained.count where retained[index].id <= acceptedThrough {
@@ -85,8 +85,8 @@ extension QueueClient {
         return taken
     }
 
-    /// Repeats the `open` of a session that the leader does not know, although it was appended or applied. The state
-    /// machine refuses the command if the session is closed, and ignores it if the leader was only lagging.
+    /// Resends the `open` command of a session that the leader does not know, to find out whether it still exists. The
+    /// state machine refuses the command if the session is closed, and ignores it if the leader was only lagging.
     private mutating func reopen(_ index: Int) {
         var encoder = CommandEncoder()
         encoder.session(id(sessions[index].number), firstSequence: 1, lowWater: sessions[index].answered)
@@ -137,7 +137,7 @@ extension QueueClient {
         case .sessionClosed(let number):
             lost(number, .expired, into: &events)
         case .outOfSequence(let number, let expected):
-            // An earlier command was lost. The event is ignored if the expected command is already answered.
+            // The queue missed a command, so reattach and retransmit, unless that command has been answered since.
             guard let index = find(number), expected > sessions[index].answered else { return }
             startNewEpoch()
         case .deliver(let number, let consumer, let first, let history, let bodies):
@@ -153,7 +153,7 @@ extension QueueClient {
 
     private mutating func gone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
         guard let index = find(number), let slot = sessions[index].consumer(consumer) else { return }
-        // The leader also reports consumers that are not attached yet or already detached. Ignore those.
+        // Ignore the reported removal of a consumer whose `attach` is not yet applied, or whose `detach` already is.
         let (known, applied) = (sessions[index].consumers[slot], sessions[index].knownApplied)
         guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
             return
@@ -193,7 +193,7 @@ extension QueueClient {
         guard let index = find(number) else { return }
         let isClosing = sessions[index].isClosing
         remove(index)
-        // A retransmitted close is refused if the first one was applied. The session is gone, so that is a success.
+        // A closing session is not reported as lost: the queue refuses a resent `close` if it applied the first one.
         guard isClosing else { return events.append(.sessionLost(id(number), reason)) }
     }
 
@@ -213,9 +213,9 @@ extension QueueClient {
         let received = sessions[index].consumers[slot].received
         let last = first + UInt64(bodies.count) - 1
         guard last > received else { return }
-        // An attachment loses no deliveries. A gap covers messages that were requeued while this node was unreachable.
+        // A gap in delivery numbers is no loss: those messages were requeued while this node was unreachable.
         let next = max(first, received + 1)
-        // A delivery proves that the attach was applied. Outcomes precede deliveries, so no earlier one is missing.
+        // A delivery proves that the consumer's `attach` was applied, and all earlier command results have arrived.
         applied(number, sessions[index].consumers[slot].attachSequence, into: &events)
         guard let slot = sessions[index].consumer(consumer) else { return }
         sessions[index].consumers[slot].received = last

@@ -13,13 +13,13 @@ extension QueueClient {
         follow(node)
     }
 
-    /// Handles the loss of a peer link and its in-flight messages. Call it before any message of the next link.
+    /// Handles the loss of a peer link and its in-flight messages. Call it before any message of the next connection.
     public mutating func peerLinkReset(_ node: NodeID) {
         if node == leader { startNewEpoch() }
     }
 
-    /// Tries another member, which either is the leader or answers `notLeader`. Used when the leader is unreachable and
-    /// this node has no replica that would learn of its successor.
+    /// Tries another replica of the queue, which either is the leader or answers `notLeader`. Used when the leader is
+    /// unreachable and this node has no replica that would learn of its successor.
     public mutating func redirect(to member: NodeID) {
         guard member != leader, !isGone else { return }
         hintFollowed = false
@@ -33,16 +33,16 @@ extension QueueClient {
         return !isUp(leader)
     }
 
-    /// Handles a node becoming reachable again. If it is the leader, the client resumes.
+    /// Handles a node becoming reachable again. If it is the leader, the client attaches to it again.
     public mutating func nodeUp(_ node: NodeID) {
         if node == leader { startNewEpoch() }
     }
 
-    /// Appends the messages that can be sent now. Call it at the end of a loop tick. Unsent commands keep accumulating.
+    /// Appends the messages for the leader to `out`. Call it after each event loop iteration. Unsent commands are kept.
     /// - Parameters:
-    ///   - budget: the byte budget for batches, which the last batch may exceed. Resumes and status requests are always
+    ///   - budget: the byte budget for batches, which the last batch may exceed. Attach and status requests are always
     ///     sent. `needsFlush` reports whether anything remains.
-    ///   - mayDefer: whether to honour `deferral`. After the delay, the caller must flush again with `false`.
+    ///   - mayDefer: whether a small batch may wait (`deferral`). The caller must then flush again with `false`.
     public mutating func flush(
         budget: Int = .max, mayDefer: Bool = false, into out: inout [(NodeID, ClientMessage)]
     ) {
@@ -81,8 +81,8 @@ extension QueueClient {
         }
     }
 
-    /// Checks for a stall. After `answerTimeout` without progress on unanswered requests, the next flush resumes.
-    /// Call it every 100 ms or so while `needsTick`, and `flush` afterwards.
+    /// Checks for a stall. After `answerTimeout` without progress on unanswered requests, the next flush reattaches to
+    /// the leader and retransmits. Call it every 100 ms or so while `needsTick`, and `flush` afterwards.
     public mutating func tick(now: Instant) {
         guard needsTick else {
             watch = nil
@@ -103,7 +103,7 @@ extension QueueClient {
         }
     }
 
-    /// How long to wait for progress.
+    /// How long the client waits for an answer before it tries to attach to a leader again.
     private var stallTimeout: Interval {
         leader == nil && refusingNode != nil ? QueueClient.leaderRetry : QueueClient.answerTimeout
     }
@@ -117,7 +117,7 @@ extension QueueClient {
 }
 
 extension QueueClient {
-    /// Switches to the given leader, or to none, and starts a new epoch.
+    /// Switches to the given leader, or to none, and abandons the attachment to the previous one.
     mutating func follow(_ node: NodeID?) {
         leader = node
         refusingNode = nil
@@ -125,7 +125,7 @@ extension QueueClient {
         startNewEpoch()
     }
 
-    /// Starts a new epoch, so that the next flush resumes. Messages of the old epoch are dropped from now on.
+    /// Abandons the attachment to the leader, so that the next flush reattaches. Late replies to it are dropped.
     mutating func startNewEpoch() {
         phase = .detached
         epoch += 1
@@ -145,12 +145,12 @@ extension QueueClient {
         repeatPauses()
     }
 
-    /// Sends batches in order until they have taken `budget` bytes.
+    /// Sends command batches in order until at least `budget` bytes are sent.
     private mutating func send(to leader: NodeID, budget: Int, into out: inout [(NodeID, ClientMessage)]) {
         var budget = budget
         sendRetained(to: leader, budget: &budget, into: &out)
         guard budget > 0, nextToSend == nextBatchID, hasPending else { return }
-        // The list is emptied first, so that `settleNow` need not search it for each session.
+        // `settlingSessions` is emptied first, so that `settleNow` need not search it to remove each session.
         var pending: [UInt64] = []
         swap(&pending, &settlingSessions)
         for number in pending { if let index = find(number) { settleNow(index) } }
@@ -176,7 +176,7 @@ extension QueueClient {
         release()
     }
 
-    /// Whether the next batch has to wait for answers to earlier ones. There must be a next batch.
+    /// Whether the next unsent batch, which must exist, would exceed the limit on commands in flight.
     var isWindowFull: Bool {
         guard retainedCommands > QueueClient.sendWindow, let first = retained.first, nextToSend > first.id else {
             return false
@@ -185,13 +185,13 @@ extension QueueClient {
         return end - first.commands.lowerBound > QueueClient.sendWindow
     }
 
-    /// Whether the span's session has no more than a window of unanswered commands up to the span's end.
+    /// Whether sending these commands keeps their session within `sendWindow` unanswered commands.
     private func isWithinWindow(_ span: BatchSpan) -> Bool {
         guard let index = sessionIndex(of: span.session) else { return true }
         return span.lastSequence <= sessions[index].answered + UInt64(QueueClient.sendWindow)
     }
 
-    /// Whether the next batch is large and must wait for the resume's answer, as the leader may already have it.
+    /// Whether the next batch is too large to resend before the leader has said whether it already has it.
     var holdsLargeBatch: Bool {
         guard phase == .resuming, nextToSend < nextBatchID, let first = retained.first else { return false }
         return retained[Int(nextToSend - first.id)].batch.byteCount > EntryHeader.sizeLimit
@@ -206,13 +206,13 @@ extension QueueClient {
         out.append((leader, .commands(message)))
     }
 
-    /// Whether the span needs no retransmission, because it was applied or its session is gone.
+    /// Whether a session's commands in a batch need no retransmission, because they were applied or the session ended.
     private func isKnownApplied(_ span: BatchSpan) -> Bool {
         guard let index = sessionIndex(of: span.session) else { return true }
         return sessions[index].knownApplied >= span.lastSequence
     }
 
-    /// Drops batches that are answered, from the front.
+    /// Drops the oldest batches from the retransmission buffer once all their commands are answered.
     mutating func release() {
         while var first = retained.first, first.id < nextToSend {
             while first.answeredSpans < first.spans.count {

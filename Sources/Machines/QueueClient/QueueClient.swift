@@ -5,33 +5,33 @@ public import QuorumQueue
 /// tracks the leader, retransmits after a leader change or a peer link reset, and reports each delivery exactly once.
 ///
 /// There are no callbacks: commands return sequence numbers, `flush` returns messages and `receive` returns events. A
-/// call on a closed session does nothing and returns 0, because the session's owner may not have been notified yet.
+/// call on a closed session does nothing and returns 0, because the caller may not know of the closure yet.
 public struct QueueClient: ~Copyable, Sendable {
-    /// Unanswered commands at which the client is blocked.
+    /// The number of unanswered commands at which publishers are blocked.
     public static let commandLimit = 16_384
-    /// The most commands that are sent and unanswered. A queue records a limited number of outcomes per session, and
-    /// a refusal that it has forgotten would look like a success after a resume. `commandLimit` is not enough for
-    /// that, because a transaction or one `basic.nack` can pass it by any amount.
+    /// The maximum number of commands in flight. A queue keeps a limited number of command results per session, and a
+    /// rejection that it has discarded would look like a success after a failover. Blocking publishers at
+    /// `commandLimit` does not suffice, because a transaction or one `basic.nack` can exceed that by any amount.
     static let sendWindow = QueueSettings().outcomeLimit / 2
-    /// Bytes of unanswered commands, headers and bodies, at which the client is blocked.
+    /// The size of unanswered commands, including bodies, at which publishers are blocked.
     public static let byteLimit = 8 << 20
-    /// The byte limit for batches sent before a resume is answered. They save a round trip during a failover, but may
-    /// be duplicates. A batch larger than `EntryHeader.sizeLimit` always waits for the answer.
+    /// The byte limit for batches sent before the leader has answered the request to attach. They save a round trip
+    /// during a failover, but may be duplicates. A batch larger than `EntryHeader.sizeLimit` always waits.
     public static let eagerLimit = 256 << 10
-    /// How long unanswered requests may make no progress before the client resumes.
+    /// How long unanswered requests may make no progress before the client reattaches and retransmits.
     public static let answerTimeout = Interval.seconds(1)
     /// How long the client waits before it retries a node that answered `notLeader` without a usable hint.
     public static let leaderRetry = Interval.milliseconds(100)
-    /// A batch with this many publishes is not deferred.
+    /// A batch with this many publishes is sent without waiting for more.
     static let enoughPublishes = 8
-    /// The number of pending settlement ranges at which a session encodes them without waiting for a flush.
+    /// The number of buffered acknowledgement ranges at which a session encodes them without waiting for a flush.
     static let settlementLimit = 1_024
 
     /// The queue's Raft group.
     public let group: GroupID
     /// The gateway that owns this client.
     public let gateway: GatewayID
-    /// The incarnation of the gateway's node; part of every session's id.
+    /// The incarnation (start count) of the gateway's node; part of every session's id.
     public let incarnation: Incarnation
 
     /// The open and closing sessions, by ascending number.
@@ -41,27 +41,27 @@ public struct QueueClient: ~Copyable, Sendable {
     /// The highest number given to a session.
     var highestSession: UInt64 = 0
 
-    /// Commands that are not in a batch yet.
+    /// The batch of commands that is being built.
     var encoder = CommandEncoder()
-    /// The session of the encoder's last header; 0 for none.
+    /// The session of the last command in the batch that is being built; 0 for none.
     var encodingSession: UInt64 = 0
-    /// The spans of the encoder's commands.
+    /// The sessions with commands in the batch that is being built, with their last sequence numbers.
     var encodingSpans: [BatchSpan] = []
-    /// The number of publishes in the encoder.
+    /// The number of publishes in the batch that is being built.
     var encodedPublishes = 0
-    /// The deferral state of the encoder's publishes.
+    /// The state of the delay that collects more publishes into the current batch.
     public var publishWait = PublishWait()
-    /// The sessions with pending settlements, in the order of their first one.
+    /// The sessions with buffered acknowledgements, oldest first.
     var settlingSessions: [UInt64] = []
-    /// Whether too many settlements are pending to defer them.
+    /// Whether so many acknowledgements are buffered that they must be sent without a batching delay.
     var areSettlementsDue = false
 
     /// The batches with unanswered commands. Their ids are consecutive.
     var retained = Ring<RetainedBatch>()
     var nextBatchID: UInt64
-    /// The batch to send next in this epoch. Invariant: at most `nextBatchID`.
+    /// The ID of the next batch to send to the current leader. Invariant: at most `nextBatchID`.
     var nextToSend: UInt64
-    /// Commands and bytes in `retained`.
+    /// The number of commands and bytes in the batches that are kept for retransmission.
     var retainedCommands = 0
     var retainedBytes = 0
 
@@ -70,17 +70,17 @@ public struct QueueClient: ~Copyable, Sendable {
     /// The highest term that the client has seen.
     public internal(set) var term = Term.zero
     var phase = Phase.detached
-    /// The epoch of the current or upcoming resume. Each new epoch retransmits the unanswered commands.
+    /// The number of the current or next attempt to attach to a leader. Each one retransmits unanswered commands.
     public internal(set) var epoch: UInt64
-    /// The number of the next command or flow message in this epoch.
+    /// The sequence number of the next command batch or flow-control message. It restarts when the client reattaches.
     var nextNumber: UInt64 = 1
-    /// The number of the next `LeaderEvents` message expected in this epoch.
+    /// The sequence number that the leader's next `LeaderEvents` message must have.
     var expectedNumber: UInt64 = 1
-    /// Bytes of batches sent since the resume.
+    /// The bytes of batches sent while the request to attach to the leader is unanswered.
     var eagerBytes = 0
     /// The id of the last batch that the leader reported as appended to its log.
     var acceptedThrough: UInt64 = 0
-    /// What is still to be sent in this epoch besides the retained batches.
+    /// The unsent control messages for the leader, which pause consumers, or reopen or close sessions.
     var notices = EpochNotices()
 
     var statuses: [PendingStatus] = []
@@ -93,16 +93,16 @@ public struct QueueClient: ~Copyable, Sendable {
 
     /// Counts the accepted answers from the leader, so that `tick` can detect a stall.
     var progress: UInt64 = 0
-    /// The value of `progress` when the current timeout started; nil while nothing is outstanding.
+    /// When the stall timeout started, and how many answers had arrived by then; nil while nothing is outstanding.
     var watch: Watch?
 
     /// The state of the client's attachment to the leader.
     enum Phase: Hashable {
-        /// A resume has to be sent first.
+        /// The client must send a `ResumeRequest` to the leader before any commands.
         case detached
-        /// The resume was sent.
+        /// The client has sent its `ResumeRequest` and waits for the leader's answer.
         case resuming
-        /// The resume was answered.
+        /// The leader has answered the client's `ResumeRequest`.
         case attached
     }
 
@@ -117,9 +117,9 @@ public struct QueueClient: ~Copyable, Sendable {
         var progress: UInt64
     }
 
-    /// A client without sessions.
-    /// - Parameter generation: must exceed that of any earlier client of this queue in this gateway's incarnation, so
-    ///   that epochs and batch ids keep increasing. A gateway that never replaces a client can omit it.
+    /// Creates a client without sessions.
+    /// - Parameter generation: must exceed that of this gateway's earlier clients of the queue since the node started,
+    ///   so that epochs and batch IDs keep increasing. A gateway that never replaces a client can omit it.
     public init(group: GroupID, gateway: GatewayID, incarnation: Incarnation, generation: UInt32 = 0) {
         self.group = group
         self.gateway = gateway
@@ -134,10 +134,10 @@ public struct QueueClient: ~Copyable, Sendable {
 // MARK: Queries
 
 extension QueueClient {
-    /// Commands without an answer, whether sent or not, counted by whole batches.
+    /// The number of unanswered commands, sent or not. A partly answered batch counts in full.
     public var unansweredCommands: Int { retainedCommands + encoder.commandCount }
 
-    /// Bytes of commands and bodies without an answer, counted by whole batches.
+    /// The size of the unanswered commands, including bodies. A partly answered batch counts in full.
     public var unansweredBytes: Int { retainedBytes + encoder.byteCount }
 
     /// Whether the gateway should stop reading from publishers' sockets. Settlements are not affected.
@@ -150,7 +150,7 @@ extension QueueClient {
         unansweredCommands <= QueueClient.commandLimit / 2 && unansweredBytes <= QueueClient.byteLimit / 2
     }
 
-    /// Commands of a session without an answer; 0 for a session that is gone.
+    /// The number of a session's unanswered commands; 0 for a session that is gone.
     public func unanswered(_ session: SessionID) -> UInt64 {
         guard let index = sessionIndex(of: session) else { return 0 }
         return sessions[index].unanswered
@@ -169,7 +169,7 @@ extension QueueClient {
     /// Whether the session is open or closing.
     public func isKnown(_ session: SessionID) -> Bool { sessionIndex(of: session) != nil }
 
-    /// Whether nothing is open or unanswered. Only such a client may be dropped (or one whose queue is gone).
+    /// Whether the client has no sessions or unanswered requests. Otherwise it must be kept, unless its queue is gone.
     public var isIdle: Bool { sessions.isEmpty && retained.isEmpty && encoder.isEmpty && statuses.isEmpty }
 
     /// Whether `flush` has something to send right now.
@@ -193,16 +193,16 @@ extension QueueClient {
     /// The id of the batch under construction. It increases whenever a batch is closed.
     public var openBatch: UInt64 { nextBatchID }
 
-    /// Whether the batch was sent in this epoch, or did not need retransmission.
+    /// Whether the batch was sent since the client last attached to a leader, or did not need retransmission.
     public func isSent(batch: UInt64) -> Bool { phase != .detached && batch < nextToSend }
 
     /// Whether all commands of a batch are answered.
     public func isAnswered(batch: UInt64) -> Bool { batch < retained.first?.id ?? nextBatchID }
 
-    /// Whether there are commands that are not in a batch.
+    /// Whether there are commands or acknowledgements that are not yet in a finished batch.
     var hasPending: Bool { !encoder.isEmpty || !settlingSessions.isEmpty }
 
-    /// The session's index in `sessions`. Does not use `lastFound`.
+    /// The session's index in `sessions`, found by binary search without updating the lookup cache.
     func sessionIndex(of id: SessionID) -> Int? {
         guard id.gateway == gateway && id.incarnation == incarnation else { return nil }
         return sessionIndex(of: id.number)

@@ -1,20 +1,19 @@
 public import QuorumQueue
 
-/// An event that a `QueueClient` reports to the owners of its sessions.
+/// An event that a `QueueClient` reports to the channels and other code that use its sessions.
 public enum QueueClientEvent: Sendable {
-    /// All commands of the session up to this sequence number are committed: on disk at a majority. Cumulative;
-    /// outcomes of the commands it covers came before it.
+    /// All commands of the session up to this sequence number are committed: on disk at a majority. Any results of
+    /// those commands were reported before this event.
     case applied(SessionID, through: UInt64)
     /// A command's result beyond plain success, once per command.
     case outcome(SessionID, sequence: UInt64, Outcome)
-    /// Messages for a consumer (0 for `basic.get`), numbered from `firstNumber`, without duplicates. They follow the
-    /// `applied` that covers the attach and precede the one that covers the detach. A get's message follows its
-    /// outcome.
+    /// Messages for a consumer (0 for `basic.get`), numbered from `firstNumber`, without duplicates. They arrive after
+    /// the consumer's `attach` is confirmed and before its `detach` is. For `basic.get`, they follow the result.
     case delivered(
         SessionID, consumer: UInt32, firstNumber: UInt64, MessageHistory, bodies: MessageBodies)
-    /// The queue position of each following message for a link's consumer is its number plus `offset`, modulo 2⁶⁴.
+    /// For a shovel or federation link: each following message's log position is its number plus `offset`, modulo 2⁶⁴.
     case positions(SessionID, consumer: UInt32, offset: UInt64)
-    /// See ``LeaderEvent/creditStatus(session:consumer:skippedThrough:isActive:)``.
+    /// Tells an AMQP 1.0 consumer whether it is the single active consumer, and which deliveries will never arrive.
     case creditStatus(SessionID, consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(SessionID, consumer: UInt32)
@@ -26,7 +25,7 @@ public enum QueueClientEvent: Sendable {
     case queueGone
 }
 
-/// The reason why a session ended although its owner did not close it.
+/// The reason why a session ended although the client did not close it.
 public enum SessionLoss: Hashable, Sendable {
     /// The state machine refused one of the session's commands.
     case refused(SessionRefusal)

@@ -2,14 +2,14 @@ import QuorumQueue
 
 /// A batch that is kept until all its commands are answered.
 struct RetainedBatch: Sendable {
-    /// Consecutive within the lifetime of a `QueueClient`.
+    /// The batch's ID. A `QueueClient` numbers its batches consecutively.
     let id: UInt64
     var batch: CommandBatch
-    /// Where its commands lie in a running count of commands, which is consecutive among the retained batches.
+    /// The batch's range in a running count of all retained commands, used to compute how many are in flight.
     let commands: Range<Int>
-    /// One span for each session header in the batch, in order.
+    /// The batch's commands, grouped into consecutive commands of one session, in order.
     let spans: [BatchSpan]
-    /// The number of leading spans that are answered.
+    /// How many leading elements of `spans` the leader has answered completely.
     var answeredSpans = 0
 }
 

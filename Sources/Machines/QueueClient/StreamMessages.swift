@@ -2,15 +2,15 @@ package import Primitives
 package import QuorumQueue
 package import StreamLog
 
-/// A request to a replica of a stream. It needs no attachment, and its sender repeats it until it is answered.
+/// A request to any replica of a stream. It needs no session, and its sender repeats it until it is answered.
 public struct StreamReplicaRequest: Sendable {
     package let gateway: GatewayID
-    /// Comes back with the answer.
+    /// The request's ID, which the replica echoes in its answer.
     package let id: UInt64
     package var request: StreamRequest
 
-    /// - Parameter serial: a number that the sender uses once in this incarnation. A replica may still hold a request
-    ///   of the previous process, whose answer must not be taken for this one's.
+    /// - Parameter serial: a number that the sender has not used since its node started. The ID also includes the
+    ///   node's start count, so that a late answer to a request from before a restart cannot match.
     package init(_ request: StreamRequest, from gateway: GatewayID, _ incarnation: Incarnation, serial: UInt64) {
         (self.gateway, self.request) = (gateway, request)
         id = UInt64(incarnation.rawValue) << 32 &+ serial
