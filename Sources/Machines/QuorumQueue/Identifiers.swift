@@ -51,11 +51,11 @@ extension SessionID {
     /// - Throws: when the bytes end early or the number is out of bounds.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let node = NodeID(try reader.read())
-        let shard = try reader.read(UInt16.self)
+        let loop = try reader.read(UInt16.self)
         let incarnation = Incarnation(try reader.read())
         let number = try reader.readVarint()
         guard number <= CommandLimits.number else { throw .invalid("session number") }
-        self.init(gateway: GatewayID(node: node, loop: shard), incarnation: incarnation, number: number)
+        self.init(gateway: GatewayID(node: node, loop: loop), incarnation: incarnation, number: number)
     }
 }
 

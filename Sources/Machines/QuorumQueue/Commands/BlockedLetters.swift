@@ -58,9 +58,7 @@ extension BlockedLetters {
     }
 
     mutating func restoreSection(_ reader: inout ByteReader) throws(DecodingFailure) {
-        var ahead = reader
-        guard !ahead.isAtEnd, try ahead.read(UInt8.self) == BlockedLetters.marker else { return }
-        reader = ahead
+        guard reader.skipMarker(BlockedLetters.marker) else { return }
         self = try BlockedLetters(decoding: &reader)
         guard count > 0 else { throw .invalid("blocked letters") }
     }

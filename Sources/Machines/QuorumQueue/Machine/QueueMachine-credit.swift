@@ -35,8 +35,7 @@ extension QueueMachine {
     /// - Parameter received: the last delivery number that the gateway has.
     /// - Returns: nil for other consumers. No delivery up to `skippedThrough` will be sent any more.
     package func creditStatus(of consumer: ConsumerID, received: UInt64) -> (skippedThrough: UInt64, isActive: Bool)? {
-        let index = sessionIndex(of: consumer.session)
-        guard index < sessions.count, sessions[index].id == consumer.session,
+        guard let index = known(consumer.session),
             let slot = sessions[index].slot(of: consumer.number), consumers[slot].options.usesCredit
         else { return nil }
         let next = deliveries(to: consumer, after: received).first?.firstNumber ?? consumers[slot].nextNumber

@@ -89,9 +89,7 @@ extension QueueMachine {
 
     /// Detaches a consumer that its gateway does not know. No client saw its messages, so they do not count as failed.
     private mutating func detachUnknown(_ id: ConsumerID) {
-        let index = sessionIndex(of: id.session)
-        guard index < sessions.count && sessions[index].id == id.session else { return }
-        guard let slot = sessions[index].slot(of: id.number) else { return }
+        guard let index = known(id.session), let slot = sessions[index].slot(of: id.number) else { return }
         requeueAll(from: slot, .unused)
         if id.number != 0 { detach(slot) }
     }

@@ -152,7 +152,8 @@ extension QueueMachine {
         }
     }
 
-    private func known(_ session: SessionID) -> Int? {
+    /// The session's index in `sessions`; nil unless it is open.
+    func known(_ session: SessionID) -> Int? {
         let index = sessionIndex(of: session)
         return index < sessions.count && sessions[index].id == session ? index : nil
     }

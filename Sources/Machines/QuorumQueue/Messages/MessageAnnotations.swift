@@ -102,9 +102,7 @@ package struct MessageAnnotations: Sendable {
     }
 
     mutating func restore(_ reader: inout ByteReader) throws(DecodingFailure) {
-        var ahead = reader
-        guard !ahead.isAtEnd, try ahead.read(UInt8.self) == MessageAnnotations.marker else { return }
-        reader = ahead
+        guard reader.skipMarker(MessageAnnotations.marker) else { return }
         var position: UInt64 = 0
         for _ in 0..<(try reader.readVarint()) {
             let step = try reader.readVarint()

@@ -189,8 +189,6 @@ struct StateRuns: Sendable {
         if runs.count == 1, runs[0].state == .plain { runs.removeAll() }
     }
 
-    mutating func removeAll() { runs.removeAll() }
-
     /// The number of runs of messages with equal attributes; 0 if all messages have the defaults.
     var runCount: Int { runs.count }
 

@@ -66,7 +66,7 @@ struct UnsettledRuns: Sendable {
             count -= Int(taken.count)
             at = cut(taken, from: at)
         }
-        rejoinOrFree()
+        compact()
     }
 
     /// Returns the messages with these delivery numbers. Ignores unknown numbers.
@@ -102,7 +102,7 @@ struct UnsettledRuns: Sendable {
     }
 
     /// Advances `head` past removed elements, and compacts the array when more than half of it is unused.
-    private mutating func rejoinOrFree() {
+    private mutating func compact() {
         while head < runs.count && runs[head].count == 0 {
             head += 1
             holes -= 1

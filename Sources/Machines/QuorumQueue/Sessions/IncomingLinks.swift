@@ -149,9 +149,7 @@ struct IncomingLinks: Sendable {
 
     /// Reads a snapshot's section on shovels and federation links, if it comes next.
     mutating func restore(_ reader: inout ByteReader) throws(DecodingFailure) {
-        var ahead = reader
-        guard (try? ahead.read(UInt8.self)) == IncomingLinks.marker else { return }
-        reader = ahead
+        guard reader.skipMarker(IncomingLinks.marker) else { return }
         let count = try reader.readCount(ofSize: 40)
         guard (1...IncomingLinks.linkLimit).contains(count) else { throw .invalid("number of links") }
         for _ in 0..<count {

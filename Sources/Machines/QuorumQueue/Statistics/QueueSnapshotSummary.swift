@@ -58,6 +58,14 @@ extension QueueSnapshotSummary {
 }
 
 extension ByteReader {
+    /// Consumes the byte that starts an optional section of a snapshot. Returns false if that byte is not next.
+    mutating func skipMarker(_ marker: UInt8) -> Bool {
+        var ahead = self
+        guard (try? ahead.read(UInt8.self)) == marker else { return false }
+        self = ahead
+        return true
+    }
+
     /// Reads a varint counter that does not size an allocation. It must be below 2⁶⁰, so that sums cannot overflow.
     mutating func readTotal() throws(DecodingFailure) -> Int {
         let total = try readVarint()
