@@ -153,7 +153,3 @@ struct Attachment: Sendable {
         return unlisted
     }
 }
-
-extension Delivery {
-    fileprivate var lastNumber: UInt64 { firstNumber + UInt64(count) - 1 }
-}
