@@ -64,12 +64,6 @@ struct Progress: Sendable {
     /// Whether the follower's last acknowledgement reported that it could lead.
     var mayLead = false
 
-    init(node: NodeID, isVoter: Bool, next: LogIndex) {
-        self.node = node
-        self.isVoter = isVoter
-        self.next = next
-    }
-
     var isProbing: Bool { state == .probe }
 
     /// Whether the follower's next entry may be sent now, instead of waiting for `sendDeferredAppends`.

@@ -208,7 +208,11 @@ public struct RaftCore: Sendable {
     /// Stops this replica from voting and campaigning, because peers found that its log lost acknowledged entries. The
     /// caller must not lift this ban until the process exits. A candidacy is abandoned. A leader keeps leading until
     /// `quorumLost` is called or another leader replaces it.
-    public mutating func forbidVoting() { (mayVote, eligibility.isLogIntact, isCandidacyOpen) = (false, false, false) }
+    public mutating func forbidVoting() {
+        mayVote = false
+        eligibility.isLogIntact = false
+        isCandidacyOpen = false
+    }
 
     /// Allows this replica to vote or lead again after its damaged log has been repaired. With `voting`, the caller
     /// guarantees that the hard state can be trusted again and that the log is complete.
