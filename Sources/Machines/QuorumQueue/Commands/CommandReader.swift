@@ -32,7 +32,8 @@ public struct CommandReader {
             return .settle(consumer: consumer, try readNumbers())
         case .return, .postpone: return try readReturn(tag)
         case .credit:
-            let (consumer, limit) = (try readConsumer(), try reader.readVarint())
+            let consumer = try readConsumer()
+            let limit = try reader.readVarint()
             guard limit <= CommandLimits.number else { throw .invalid("credit") }
             return .credit(consumer: consumer, limit: limit, drains: try readFlag())
         case .annotate:
@@ -82,7 +83,8 @@ public struct CommandReader {
 
     private mutating func readReturn(_ tag: CommandTag) throws(DecodingFailure) -> Command {
         guard let reason = ReturnReason(rawValue: try reader.read()) else { throw .invalid("reason of a return") }
-        let (consumer, numbers) = (try reader.readVarint32("consumer number"), try readNumbers())
+        let consumer = try reader.readVarint32("consumer number")
+        let numbers = try readNumbers()
         guard tag == .postpone else { return .return(consumer: consumer, numbers, reason) }
         return .postpone(consumer: consumer, numbers, reason, until: WallTime(milliseconds: try reader.readVarint()))
     }

@@ -245,7 +245,8 @@ extension QueueMachine {
         var taken = 0
         // From state machine version 4, retries of forwarding a dead letter do not count as deliveries.
         let countsLetters = version < 4
-        let (recordsLoss, threshold) = (isLost && version >= 6, isLost ? rules.suspectThreshold : nil)
+        let recordsLoss = isLost && version >= 6
+        let threshold = isLost ? rules.suspectThreshold : nil
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
             messages.state.redelivered = true

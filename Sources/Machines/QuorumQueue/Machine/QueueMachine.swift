@@ -188,12 +188,16 @@ public struct QueueMachine: Sendable {
     /// twice as long as another, because the count would be far too high once the long message has left.
     private static func meanLength(in headers: UnsafeRawBufferPointer) -> UInt32? {
         var reader = CommandReader(headers)
-        var (bytes, count, shortest, longest) = (0, 0, Int.max, 0)
+        var bytes = 0
+        var count = 0
+        var shortest = Int.max
+        var longest = 0
         while count < EntryHeader.commandLimit, let command = try? reader.next() {
             guard case .enqueue(let run) = command else { continue }
             bytes += run.count * run.countedLength
             count += run.count
-            (shortest, longest) = (min(shortest, run.countedLength), max(longest, run.countedLength))
+            shortest = min(shortest, run.countedLength)
+            longest = max(longest, run.countedLength)
         }
         return count == 0 || longest > 2 * shortest ? nil : UInt32(clamping: (bytes + count / 2) / count)
     }

@@ -9,7 +9,10 @@ public struct Annotation: Hashable, Sendable {
     public let key: Bytes
     public let value: Bytes
 
-    public init(key: Bytes, value: Bytes) { (self.key, self.value) = (key, value) }
+    public init(key: Bytes, value: Bytes) {
+        self.key = key
+        self.value = value
+    }
 
     /// The estimated memory use of the annotation, in bytes.
     public var size: Int { Annotation.overhead + key.count + value.count }

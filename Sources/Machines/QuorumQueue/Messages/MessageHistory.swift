@@ -46,7 +46,8 @@ extension MessageHistory {
         var flags = try reader.read(UInt8.self)
         self.init(redelivered: flags & 1 != 0)
         if flags >= 128 {
-            (losses, flags) = (try reader.read(), flags - 128)
+            losses = try reader.read()
+            flags = flags - 128
             guard losses > 0 else { throw .invalid("losses") }
         }
         if flags >> 2 != 0 {

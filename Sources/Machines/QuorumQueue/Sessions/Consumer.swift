@@ -24,13 +24,6 @@ struct Consumer: Sendable {
     /// The number of auto-ack `basic.get` messages that are not settled yet. For statistics only, and not replicated.
     var autoAckGets: UInt32 = 0
 
-    init(id: ConsumerID, options: ConsumerOptions, prefetch: UInt32, isAttached: Bool) {
-        self.id = id
-        self.options = options
-        self.prefetch = prefetch
-        self.isAttached = isAttached
-    }
-
     /// How many more messages the consumer may receive.
     var credit: Int { pausedUntil == 0 ? credit(exempting: 0) : 0 }
 

@@ -26,21 +26,29 @@ struct IncomingLink: Sendable {
     var capacity: Int { Int(round.window) + max(previous.count, Int(round.window)) }
 
     mutating func begin(_ next: LinkRound, by session: SessionID, at time: WallTime) {
-        let (order, known) = ((next.epoch, next.number), (round.epoch, round.number))
+        let order = (next.epoch, next.number)
+        let known = (round.epoch, round.number)
         guard order >= known else { return }
         self.session = session
         if order > known {
             carryOver(into: next, at: time)
-            (round, began, isBlocked, cursor) = (next, time, false, 0)
+            round = next
+            began = time
+            isBlocked = false
+            cursor = 0
             round.forgets = false
         }
         guard next.forgets else { return }
         current.removeAll()
-        if cursor > 0 { (previous, cursor) = ([], 0) }
+        if cursor > 0 {
+            previous = []
+            cursor = 0
+        }
     }
 
     private mutating func carryOver(into next: LinkRound, at time: WallTime) {
-        let (recent, window) = (Array(current), Int(max(round.window, next.window)))
+        let recent = Array(current)
+        let window = Int(max(round.window, next.window))
         current.removeAll()
         if next.matchesContent != round.matchesContent {
             previous = []
@@ -67,7 +75,8 @@ struct IncomingLink: Sendable {
         guard mayRepeat, fingerprint != 0, !previous.isEmpty else { return .store }
         let match = round.matchesContent ? matchContent(fingerprint, at: time) : matchIdentity(fingerprint)
         guard let match else { return .store }
-        (previous[match], cursor) = (0, match + 1)
+        previous[match] = 0
+        cursor = match + 1
         remember(fingerprint)
         return .drop
     }
@@ -84,7 +93,8 @@ struct IncomingLink: Sendable {
             return last == previous.count - 1 || previous.firstIndex(of: fingerprint) == last ? last : nil
         }
         if cursor > 0 && cursor < previous.count && previous[cursor] == fingerprint { return cursor }
-        (previous, cursor) = ([], 0)
+        previous = []
+        cursor = 0
         return nil
     }
 
