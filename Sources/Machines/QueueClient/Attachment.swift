@@ -102,7 +102,8 @@ struct Attachment: Sendable {
     }
 
     private mutating func reportHeld(_ delivery: Delivery) {
-        let (session, consumer) = (delivery.consumer.session.number, delivery.consumer.number)
+        let session = delivery.consumer.session.number
+        let consumer = delivery.consumer.number
         if case .held(session, consumer, _) = events.last { events.removeLast() }
         events.append(.held(session: session, consumer: consumer, through: delivery.lastNumber))
     }

@@ -27,8 +27,6 @@ struct ClientSession: Sendable {
     /// The number of acknowledged deliveries that wait to be sent. Counting stops once there are enough to send.
     var settlingCount: UInt64 = 0
 
-    init(number: UInt64) { self.number = number }
-
     var isClosing: Bool { closeSequence != 0 }
 
     var unanswered: UInt64 { lastSequence - answered }

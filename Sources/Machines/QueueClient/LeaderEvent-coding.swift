@@ -87,7 +87,8 @@ extension LeaderEvent {
             self = .positions(session: session, consumer: consumer, offset: try reader.read())
         case .creditStatus:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
-            let (through, flags) = (try reader.readVarint(), try reader.read(UInt8.self))
+            let through = try reader.readVarint()
+            let flags = try reader.read(UInt8.self)
             guard through <= CommandLimits.number, flags < 2 else { throw .invalid("credit status") }
             self = .creditStatus(session: session, consumer: consumer, skippedThrough: through, isActive: flags == 1)
         case .held:

@@ -154,7 +154,8 @@ extension QueueClient {
     private mutating func gone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
         guard let index = find(number), let slot = sessions[index].consumer(consumer) else { return }
         // Ignore the reported removal of a consumer whose `attach` is not yet applied, or whose `detach` already is.
-        let (known, applied) = (sessions[index].consumers[slot], sessions[index].knownApplied)
+        let known = sessions[index].consumers[slot]
+        let applied = sessions[index].knownApplied
         guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
             return
         }

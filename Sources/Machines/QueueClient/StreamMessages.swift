@@ -12,7 +12,8 @@ public struct StreamReplicaRequest: Sendable {
     /// - Parameter serial: a number that the sender has not used since its node started. The ID also includes the
     ///   node's start count, so that a late answer to a request from before a restart cannot match.
     package init(_ request: StreamRequest, from gateway: GatewayID, _ incarnation: Incarnation, serial: UInt64) {
-        (self.gateway, self.request) = (gateway, request)
+        self.gateway = gateway
+        self.request = request
         id = UInt64(incarnation.rawValue) << 32 &+ serial
     }
 
@@ -22,7 +23,9 @@ public struct StreamReplicaRequest: Sendable {
     }
 
     init(_ gateway: GatewayID, decoding reader: inout ByteReader) throws(DecodingFailure) {
-        (self.gateway, id, request) = (gateway, try reader.read(), try StreamRequest(decoding: &reader))
+        self.gateway = gateway
+        id = try reader.read()
+        request = try StreamRequest(decoding: &reader)
     }
 }
 
@@ -31,7 +34,10 @@ public struct StreamAnswer: Sendable {
     package let id: UInt64
     package let reply: StreamReply
 
-    package init(_ reply: StreamReply, to request: StreamReplicaRequest) { (id, self.reply) = (request.id, reply) }
+    package init(_ reply: StreamReply, to request: StreamReplicaRequest) {
+        id = request.id
+        self.reply = reply
+    }
 
     func encode(into writer: inout ByteWriter) {
         writer.write(id)
@@ -39,7 +45,8 @@ public struct StreamAnswer: Sendable {
     }
 
     init(decoding reader: inout ByteReader, of bytes: Bytes) throws(DecodingFailure) {
-        (id, reply) = (try reader.read(), try StreamReply(decoding: &reader, of: bytes))
+        id = try reader.read()
+        reply = try StreamReply(decoding: &reader, of: bytes)
     }
 }
 
