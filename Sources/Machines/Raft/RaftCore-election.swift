@@ -136,6 +136,7 @@ extension RaftCore {
 
     /// Starts an election in a new term. Vote requests are sent only once the candidate's own vote is durable.
     mutating func becomeCandidate(isTransfer: Bool, into ready: inout RaftReady) {
+        precondition(role != .leader, "a leader campaigns without stepping down")
         enter(term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
         votes = Ballot(term: term)

@@ -136,6 +136,7 @@ extension RaftCore {
 extension RaftCore {
     /// Becomes leader after winning the election, and appends a no-op (thesis, section 6.4).
     mutating func becomeLeader(into ready: inout RaftReady) {
+        precondition(role != .leader && reads.isEmpty, "an earlier leadership has not ended")
         precondition(durableHardState == hardState && vote == id, "a leader without a durable vote for itself")
         isCandidacyOpen = false
         peers = []
@@ -150,6 +151,7 @@ extension RaftCore {
     }
 
     private mutating func appendOwn(count: UInt64, into ready: inout RaftReady) -> LogIndex {
+        precondition(role == .leader, "only a leader creates entries")
         let first = log.lastIndex.next
         log.append(count: count, term: term)
         ready.addPersist(first...log.lastIndex)

@@ -38,6 +38,7 @@ extension RaftCore {
     /// Answers the pending reads once a quorum has acknowledged their round of heartbeats.
     mutating func confirmReads(into ready: inout RaftReady) {
         guard role == .leader, readRound > confirmedRound else { return }
+        precondition(readRound == confirmedRound + 1, "more than one read round is in flight")
         var count = ownPosition == nil ? 0 : 1
         for peer in peers where peer.isVoter && peer.echoed >= readRound { count += 1 }
         guard count >= configuration.quorum || planted(.readsWithoutEcho) else { return }

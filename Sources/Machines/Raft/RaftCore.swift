@@ -359,6 +359,7 @@ extension RaftCore {
 
     /// Follows `newLeader`, or waits for one, in `newTerm`, which is not below the current one.
     mutating func becomeFollower(_ newTerm: Term, leader newLeader: NodeID?, into ready: inout RaftReady) {
+        precondition(newTerm >= term, "following a leader of an earlier term")
         if role == .leader { leaveLeadership(into: &ready) }
         if newTerm > term {
             enter(newTerm, vote: nil, into: &ready)
