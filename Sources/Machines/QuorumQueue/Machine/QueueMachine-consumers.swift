@@ -165,6 +165,7 @@ extension QueueMachine {
             deadLetters.blocked = BlockedLetters()
         } else {
             attachedConsumers -= 1
+            precondition(attachedConsumers >= 0, "more consumers were detached than attached")
         }
         if exclusiveSlot == slot { exclusiveSlot = nil }
         if activeSlot == slot { activeSlot = nil }
@@ -173,6 +174,7 @@ extension QueueMachine {
     /// Deletes the state of a consumer without unsettled messages. The caller must remove the consumer from the
     /// round-robin order and from its session.
     mutating func free(_ slot: Int) {
+        precondition(!consumers[slot].isGone, "a consumer is freed twice")
         withdraw(slot)
         let id = consumers[slot].id
         if id.number != 0 { knownConsumers -= 1 }

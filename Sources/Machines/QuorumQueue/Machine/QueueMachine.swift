@@ -124,6 +124,8 @@ public struct QueueMachine: Sendable {
         processArrivals(into: &effects)
         serveDeadLetters(into: &effects)
         reportActivity(formerly: formerlyActive, into: &effects)
+        precondition(scratch.returning.isEmpty && scratch.failing.isEmpty, "messages were not requeued")
+        precondition(unsettledCount >= 0, "more messages were settled than delivered")
     }
 
     /// Delivers ready messages, then enforces TTLs and length limits.

@@ -47,6 +47,7 @@ struct IncomingLink: Sendable {
     }
 
     private mutating func carryOver(into next: LinkRound, at time: WallTime) {
+        precondition(cursor <= previous.count, "the cursor is beyond the fingerprints")
         let recent = Array(current)
         let window = Int(max(round.window, next.window))
         current.removeAll()
