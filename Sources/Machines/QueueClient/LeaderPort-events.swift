@@ -151,6 +151,7 @@ extension Attachment {
 
     /// Emits the `applied` events of sessions that have no waiting deliveries.
     private mutating func report() {
+        precondition(waiting.isEmpty == waitingSessions.isEmpty, "waiting deliveries are miscounted")
         if waiting.isEmpty {
             for (session, through) in applied { events.append(.applied(session: session, through: through)) }
             applied.removeAll(keepingCapacity: applied.count <= 1_024)

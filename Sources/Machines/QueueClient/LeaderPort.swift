@@ -197,6 +197,7 @@ extension LeaderPort {
     }
 
     private mutating func answerResumes(_ term: Term, _ machine: borrowing QueueMachine) {
+        precondition(isCaughtUp, "a gateway would be answered from stale state")
         for index in gateways.indices where gateways[index].phase == .waiting {
             gateways[index].answer(term, machine)
             let node = gateways[index].id.node

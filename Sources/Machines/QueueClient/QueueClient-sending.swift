@@ -133,6 +133,7 @@ extension QueueClient {
     }
 
     private mutating func resume(_ leader: NodeID, into out: inout [(NodeID, ClientMessage)]) {
+        precondition(phase == .detached, "two resume requests in one epoch")
         phase = .resuming
         nextNumber = 1
         expectedNumber = 1
@@ -163,6 +164,7 @@ extension QueueClient {
     private mutating func sendRetained(
         to leader: NodeID, budget: inout Int, into out: inout [(NodeID, ClientMessage)]
     ) {
+        precondition(nextToSend <= nextBatchID, "a batch was sent before it was finished")
         while budget > 0, let first = retained.first, nextToSend < nextBatchID {
             if holdsLargeBatch || isWindowFull { break }
             let next = retained[Int(nextToSend - first.id)]
@@ -227,6 +229,7 @@ extension QueueClient {
             retained.popFirst()
             retainedCommands -= first.batch.commandCount
             retainedBytes -= first.batch.byteCount
+            precondition(!retained.isEmpty || (retainedCommands == 0 && retainedBytes == 0), "the totals have drifted")
         }
     }
 }
