@@ -50,7 +50,9 @@ import Testing
     @Test func whatIsSetAsideTakesNoRoom() {
         var queue = Dialogue(settings: QueueSettings(version: 3))
         var rules = QueueRules()
-        (rules.maxLength, rules.overflow, rules.deliveryLimit) = (1, .rejectPublish, 0)
+        rules.maxLength = 1
+        rules.overflow = .rejectPublish
+        rules.deliveryLimit = 0
         _ = queue.say(.configure(rules, asOf: .zero))
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions()), .enqueue(1))
         _ = queue.say(.session(a, 4), .return(consumer: 1, 1...1, .failed), .detach(consumer: 1))

@@ -3,8 +3,8 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// The queue's logs as releases wrote them, in `Tests/UnitTests/Golden`: a line for each entry, with the hash of the state that
-/// it led to. A log that is there is never written anew: a queue that lives through an upgrade has such entries.
+/// Replays the logs that releases wrote, from `Tests/UnitTests/Golden`. Each line has an entry and the resulting state
+/// hash. An existing log is never rewritten, because an upgraded queue still has such entries.
 @Suite struct GoldenLogTests {
     private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .appendingPathComponent("Golden")

@@ -24,7 +24,8 @@ import Testing
             _ number: UInt64, epoch: UInt64 = 1, byContent: Bool = false, forgets: Bool = false, shared: Bool = false
         ) throws {
             var round = LinkRound(link: 7, epoch: epoch, number: number, window: 4, matchesContent: byContent)
-            (round.forgets, round.sharesSource) = (forgets, shared)
+            round.forgets = forgets
+            round.sharesSource = shared
             try apply(.link(round), by: epoch)
         }
 
@@ -45,7 +46,8 @@ import Testing
 
         mutating func limit(to length: UInt64?) {
             var rules = QueueRules()
-            (rules.maxLength, rules.overflow) = (length, .rejectPublish)
+            rules.maxLength = length
+            rules.overflow = .rejectPublish
             _ = queue.say(.configure(rules, asOf: LogIndex(queue.index + 1)))
         }
     }

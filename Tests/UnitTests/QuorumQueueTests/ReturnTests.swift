@@ -40,7 +40,8 @@ struct ReturnTests {
 
     /// Quadratic growth would give a factor of 400, and n log n one of about 30.
     @Test func twentyTimesTheReturnsDoNotCostQuadraticTime() {
-        let (small, large) = (costOfReturning(1_000), costOfReturning(20_000))
+        let small = costOfReturning(1_000)
+        let large = costOfReturning(20_000)
         #expect(large < 120 * small)
     }
 

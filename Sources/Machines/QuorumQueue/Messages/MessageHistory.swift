@@ -47,7 +47,7 @@ extension MessageHistory {
         self.init(redelivered: flags & 1 != 0)
         if flags >= 128 {
             losses = try reader.read()
-            flags = flags - 128
+            flags -= 128
             guard losses > 0 else { throw .invalid("losses") }
         }
         if flags >> 2 != 0 {
