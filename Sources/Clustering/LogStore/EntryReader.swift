@@ -49,7 +49,6 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         return results
     }
 
-    /// Closes all files.
     package mutating func close() {
         for entry in open { disk.close(entry.file) }
         open = []
@@ -142,7 +141,6 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         }
     }
 
-    /// The open file of a segment.
     mutating func file(of segment: UInt32) throws(DiskFailure) -> D.File {
         if let index = open.lastIndex(where: { $0.segment == segment }) {
             let entry = open.remove(at: index)

@@ -25,7 +25,6 @@ package enum LogStoreFailure: Error, Hashable, Sendable {
 }
 
 extension LogStoreFailure: CustomStringConvertible {
-    /// For the operator.
     package var description: String {
         switch self {
         case .disk(let failure): "\(failure)"

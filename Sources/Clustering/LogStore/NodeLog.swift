@@ -7,7 +7,6 @@ package import Primitives
 package struct NodeLog<D: Disk>: Sendable {
     package let disk: D
     package let configuration: LogConfiguration
-    /// The identity of the data directory.
     package let storeID: StoreID
     /// The number of this start.
     package let incarnation: Incarnation
@@ -299,7 +298,6 @@ package struct NodeLog<D: Disk>: Sendable {
         return SegmentPreparation(disk: disk, header: header, size: configuration.segmentSize, spare: spare)
     }
 
-    /// Adds a prepared segment to the ready list.
     package mutating func prepared(_ segment: PreparedSegment<D.File>) {
         precondition(isPreparing && segment.header.segment == nextSegment - 1, "not the segment being prepared")
         isPreparing = false

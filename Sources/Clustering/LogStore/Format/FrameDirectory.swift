@@ -19,7 +19,6 @@ import Primitives
 struct DirectoryItem: Sendable {
     var kind: RecordKind
     var isRelocated: Bool
-    /// See `SnapshotMark.replacesLog`.
     var replacesLog: Bool
     var sequence: UInt64
     var group: GroupID
@@ -94,7 +93,6 @@ struct DirectoryEncoder: ~Copyable {
         writer.write(checksum)
     }
 
-    /// Adds a record that is not an entry.
     mutating func single(
         _ kind: RecordKind, sequence: UInt64, group: GroupID, index: UInt64 = 0, term: Term = .zero,
         length: Int = 0, checksum: UInt32 = 0, isRelocated: Bool = false, replacesLog: Bool = false
@@ -169,6 +167,5 @@ extension DirectoryItem {
 
     /// The total size of the item's records in bytes.
     var payloadLength: Int { records.reduce(0) { $0 + Int($1.length) } }
-    /// The sequence number of the last record.
     var lastSequence: UInt64 { sequence + UInt64(records.count) - 1 }
 }

@@ -5,7 +5,6 @@ package struct SnapshotChunk: Sendable {
     package var group: GroupID
     /// The last entry that the snapshot includes.
     package var index: LogIndex
-    /// The term of that entry.
     package var term: Term
     /// The offset of `bytes` in the snapshot.
     package var offset: Int
@@ -47,7 +46,6 @@ package struct SnapshotMark: Sendable {
     package var group: GroupID
     /// The last entry that the snapshot includes.
     package var index: LogIndex
-    /// The term of that entry.
     package var term: Term
     /// The size of the whole snapshot.
     package var byteCount: Int

@@ -2,15 +2,12 @@ package import Primitives
 
 /// What a store holds, as ``StoreInspection/contents()`` read it.
 package struct StoreContents: Sendable {
-    /// A segment file.
     package struct Segment: Hashable, Sendable {
         /// The segment number, starting at 1.
         package var number: UInt32
         /// How often the file was recycled.
         package var generation: UInt32
-        /// The number of frames.
         package var frames: Int
-        /// The size of the file.
         package var bytes: Int
         /// The end offset of the last frame that is known to have been synced, or the file size if the segment is
         /// sealed.
@@ -19,7 +16,6 @@ package struct StoreContents: Sendable {
         package var isSealed: Bool
     }
 
-    /// The log of one group.
     package struct Group: Sendable {
         /// The state that recovery would find.
         package var recovered: RecoveredGroup
@@ -27,7 +23,6 @@ package struct StoreContents: Sendable {
         package var liveBytes: Int
     }
 
-    /// The identity of the data directory.
     package var storeID: StoreID
     /// The number of the last start.
     package var incarnation: Incarnation

@@ -104,7 +104,6 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
         }
     }
 
-    /// One problem for each damaged record.
     private static func damage(of item: RecoveredItem) -> [StoreProblem] {
         item.damagedRecords.map { record in
             let hasIndex = record.kind == .entries || record.index > 0

@@ -10,7 +10,6 @@ package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
     package var group: GroupID?
     /// The index of the affected entry or snapshot, if any.
     package var index: LogIndex?
-    /// What is wrong.
     package var what: String
 
     init(_ what: String, segment: UInt32? = nil, offset: Int? = nil, group: GroupID? = nil, index: LogIndex? = nil) {
@@ -38,7 +37,6 @@ package struct StoreVerification: Sendable {
     package var tornTails: [StoreProblem] = []
     /// Segment files with an intact header.
     package var segments = 0
-    /// Frames found.
     package var frames = 0
     /// Records in those frames, counting each entry separately.
     package var records = 0

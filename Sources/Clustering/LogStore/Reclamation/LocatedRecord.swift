@@ -16,7 +16,6 @@ package struct Relocation: Hashable, Sendable {
 /// A record and its location, as listed in a segment's frame directories.
 struct LocatedRecord: Sendable {
     var kind: RecordKind
-    /// See `SnapshotMark.replacesLog`.
     var replacesLog: Bool
     var sequence: UInt64
     var group: GroupID

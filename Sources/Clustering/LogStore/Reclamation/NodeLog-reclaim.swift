@@ -4,7 +4,6 @@ package enum ReclaimProgress: Hashable, Sendable {
     case idle
     /// Reclamation is waiting for staged records to become durable.
     case waiting
-    /// One step is done.
     case stepped
     /// The segment's file was deleted or kept for recycling.
     case retired(UInt32)

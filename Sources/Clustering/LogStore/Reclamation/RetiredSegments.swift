@@ -2,7 +2,6 @@ import Primitives
 
 /// A run of consecutive segments that reclamation has retired. A missing segment that no range lists was lost.
 struct RetiredRange: Hashable, Sendable {
-    /// The lowest and highest segment numbers.
     var first: UInt32
     var last: UInt32
     /// The numbers of their first and last frames.

@@ -14,7 +14,6 @@ package struct SegmentRelease: Hashable, Sendable {
         self.count = count
     }
 
-    /// The release of one entry.
     package init(_ location: EntryLocation) {
         self.init(segment: location.segment, bytes: Int(location.length), count: 1)
     }

@@ -44,7 +44,6 @@ struct LogOpening<D: Disk> {
     }
 
     var report: RecoveryReport { scan.report }
-    /// The last frame found.
     var lastFrame: UInt64 { scan.chain.number }
     var mayVote: Bool { !scan.isIdentityLost }
 
@@ -222,7 +221,6 @@ struct LogOpening<D: Disk> {
         }
     }
 
-    /// Reads and verifies the bytes of a record other than an entry.
     func payload(of item: RecoveredItem) -> Bytes? { scan.payload(of: item) }
 
     // MARK: Start

@@ -30,7 +30,6 @@ struct FoundFrame: Sendable {
     var recordsOffset: Int { header.offset + header.headLength }
 }
 
-/// A segment found on the disk.
 struct FoundSegment<File: Sendable>: Sendable {
     var header: SegmentHeader
     var file: File

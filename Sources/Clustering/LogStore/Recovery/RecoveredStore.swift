@@ -4,7 +4,6 @@ package import Primitives
 package struct RecoveredSnapshot: Sendable {
     /// The last entry that it includes.
     package var index: LogIndex
-    /// The term of that entry.
     package var term: Term
     /// The serialized state, reassembled from its chunks.
     package var bytes: Bytes
@@ -32,7 +31,6 @@ package struct RecoveredGroup: Sendable {
     package var created: Bytes?
     /// The newest configuration record; empty when it is damaged.
     package var configuration: Bytes?
-    /// The current snapshot; nil when there is none.
     package var snapshot: RecoveredSnapshot?
     /// The entries up to the snapshot's index that its state refers to, ascending by index, with gaps.
     package var retained: [EntryLocation] = []
@@ -83,7 +81,6 @@ package struct RecoveredGroup: Sendable {
 
 /// What `NodeLog.open` found.
 package struct RecoveredStore: Sendable {
-    /// The identity of this data directory.
     package var storeID: StoreID
     /// The number of this start, already durable.
     package var incarnation: Incarnation
@@ -125,7 +122,6 @@ package struct RecoveryReport: Hashable, Sendable {
     package var frames = 0
     /// Records in those frames, counting each entry separately.
     package var records = 0
-    /// Bytes read from the disk.
     package var bytesRead = 0
     /// Bytes of a torn tail: written, but never acknowledged.
     package var tornBytes = 0

@@ -18,9 +18,7 @@ package struct ScrubConfiguration: Hashable, Sendable {
 package struct ScrubTotals: Hashable, Sendable {
     /// Completed passes over all sealed segments.
     package var passes = 0
-    /// Segments read.
     package var segments = 0
-    /// Bytes read.
     package var bytes = 0
     /// Segments found to have structural damage.
     package var damagedSegments = 0

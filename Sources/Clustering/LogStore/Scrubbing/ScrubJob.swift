@@ -65,7 +65,6 @@ package struct ScrubJob: Sendable {
 /// The result of a `ScrubJob`, to be passed to `NodeLog.scrubbed`.
 package struct ScrubOutcome: Sendable {
     let segment: UInt32
-    /// Bytes read.
     var bytes = 0
     /// Records that could not be verified against the checksums in the frame directory.
     var records: [LocatedRecord] = []
@@ -86,7 +85,6 @@ package struct ScrubOutcome: Sendable {
 /// The damage found in a scrubbed segment, which the shards and reclamation must repair.
 package struct ScrubReport: Sendable {
     package let segment: UInt32
-    /// Bytes read.
     package let bytes: Int
     /// All damaged entries, including obsolete ones. Those still needed can be fetched from other members.
     package internal(set) var entries: [EntryLocation] = []

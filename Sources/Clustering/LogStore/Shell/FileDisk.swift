@@ -68,7 +68,6 @@ package struct FileDisk: Disk {
         return names.sorted()
     }
 
-    /// Opens an existing file.
     package func open(_ name: String) throws(DiskFailure) -> File { try open(name, create: false) }
 
     /// Creates an empty file that must not exist.
@@ -162,7 +161,6 @@ package struct FileDisk: Disk {
         try FileDisk.check(result == 0 ? 0 : errno, "remove", name)
     }
 
-    /// fsync of the directory.
     package func syncDirectory() throws(DiskFailure) {
         try FileDisk.check(warren_fsync(directory.descriptor), "fsync", path)
     }
@@ -180,7 +178,6 @@ package struct FileDisk: Disk {
         if result != EEXIST { try FileDisk.check(result, "create", name) }
     }
 
-    /// fsync of a subdirectory.
     func syncDirectory(_ name: String) throws(DiskFailure) { try FileDisk.syncDirectory(at: "\(path)/\(name)") }
 
     /// Makes the name of a new directory durable.

@@ -21,7 +21,6 @@ package final class LogReader: @unchecked Sendable {
     /// The number of bytes after a request's last entry that the kernel is asked to read ahead.
     package static let readAhead = 256 << 10
 
-    /// Starts the thread.
     package init(disk: FileDisk) {
         self.disk = disk
         thread = WorkerThread(name: "log reader") { [self] in run() }

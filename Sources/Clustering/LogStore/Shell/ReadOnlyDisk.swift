@@ -28,7 +28,6 @@ package struct ReadOnlyDisk: ReadableDisk {
     /// Names in the directory, sorted, without those that start with a dot.
     package func list() throws(DiskFailure) -> [String] { try disk.list() }
 
-    /// Opens an existing file for reading.
     package func open(_ name: String) throws(DiskFailure) -> File {
         let descriptor = openat(disk.directory.descriptor, name, O_RDONLY | O_CLOEXEC)
         try FileDisk.check(descriptor >= 0 ? 0 : errno, "open", name)

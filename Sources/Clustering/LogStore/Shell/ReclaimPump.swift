@@ -47,7 +47,6 @@ struct ReclaimPump<D: Disk> {
         if !relocations.isEmpty { hooks.onRelocation(relocations) }
     }
 
-    /// Dispatches the next job, if there is one.
     mutating func dispatchNext(_ log: inout NodeLog<D>) {
         guard !isBusy else { return }
         let now = Instant.now

@@ -3,7 +3,6 @@ package import Primitives
 /// One write that the core asks for: write `parts` at `offset`, sync the file, then hand the value to
 /// `NodeLog.frameDurable`.
 package struct FrameWrite<File: Sendable>: Sendable {
-    /// The open file of the segment.
     package let file: File
     package let segment: UInt32
     /// The file offset of the first part.

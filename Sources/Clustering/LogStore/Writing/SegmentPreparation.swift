@@ -159,7 +159,6 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return nil
     }
 
-    /// Runs all remaining steps.
     package mutating func run() throws(DiskFailure) -> PreparedSegment<D.File> {
         while true {
             if let segment = try step() { return segment }
