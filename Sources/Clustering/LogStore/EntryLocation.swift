@@ -26,11 +26,11 @@ package struct EntryLocation: Hashable, Sendable {
     }
 }
 
-/// A submission is durable: `fdatasync` returned after all of its records were written.
+/// Reports that a batch of submitted records is durable: `fdatasync` returned after all of them were written.
 package struct LogCompletion: Sendable {
-    /// The number that the caller gave with the submission.
+    /// The ID that the caller passed with the records, so that it can match this completion to them.
     package var ticket: UInt64
-    /// The locations of the submission's entries, in submission order.
+    /// Where each submitted Raft entry was written, in the order of submission.
     package var locations: [EntryLocation]
 
     package init(ticket: UInt64, locations: [EntryLocation]) {

@@ -11,8 +11,8 @@ package enum EntryReadFailure: Error, Hashable, Sendable {
 
 /// Reads entries by location, combining adjacent entries into one read. Not thread-safe.
 ///
-/// A read from a retired segment may fail, because the file was deleted or an open descriptor refers to a recycled
-/// file. The caller must then use the location from the entry's ``Relocation``.
+/// Compaction may have deleted or reused a segment file, so a read from it can fail. The caller must then read the
+/// entry at the location to which compaction moved it (``Relocation``).
 package struct EntryReader<D: ReadableDisk>: Sendable {
     private let disk: D
     /// The open files, least recently used first. A few are enough, because reads move forward through the log.
@@ -54,7 +54,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         open = []
     }
 
-    /// Closes the file of a segment that was retired.
+    /// Closes the cached file descriptor of a segment that compaction has removed from the log.
     package mutating func forget(_ segment: UInt32) {
         guard let index = open.lastIndex(where: { $0.segment == segment }) else { return }
         disk.close(open.remove(at: index).file)
@@ -131,7 +131,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         }
     }
 
-    /// Reports a missing file as a damaged entry. If the segment was retired, the location is merely stale.
+    /// Opens an entry's segment file. A missing file is reported as damage, even if compaction just moved the entry.
     private mutating func openFile(for location: EntryLocation) throws(EntryReadFailure) -> D.File {
         do throws(DiskFailure) {
             return try file(of: location.segment)
@@ -155,7 +155,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
 }
 
 extension EntryLocation {
-    /// Checks that `bytes` are this entry.
+    /// Decodes an entry read from disk, and checks its length, checksum, group, index and term against this location.
     func verify(_ bytes: Bytes) throws(EntryReadFailure) -> Entry {
         guard offset > 0, bytes.count == Int(length), CRC32C.checksum(bytes) == checksum else { throw .damaged(self) }
         let entry: Entry

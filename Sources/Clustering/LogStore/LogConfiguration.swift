@@ -2,13 +2,13 @@ package import Primitives
 
 /// The size settings of a node log. They may change across restarts.
 package struct LogConfiguration: Hashable, Sendable {
-    /// The size of a prepared segment in bytes. It is rounded up to a multiple of 4,096 and to at least 16 KiB.
+    /// The size of a new segment file in bytes. It is rounded up to a multiple of 4,096 and to at least 16 KiB.
     package var segmentSize = 64 << 20
     /// The size of a new data directory's first segment, which is zero-filled synchronously.
     package var firstSegmentSize = 4 << 20
     /// The number of segments to prepare in advance.
     package var readySegments = 2
-    /// The maximum bytes of submissions in a frame. A larger submission is not split and exceeds the limit.
+    /// The maximum bytes of records batched into one write. A single larger `NodeLog.stage` call is not split.
     package var frameLimit = 1 << 20
     /// The size up to which the active segment may grow while no other segment is ready.
     package var growthLimit = 1 << 30
@@ -21,10 +21,10 @@ package struct LogConfiguration: Hashable, Sendable {
         self.readySegments = readySegments
     }
 
-    /// The idle time after which an empty frame is written to attest that the last frame was synced.
+    /// The idle time after which an empty log frame is written. It proves to recovery that the last write was synced.
     package static let attestationDelay = Interval.milliseconds(10)
     /// The total number of attempts for a read that fails.
     static let readAttempts = 3
-    /// The maximum size of a submission in bytes.
+    /// The maximum total size in bytes of the records passed to one `NodeLog.stage` call.
     package static let submissionLimit = 1 << 30
 }

@@ -6,15 +6,15 @@ package enum LogStoreFailure: Error, Hashable, Sendable {
     case disk(DiskFailure)
     /// Segments exist, but the identity file is missing.
     case identityMissing
-    /// Neither copy of the store's identity is intact.
+    /// Both redundant copies in the data directory's identity file are damaged.
     case identityDamaged
-    /// The segment belongs to another store.
+    /// The segment file belongs to another data directory.
     case foreignSegment(String)
-    /// Written by a newer version of the product.
+    /// The file has a format version that this release cannot read.
     case unsupportedVersion(file: String, version: Int)
-    /// The disk cannot hold both the data to be set aside and a new copy from the peers. Sizes are in bytes.
+    /// The disk cannot hold both the node's outdated data and a fresh copy from its peers. Sizes are in bytes.
     case noSpaceToSetAside(needed: Int, free: Int)
-    /// The data directory cannot be used as it is, because part of it was already moved to this subdirectory.
+    /// The data directory is incomplete, because a move of its outdated files to this subdirectory was interrupted.
     case partlyAside(String)
 
     /// Whether the same call may succeed once there is space.

@@ -1,22 +1,22 @@
 package import Primitives
 
-/// The write-ahead log that a node's Raft groups share. It packs records into frames and reports entry locations.
+/// The write-ahead log that a node's Raft groups share. Records are written in batches, called log frames.
 ///
-/// The core decides and the caller writes: stage records, take a `FrameWrite`, write and sync it, report it durable.
-/// Only one write is under way at a time, so that every frame attests that the one before was synced.
+/// The caller does the I/O: it queues records with `stage`, gets a write from `prepareFrame`, writes and syncs it, and
+/// calls `frameDurable`. Writes never overlap, so each frame on disk proves that the previous one was synced.
 package struct NodeLog<D: Disk>: Sendable {
     package let disk: D
     package let configuration: LogConfiguration
     package let storeID: StoreID
-    /// The number of this start.
+    /// The node's start counter, which increases each time the log is opened.
     package let incarnation: Incarnation
 
-    /// The segment to which frames are appended. Its frames are numbered consecutively up to `chain.number`.
+    /// The segment file that is currently being appended to.
     private(set) var active: ActiveSegment<D.File>
-    /// Segments that follow `active`, ascending by number.
+    /// Empty, preallocated segments that take over when the active one is full, sorted by number.
     private(set) var ready: [PreparedSegment<D.File>]
     private var isPreparing = false
-    /// The files of retired segments that are kept for recycling.
+    /// The segment files that compaction has emptied and kept for reuse.
     var spares: [SpareSegment] = []
     private var nextSegment: UInt32
     private var salts: SeededRandom
@@ -24,9 +24,9 @@ package struct NodeLog<D: Disk>: Sendable {
     private var nextSequence: UInt64
     private var chain: FrameChain
     private var staged = Ring<Submission>()
-    /// Bytes of the submissions that wait for a frame.
+    /// The size of the records that are queued for writing.
     package private(set) var stagedBytes = 0
-    /// A frame that waits until the segment before it is sealed.
+    /// The next batch to write, held back while the log seals a full segment or waits for space.
     private var draft: FrameDraft?
     private var inFlight: InFlight?
     private var attestation: Attestation
@@ -37,18 +37,18 @@ package struct NodeLog<D: Disk>: Sendable {
     var ledger: ControlLedger
     var reclaimer: SegmentReclaimer
     var scrub = ScrubCursor()
-    /// Set while the disk has no space for another segment. Reclamation's tolerance for dead bytes is then zero.
+    /// Set while the disk has no space for another segment. Compaction then runs even for little garbage.
     package var isShortOfSpace = false
     /// Set while the node has a disk alarm. The log then returns to the file system what it does not need.
     package var hasDiskAlarm = false
-    /// Relocated records that are waiting for a frame.
+    /// Live records that compaction has read from an old segment and queued for rewriting.
     var stagedCopies: RelocationBatch?
-    /// Durable copies that `takeRelocations()` has not returned yet.
+    /// The entries that compaction has durably moved since the last call of `takeRelocations()`.
     var durableCopies: [Relocation] = []
     var retiredSegments: [UInt32] = []
-    /// Copies are in a frame that is not durable yet.
+    /// Whether records copied by compaction are part of a write that has not been synced yet.
     var isCopyUnderWay: Bool { draft?.copies.isEmpty == false || inFlight?.draft?.copies.isEmpty == false }
-    /// The numbers of submissions staged and made durable since the log was opened.
+    /// How many batches of records have been queued, and how many have become durable, since the log was opened.
     private(set) var stagedCount: UInt64 = 0
     private(set) var durableCount: UInt64 = 0
 
@@ -60,9 +60,10 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     private enum Attestation: Sendable {
-        /// The last frame holds no records, or there is none.
+        /// The log is empty or its last write holds no records, so recovery needs no proof that it was synced.
         case notNeeded
-        /// Nothing on disk attests yet that the last frame was synced.
+        /// Nothing on disk proves yet that the last write was synced, so recovery would take damage in it for a torn
+        /// write.
         case wanted
         case requested
         case cleanStop
@@ -91,27 +92,27 @@ package struct NodeLog<D: Disk>: Sendable {
         !staged.isEmpty || draft != nil || stagedCopies != nil || attestation == .requested || attestation == .cleanStop
     }
 
-    /// Whether the log is idle and its last frame is not attested; see `LogConfiguration.attestationDelay`.
+    /// Whether the idle log should write an empty frame, which proves to recovery that the last write was synced.
     package var needsAttestation: Bool { attestation == .wanted && !hasWork && inFlight == nil }
 
-    /// Whether the log may not grow further until `prepared(_:)` is called.
+    /// Whether writes must wait for a new segment file, because the active one has reached its size limit.
     package var isWaitingForSegment: Bool {
         isPreparing && ready.isEmpty && active.position >= configuration.growthLimit
     }
 
-    /// Whether `beginPreparation` would start preparing a segment.
+    /// Whether too few empty segment files are ready and none is being created.
     var lacksReadySegment: Bool { !isPreparing && ready.count < configuration.readySegments }
 
-    /// The last durable frame's number. It never decreases across restarts, unless the data directory is rolled back.
+    /// The sequence number of the last synced log frame. It decreases only if the data directory is rolled back.
     package var lastFrame: UInt64 { chain.number }
     package var activeSegment: UInt32 { active.header.segment }
     package var readySegmentCount: Int { ready.count }
-    /// Whether the file will soon grow because no segment is ready.
+    /// Whether the active segment is more than half full and no empty segment is ready to follow it.
     package var isShortOfSegments: Bool { ready.isEmpty && active.position * 2 > active.fileLength }
 
-    /// Queues records. The records of one call go into one frame, so a crash preserves either all of them or none.
-    /// - Parameter ticket: returned in the completion. An empty submission is a barrier: it completes after all earlier
-    ///   submissions.
+    /// Queues records for writing. The records of one call are atomic: a crash preserves all of them or none.
+    /// - Parameter ticket: Identifies the call in its completion. A call without records is a barrier: it completes
+    ///   after all earlier calls.
     package mutating func stage(_ records: [LogRecord], ticket: UInt64) {
         stage(Submission(ticket: ticket, records: records))
     }
@@ -122,7 +123,8 @@ package struct NodeLog<D: Disk>: Sendable {
         staged.append(submission)
     }
 
-    /// Requests an empty frame that attests the last one. Nothing may be staged after a call with `cleanStop`.
+    /// Requests an empty log frame, which proves to recovery that the previous write was synced. With `cleanStop`, the
+    /// frame also marks a clean shutdown, and no records may be queued afterwards.
     package mutating func stageAttestation(cleanStop: Bool = false) {
         if cleanStop {
             attestation = .cleanStop
@@ -131,8 +133,8 @@ package struct NodeLog<D: Disk>: Sendable {
         }
     }
 
-    /// The next write, or nil when there is nothing to write (or `isWaitingForSegment`). Call it again after
-    /// `frameDurable`: a full segment is sealed with a write of its own first.
+    /// Returns the next write, or nil if nothing is queued or the log is waiting for a new segment. Call it again after
+    /// `frameDurable`, because the write may have been only the footer of a full segment.
     ///
     /// A full disk is recoverable. If this method throws a failure that `isOutOfSpace`, call it again later. If
     /// `disk.write` does, retry the same `FrameWrite` later. Any other failure is fatal, and so is every failed sync.
@@ -141,7 +143,7 @@ package struct NodeLog<D: Disk>: Sendable {
         if draft == nil { draft = makeDraft() }
         guard let draft else { return nil }
         let head = FrameHeader.size + chain.directory.count + draft.directory.count
-        // An attestation starts a new page, so that one lost or stale page cannot erase both it and the last frame.
+        // An empty frame proves that the last write was synced. Start a new page, so one lost page cannot erase both.
         let gap = draft.onlyAttests ? active.pageRest : 0
         let frameLength = gap + align(head + draft.recordsLength, to: SegmentHeader.alignment)
         if !active.hasSpace(for: frameLength, directoryLength: draft.directory.count) {
@@ -157,7 +159,7 @@ package struct NodeLog<D: Disk>: Sendable {
         return makeWrite(draft)
     }
 
-    /// Records that a write was synced. Returns the completed submissions in staging order.
+    /// Records that a write was synced. Returns a completion for each `stage` call in that write, in order.
     package mutating func frameDurable(_ write: FrameWrite<D.File>) -> [LogCompletion] {
         guard let done = inFlight, done.write.offset == write.offset, done.write.segment == write.segment else {
             preconditionFailure("not the write under way")
@@ -182,8 +184,8 @@ package struct NodeLog<D: Disk>: Sendable {
         return draft.completions
     }
 
-    /// Grows the file before the frame is assigned an offset, so that on a full disk the frame can still go to the next
-    /// segment once one is ready. `length` includes the footer, so sealing never needs more space.
+    /// Grows the active segment file before a write is assigned its offset, so that on a full disk the write can still
+    /// go to the next segment. `length` includes the footer, so sealing the segment never needs more space.
     private mutating func extend(to length: Int) throws(LogStoreFailure) {
         let end = align(length, to: SegmentHeader.alignment)
         guard length > active.fileLength else { return }
@@ -214,7 +216,7 @@ package struct NodeLog<D: Disk>: Sendable {
             staged.popFirst()
         }
         stagedBytes -= bytes
-        // Pending relocations are dropped during shutdown.
+        // During shutdown, skip the records that compaction has queued for copying. The originals remain valid.
         let copies = attestation == .cleanStop ? nil : stagedCopies
         stagedCopies = nil
         if batch.isEmpty && copies == nil {
@@ -256,7 +258,7 @@ package struct NodeLog<D: Disk>: Sendable {
         return write
     }
 
-    /// Closes the log's files. What is staged is dropped.
+    /// Closes the log's files. Queued records that have not been written are dropped.
     package func close() {
         disk.close(active.file)
         for segment in ready { disk.close(segment.file) }
@@ -283,7 +285,7 @@ package struct NodeLog<D: Disk>: Sendable {
         active = ActiveSegment(ready.removeFirst())
     }
 
-    /// Starts preparing a segment if too few are ready and none is in preparation. Pass the segment to `prepared(_:)`.
+    /// Returns a job that creates an empty segment file, if one is needed. Pass its result to `prepared(_:)`.
     package mutating func beginPreparation() -> SegmentPreparation<D>? {
         lacksReadySegment ? startPreparation() : nil
     }
@@ -304,8 +306,8 @@ package struct NodeLog<D: Disk>: Sendable {
         ready.append(segment)
     }
 
-    /// Records that the current preparation failed. Its segment number is reused.
-    /// - Parameter spare: the result of `SegmentPreparation.abandon`.
+    /// Records that the next segment file could not be created. The next attempt uses the same segment number.
+    /// - Parameter spare: The old segment file that the attempt tried to reuse, if it is still usable.
     package mutating func preparationFailed(_ spare: SpareSegment?) {
         precondition(isPreparing, "no segment is being prepared")
         isPreparing = false
@@ -332,7 +334,7 @@ package struct NodeLog<D: Disk>: Sendable {
 }
 
 extension FrameDraft {
-    /// Turns the locations' offsets into offsets in the file.
+    /// Converts the entries' offsets within a batch to file offsets, once the batch's position on disk is known.
     mutating func settle(segment: UInt32, recordsOffset: Int) {
         for completion in completions.indices {
             for location in completions[completion].locations.indices {

@@ -1,7 +1,7 @@
 import Primitives
 
-/// One item of a frame's directory: a record, or a run of entries of one group and term with consecutive indices and
-/// sequence numbers. Little-endian:
+/// An item in the directory (table of contents) of a log frame. It describes one record, or a run of Raft entries of
+/// one group and term with consecutive indices and sequence numbers. Little-endian:
 ///
 ///      0  u8  kind
 ///      1  u8  flags       bit 0: a relocated copy; bit 1 (snapshot marks only): `replacesLog`
@@ -37,7 +37,7 @@ struct DirectoryItem: Sendable {
     static let singleSize = size + recordSize
 }
 
-/// Builds a frame directory record by record, merging consecutive entries into runs.
+/// Builds a log frame's table of contents. Consecutive Raft entries of one group and term share one item.
 struct DirectoryEncoder: ~Copyable {
     private var writer = ByteWriter()
     private var runStart = 0
@@ -48,14 +48,14 @@ struct DirectoryEncoder: ~Copyable {
     private var runNextSequence: UInt64 = 0
     private var isRunRelocated = false
 
-    /// Adds an entry. `sequence` follows the sequence number of the previous record.
+    /// Adds a new Raft entry. `sequence` numbers the records of all groups in the order in which they are written.
     mutating func entry(_ entry: Entry, sequence: UInt64, checksum: UInt32) {
         self.entry(
             entry.group, entry.index, entry.term, sequence: sequence, length: UInt32(entry.bytes.count),
             checksum: checksum, isRelocated: false)
     }
 
-    /// Adds a relocated copy of a record.
+    /// Adds a record that compaction is copying from an old segment.
     mutating func relocated(_ record: LocatedRecord) {
         if record.kind == .entries {
             entry(
@@ -123,7 +123,7 @@ struct DirectoryEncoder: ~Copyable {
 }
 
 extension DirectoryItem {
-    /// Decodes a directory whose checksum has been verified.
+    /// Decodes a log frame's table of contents. The caller must have verified its checksum.
     static func decode(_ directory: Bytes, file: String) throws(LogStoreFailure) -> [DirectoryItem] {
         try directory.withUnsafeBytes { buffer throws(LogStoreFailure) in
             var reader = ByteReader(buffer)
@@ -132,7 +132,7 @@ extension DirectoryItem {
                 do throws(DecodingFailure) {
                     items.append(try DirectoryItem(decoding: &reader))
                 } catch {
-                    // The checksum is valid, so a newer release must have written the item.
+                    // The checksum is valid, so an item that cannot be decoded must come from a newer release.
                     throw LogStoreFailure.unsupportedVersion(file: file, version: 1)
                 }
             }

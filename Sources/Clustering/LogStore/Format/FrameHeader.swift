@@ -1,6 +1,7 @@
 import Primitives
 
-/// The fixed-size header of a frame, little-endian:
+/// The header of a log frame, which is a batch of records written with one sync. The frame's directory lists its
+/// records. Little-endian:
 ///
 ///      0  u32 magic "WFRM"
 ///      4  u32 checksum                   CRC32C of bytes 8 ..< 64, seeded with the segment header's checksum
@@ -47,7 +48,7 @@ struct FrameHeader: Hashable, Sendable {
     static let version: UInt8 = 1
     static let magic: UInt32 = 0x4D52_4657
 
-    /// The size of the header and both directories.
+    /// The bytes before the records: this header, and the tables of contents of the previous log frame and this one.
     var headLength: Int { FrameHeader.size + previousDirectoryLength + directoryLength }
     /// The size of the frame without its padding.
     var length: Int { headLength + recordsLength }

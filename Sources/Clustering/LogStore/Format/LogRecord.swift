@@ -7,22 +7,22 @@ package enum LogRecord: Sendable {
     case entry(Entry)
     /// The term and vote. Recovery keeps the highest term and, within it, prefers a vote to none. Node IDs start at 1.
     case hardState(group: GroupID, term: Term, vote: NodeID?)
-    /// The group's opaque configuration. The newest record wins.
+    /// The Raft group's configuration, which the log does not decode. Recovery uses the newest such record.
     case configuration(group: GroupID, Bytes)
     /// Drops the group's entries from this index on.
     case truncate(group: GroupID, from: LogIndex)
-    /// The group's creation, with its opaque parameters. The newest record wins.
+    /// The creation of a Raft group, with parameters that the log does not decode. Recovery uses the newest record.
     case groupCreated(group: GroupID, Bytes)
     /// Invalidates all earlier records of the group. `at` is the index of the metadata entry or snapshot that removed
     /// the group. A metadata snapshot at or after that index also implies the removal.
     case groupRemoved(group: GroupID, at: LogIndex)
-    /// A part of a snapshot. It has no effect until the snapshot's mark is written.
+    /// A part of a snapshot. Recovery ignores it unless a `snapshotCurrent` record commits the snapshot.
     case snapshotChunk(SnapshotChunk)
-    /// Makes the snapshot whose chunks were staged earlier current, and earlier snapshots obsolete.
+    /// Commits a snapshot whose chunks were written before this record. Earlier snapshots become obsolete.
     case snapshotCurrent(SnapshotMark)
 }
 
-/// A record's kind as stored in a frame directory. The values are part of the on-disk format and must not change.
+/// A log record's type code. The values are part of the on-disk format and must not change.
 enum RecordKind: UInt8, Sendable {
     case entries = 1
     case hardState = 2
@@ -30,7 +30,7 @@ enum RecordKind: UInt8, Sendable {
     case truncate = 4
     /// A part of a state machine's snapshot; index and term are the snapshot's.
     case snapshotChunk = 5
-    /// The snapshot of that index and term is complete and current.
+    /// Commits a snapshot: all of its chunks have been written, and it replaces earlier snapshots.
     case snapshotCurrent = 6
     case groupCreated = 7
     case groupRemoved = 8
@@ -48,7 +48,7 @@ extension LogRecord {
         }
     }
 
-    /// The size of the record's payload, which is stored after the frame directory.
+    /// The size of the record's data in bytes, excluding its item in the log frame's table of contents.
     var payloadLength: Int {
         switch self {
         case .entry(let entry): entry.bytes.count

@@ -1,7 +1,7 @@
 import Primitives
 
-/// The index of a sealed segment, which saves recovery from reading the frames. The footer directly precedes the
-/// trailer, which is the file's last 512 bytes. Both are little-endian. For each frame, the footer holds
+/// The index at the end of a full segment, which saves recovery from reading each log frame (batch of records). It
+/// directly precedes the trailer, the file's last 512 bytes. Both are little-endian. For each frame, the footer holds
 ///
 ///      0  u64 number
 ///      8  u32 recordsOffset    in the file; 0 if unknown
@@ -77,7 +77,7 @@ struct SegmentFooter: Sendable {
         align(footerLength, to: SegmentHeader.alignment) + trailerSize
     }
 
-    /// The contents of an intact trailer, including the footer's location and checksum.
+    /// The last 512 bytes of a sealed segment file, decoded. They give the footer's location and checksum.
     struct Trailer: Sendable {
         var offset: Int
         var length: Int
@@ -125,7 +125,7 @@ struct SegmentFooter: Sendable {
     }
 }
 
-/// The footer's description of one frame.
+/// The position and table of contents of one log frame (batch of records), as stored in the segment's footer.
 struct FrameSummary: Sendable {
     var number: UInt64
     /// The file offset of the records, or 0 if unknown.
@@ -162,7 +162,7 @@ extension FrameSummary {
 struct FrameIndex: Sendable {
     private(set) var encoded: [UInt8] = []
     private(set) var count = 0
-    /// The number of the first frame, or 0 if the index is empty.
+    /// The sequence number of the segment's first log frame, or 0 if the segment has none.
     private(set) var firstNumber: UInt64 = 0
     private(set) var lastNumber: UInt64 = 0
 

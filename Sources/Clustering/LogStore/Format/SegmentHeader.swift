@@ -25,7 +25,7 @@ struct SegmentHeader: Hashable, Sendable {
     var storeID: StoreID
     var salt: UInt64
     var incarnation: Incarnation
-    /// The checksum of this header.
+    /// The checksum of this header, which seeds the checksums of the segment's frame headers and trailer.
     var seed: UInt32
 
     /// The size of the header, and thus the offset of the first frame.
@@ -50,7 +50,7 @@ struct SegmentHeader: Hashable, Sendable {
         seed = encodeCopy().withUnsafeBytes { $0.littleEndian(UInt32.self, at: 4) }
     }
 
-    /// Encodes both copies, padded to `size` bytes.
+    /// Encodes the header twice, for redundancy, and pads the result to `size` bytes.
     func encode() -> Bytes {
         var writer = ByteWriter(capacity: SegmentHeader.size)
         let copy = encodeCopy()
@@ -80,7 +80,7 @@ struct SegmentHeader: Hashable, Sendable {
         return writer.take()
     }
 
-    /// Decodes the first intact copy. Returns nil if neither is intact.
+    /// Decodes the first intact one of the header's two redundant copies. Returns nil if both are damaged.
     init?(decoding head: Bytes, file: String) throws(LogStoreFailure) {
         for start in [0, SegmentHeader.copyStride] where head.count >= start + SegmentHeader.encodedSize {
             let copy = head[start..<start + SegmentHeader.encodedSize]
@@ -137,7 +137,7 @@ enum SegmentName {
     /// Whether a file is a segment, including one that is still being prepared.
     static func isSegment(_ name: String) -> Bool { number(in: name) != nil || isTemporary(name) }
 
-    /// Whether a file holds messages of a stream. Such files are valid only together with the log beside them.
+    /// Whether a file holds a stream queue's messages, which are valid only with the log in the same directory.
     static func isStreamFile(_ name: String) -> Bool {
         name.hasPrefix("stream-") && (name.hasSuffix(".seg") || name.hasSuffix(".idx"))
     }

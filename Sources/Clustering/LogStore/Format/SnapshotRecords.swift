@@ -3,12 +3,12 @@ package import Primitives
 /// A part of a state machine's snapshot.
 package struct SnapshotChunk: Sendable {
     package var group: GroupID
-    /// The last entry that the snapshot includes.
+    /// The index of the last Raft entry that the snapshot includes.
     package var index: LogIndex
     package var term: Term
-    /// The offset of `bytes` in the snapshot.
+    /// The byte offset of this chunk within the whole snapshot.
     package var offset: Int
-    /// The chunk's data: at most 1 GiB minus `headSize`.
+    /// The chunk's data. Together with its 8-byte offset field, it must not exceed 1 GiB.
     package var bytes: Bytes
 
     package init(group: GroupID, index: LogIndex, term: Term, offset: Int, bytes: Bytes) {
@@ -40,20 +40,20 @@ package struct SnapshotChunk: Sendable {
     }
 }
 
-/// The record that makes a snapshot current after its chunks have been staged. Entries up to its index are dropped,
+/// The record that commits a snapshot after its chunks have been written. Raft entries up to its index are dropped,
 /// except for those that the state machine still references.
 package struct SnapshotMark: Sendable {
     package var group: GroupID
-    /// The last entry that the snapshot includes.
+    /// The index of the last Raft entry that the snapshot includes.
     package var index: LogIndex
     package var term: Term
     /// The size of the whole snapshot.
     package var byteCount: Int
-    /// The entries up to `index` that are still needed: ascending, disjoint, within 1 ... `index`.
+    /// The entries up to the snapshot's index that the state machine still needs, as ascending, disjoint ranges.
     package var live: [ClosedRange<LogIndex>]
-    /// Whether this snapshot or an earlier one replaced a log that may conflict with it up to `index`. If the snapshot
-    /// is lost, the remains of that log cannot be trusted. The flag is stored in the frame directory, of which the next
-    /// frame holds a copy, rather than in the payload.
+    /// Whether this snapshot or an earlier one was installed over a Raft log that may conflict with it. If the snapshot
+    /// is lost, recovery must not fall back on that log's entries. The flag is stored in the log frame's table of
+    /// contents, which is written twice, so it survives damage to this record's payload.
     package var replacesLog: Bool
 
     package init(
@@ -84,14 +84,14 @@ package struct SnapshotMark: Sendable {
         return writer.take()
     }
 
-    /// Decodes a record's payload. The other arguments come from the frame directory.
+    /// Decodes a snapshot's commit record. The group, index and term come from the log frame's table of contents.
     init(decoding payload: Bytes, group: GroupID, index: LogIndex, term: Term) throws(DecodingFailure) {
         let (byteCount, live) = try payload.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             let byteCount = try reader.read(UInt64.self)
             guard byteCount <= UInt64(SnapshotChunk.snapshotLimit) else { throw .invalid("snapshot length") }
             let count = try reader.readVarint()
-            // A range takes two bytes at least.
+            // Each encoded range takes at least two bytes, which bounds the allocation below.
             guard count <= UInt64(reader.remaining / 2) else { throw .invalid("count of live ranges") }
             var live: [ClosedRange<LogIndex>] = []
             live.reserveCapacity(Int(count))

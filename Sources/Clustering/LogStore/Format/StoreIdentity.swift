@@ -1,6 +1,6 @@
 import Primitives
 
-/// The contents of the file `store`: the data directory's ID, its last incarnation and its retired segments.
+/// The file `store`: the data directory's ID, its incarnation (start counter) and the segments retired by compaction.
 ///
 /// Two equal copies, at 0 and at 4,096, each little-endian:
 ///
@@ -23,21 +23,21 @@ struct StoreIdentity: Hashable, Sendable {
     var storeID: StoreID
     var incarnation: Incarnation
     var lastSegment: UInt32
-    /// Never cleared, because a later start may no longer find evidence of the loss.
+    /// Whether recovery has ever found log records missing. Never cleared, because the evidence may disappear.
     var hasLostRecords = false
-    /// Ascending, disjoint.
+    /// The segments that compaction has removed from the log, as ascending, disjoint ranges.
     var retired: [RetiredRange] = []
 
     static let fileName = "store"
-    /// The spare file for the next identity. It is kept so that replacing the identity needs no free space.
+    /// The file in which the next version of `store` is written. It is kept, so that an update needs no free space.
     static let reserveName = "store.new"
     static func isFile(_ name: String) -> Bool { name == fileName || name == reserveName }
     static let version: UInt16 = 2
     static let encodedSize = 48
     static let copyStride = 4_096
-    /// The file's length is a multiple of this, so that it changes rarely.
+    /// The identity file is padded to a multiple of this size, so that an update rarely needs more disk space.
     private static let lengthStep = 1 << 16
-    /// The maximum number of bytes read from the file: enough for a million ranges.
+    /// The maximum number of bytes read from the identity file: enough for a million ranges of compacted segments.
     private static let sizeLimit = 1 << 26
     private static let magic: UInt32 = 0x4F54_5357
 
@@ -58,7 +58,7 @@ struct StoreIdentity: Hashable, Sendable {
         return writer.take()
     }
 
-    /// The file offsets of the two copies of the retired ranges.
+    /// Returns the file offsets of the list of compacted segments, which is stored twice for redundancy.
     private static func tableOffsets(count: Int) -> [Int] {
         let first = 2 * copyStride
         return [first, first + align(count * RetiredRange.encodedSize, to: copyStride)]
@@ -81,7 +81,7 @@ struct StoreIdentity: Hashable, Sendable {
         writer.overwrite(at: start + 4, with: checksum)
     }
 
-    /// Decodes the first intact copy.
+    /// Decodes the identity file, using the first intact one of the two redundant copies in it.
     init(decoding buffer: UnsafeRawBufferPointer) throws(LogStoreFailure) {
         for start in [0, StoreIdentity.copyStride] where buffer.count >= start + StoreIdentity.encodedSize {
             let copy = UnsafeRawBufferPointer(rebasing: buffer[start..<start + StoreIdentity.encodedSize])
@@ -142,7 +142,7 @@ struct StoreIdentity: Hashable, Sendable {
 }
 
 extension StoreIdentity {
-    /// Reads the file, which must exist.
+    /// Reads the data directory's identity file, which must exist.
     static func read<D: ReadableDisk>(from disk: D) throws(LogStoreFailure) -> StoreIdentity {
         let bytes = try withDiskFailure { () throws(DiskFailure) in
             let file = try disk.open(fileName)
@@ -152,20 +152,20 @@ extension StoreIdentity {
         return try bytes.withUnsafeBytes { buffer throws(LogStoreFailure) in try StoreIdentity(decoding: buffer) }
     }
 
-    /// Replaces the file atomically and durably by overwriting the spare file and exchanging the two names. This needs
-    /// no free space, unless the spare file does not exist yet or the list of retired segments has outgrown it.
+    /// Replaces the identity file atomically and durably by overwriting `store.new` and swapping the two names. This
+    /// needs no free space, unless `store.new` does not exist yet or is too small.
     func write<D: Disk>(to disk: D) throws(LogStoreFailure) {
         do throws(DiskFailure) {
             try fillReserve(on: disk)
         } catch {
-            // If the disk is full, keep the spare file. The next attempt rewrites all of it.
+            // If the disk is full, keep `store.new` and its allocated space. The next attempt rewrites all of it.
             if !error.isOutOfSpace { StoreIdentity.removeReserve(from: disk) }
             throw .disk(error)
         }
         do throws(DiskFailure) {
             try StoreIdentity.promoteReserve(on: disk)
         } catch {
-            // Either file may now be `store` on the device, so neither may be overwritten.
+            // The failed swap may have reached the disk, so either file may be the current one. Overwrite neither.
             StoreIdentity.removeReserve(from: disk)
             throw .disk(error)
         }
@@ -186,7 +186,7 @@ extension StoreIdentity {
             try disk.exchange(reserveName, fileName)
         } catch {
             guard case .notFound = error else { throw error }
-            // A new store has no identity file to exchange with.
+            // A new data directory has no identity file to swap with, so a plain rename is needed.
             try disk.rename(reserveName, to: fileName)
         }
         try disk.syncDirectory()

@@ -1,34 +1,33 @@
 package import Primitives
 
-/// What a store holds, as ``StoreInspection/contents()`` read it.
+/// The segments and Raft groups that an offline inspection found in a data directory.
 package struct StoreContents: Sendable {
     package struct Segment: Hashable, Sendable {
         /// The segment number, starting at 1.
         package var number: UInt32
-        /// How often the file was recycled.
+        /// How many times the file has been reused for a new segment.
         package var generation: UInt32
         package var frames: Int
         package var bytes: Int
-        /// The end offset of the last frame that is known to have been synced, or the file size if the segment is
-        /// sealed.
+        /// The offset up to which the segment is known to have been synced; the file size if the segment is sealed.
         package var usedBytes: Int
-        /// Whether it has an intact footer and takes no more frames.
+        /// Whether the segment is closed for writing and has an intact footer.
         package var isSealed: Bool
     }
 
     package struct Group: Sendable {
-        /// The state that recovery would find.
+        /// The Raft state that the node would recover for this group at startup.
         package var recovered: RecoveredGroup
-        /// The size of the live records, excluding their frame directory items.
+        /// The total payload size of the group's records that are still needed.
         package var liveBytes: Int
     }
 
     package var storeID: StoreID
-    /// The number of the last start.
+    /// The node's start counter at its last start.
     package var incarnation: Incarnation
-    /// Sorted by number. Excludes retired segments, which startup would delete.
+    /// The segments, sorted by number. Excludes files left over from compaction, which startup would delete.
     package var segments: [Segment]
-    /// Ascending by id.
+    /// The Raft groups, sorted by ID.
     package var groups: [Group]
     /// Groups that were removed, ascending by id.
     package var removedGroups: [GroupID]

@@ -1,12 +1,12 @@
 package import Primitives
 
-/// Read-only access to a store that no node is using. Unlike `NodeLog.open`, it neither starts a new incarnation nor
-/// clears the torn tail.
+/// Read-only access to the data directory of a stopped node. Unlike `NodeLog.open`, it neither increments the start
+/// counter nor erases a torn write at the end of the log.
 package struct StoreInspection<D: ReadableDisk>: Sendable {
     private let disk: D
     private let numbers: [UInt32]
 
-    /// Lists the store's files.
+    /// Lists the data directory's files.
     /// - Throws: `identityMissing` if the directory has neither a `store` file nor a segment.
     package init(disk: D) throws(LogStoreFailure) {
         self.disk = disk
@@ -149,14 +149,13 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
 
     // MARK: Scanning
 
-    /// Scans the segments in order, as recovery does. Files without a valid header for this store are reported and
-    /// skipped.
-    /// - Returns: The last frame's segment (an index in `scan.segments`) and byte range, if it may not be synced.
+    /// Scans the segments in order, as recovery does. Files with a damaged or foreign header are reported and skipped.
+    /// - Returns: The location of the log's last write, if that write may not have been synced.
     private func run(
         _ scan: inout LogScan<D>, _ identity: StoreIdentity?, _ result: inout StoreVerification
     ) throws(LogStoreFailure) -> (segment: Int, range: Range<Int>)? {
         var retired = (identity?.retired ?? [])[...]
-        // Skip the files of retired segments, which startup would delete.
+        // Skip segment files left over from compaction, which startup would delete.
         for number in numbers where identity?.retired.range(of: number) == nil {
             while let range = retired.first, range.first < number {
                 try scan.pass(range)

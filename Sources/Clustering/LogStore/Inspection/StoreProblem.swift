@@ -1,8 +1,8 @@
 package import Primitives
 
-/// A problem found by ``StoreInspection/verify()`` or by a scrub.
+/// Damage in a data directory, found by offline verification or by the background checksum scrub.
 package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
-    /// The segment's number; nil for the file `store`.
+    /// The number of the damaged segment, or nil if the problem is in the data directory's identity file.
     package var segment: UInt32?
     /// The offset in the file, or nil if unknown.
     package var offset: Int?
@@ -30,16 +30,16 @@ package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// What ``StoreInspection/verify()`` read and found.
+/// The problems and statistics from an offline verification of a data directory.
 package struct StoreVerification: Sendable {
     package var problems: [StoreProblem] = []
     /// Data that was written but never acknowledged. Torn tails are harmless, and the next start clears them.
     package var tornTails: [StoreProblem] = []
-    /// Segment files with an intact header.
+    /// The number of segment files with an intact header.
     package var segments = 0
     package var frames = 0
-    /// Records in those frames, counting each entry separately.
+    /// The number of log records found. Each Raft entry counts as one.
     package var records = 0
-    /// Bytes of headers, frames, footers and the file `store` that were read and compared with their checksums.
+    /// The bytes of the segment files and the identity file whose checksums were verified.
     package var bytes = 0
 }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The metadata that reclamation keeps for a record other than an entry.
+/// What compaction tracks about a control record: any log record that is not a Raft entry, such as a vote.
 struct ControlRecord: Sendable {
     var kind: RecordKind
     var sequence: UInt64
@@ -10,7 +10,7 @@ struct ControlRecord: Sendable {
     var length: Int
     /// For a snapshot chunk, its byte offset in the snapshot.
     var chunkOffset = 0
-    /// The segment that holds the newest copy; 0 until the record is durable.
+    /// The segment to which the record was last written; 0 until the record is durable.
     var segment: UInt32 = 0
 
     init(_ kind: RecordKind, _ sequence: UInt64, _ group: GroupID, index: UInt64 = 0, term: Term = .zero) {
@@ -23,18 +23,18 @@ struct ControlRecord: Sendable {
     }
 }
 
-/// Tracks which control records are live and which segments hold them.
+/// Tracks which control records (log records other than Raft entries) compaction must keep, and where they are.
 ///
 /// Each group's newest hard state, configuration and creation record are live, as is its current snapshot.
 ///
-/// A truncation or removal *suppresses* older records. It stays live while any segment up to its *bound* exists,
-/// because such a segment may hold a suppressed record. The bound is the segment to which the suppressor was first
-/// written or, if a relocation was in progress, the segment that received the copies. After recovery, it is the highest
-/// segment that holds the suppressor or an older record of its group.
+/// A log truncation or group removal is a tombstone for older records. It stays live while any segment up to its
+/// `bound` exists, because such a segment may hold a record that it deletes. The bound is the segment to which the
+/// tombstone was first written or, if compaction was copying records, the segment that received the copies. After
+/// recovery, it is the highest segment that holds the tombstone or an older record of its group.
 ///
 /// A removal also stays live until a metadata snapshot covers it, because until then a restart replays the command that
-/// created the group. A snapshot mark suppresses records too, but the next mark supersedes it, because a dead entry
-/// never becomes live again.
+/// created the group. A snapshot's commit record deletes entries too, but the next one supersedes it, because an
+/// obsolete entry never becomes live again.
 struct ControlLedger: Sendable {
     fileprivate struct Group: Sendable {
         var hardState: ControlRecord?
@@ -43,28 +43,27 @@ struct ControlLedger: Sendable {
         var mark: ControlRecord?
         /// The chunks of the current snapshot.
         var chunks: [ControlRecord] = []
-        /// The records of incomplete snapshots: chunks that have no mark yet, in sequence number order, and the mark of
-        /// a damaged snapshot.
+        /// The chunks of snapshots that are not committed yet, in write order, and a damaged snapshot's commit record.
         var pending: [ControlRecord] = []
     }
 
     private struct Tombstone: Sendable {
         var record: ControlRecord
         var bound: UInt32
-        /// A removal that no snapshot of the cluster's metadata covers.
+        /// True for a group removal that no metadata snapshot covers yet: a restart would replay the group's creation.
         var isReplayed: Bool
 
         func isNeeded(lowest: UInt32) -> Bool { isReplayed || lowest <= bound }
     }
 
     private var groups: [GroupID: Group] = [:]
-    /// Ascending by sequence number.
+    /// The log truncation and group removal records that must be kept, in write order.
     private var tombstones: [Tombstone] = []
-    /// The groups of `tombstones`.
+    /// The Raft groups that have at least one tombstone (a truncation or removal record).
     private var suppressed: Set<GroupID> = []
 
-    /// Adds a durable record to `accounts` and releases the records that it supersedes.
-    /// - Parameter bound: a suppressor's bound, if it differs from the record's own segment.
+    /// Counts a durable record as live data in its segment, and the records that it supersedes as garbage.
+    /// - Parameter bound: For a tombstone, the last segment that may hold a record it deletes; by default its own.
     mutating func add(_ record: ControlRecord, bound: UInt32? = nil, accounts: inout SegmentAccounts) {
         switch record.kind {
         case .entries: return
@@ -97,7 +96,7 @@ struct ControlLedger: Sendable {
     private mutating func addChunk(_ record: ControlRecord, _ accounts: inout SegmentAccounts) {
         var group = groups[record.group] ?? Group()
         if record.chunkOffset == 0 {
-            // A chunk at offset 0 restarts the snapshot.
+            // A chunk at offset 0 means that the snapshot is being written again, so drop its earlier chunks.
             for chunk in group.pending where chunk.isSameSnapshot(as: record) { drop(chunk, &accounts) }
             group.pending.removeAll { $0.isSameSnapshot(as: record) }
         }
@@ -105,7 +104,7 @@ struct ControlLedger: Sendable {
         groups[record.group] = group
     }
 
-    /// Keeps the mark of a damaged snapshot until a new mark replaces it. Recovery needs it to detect the loss.
+    /// Keeps a damaged snapshot's commit record until the next snapshot. Recovery needs it to detect the loss.
     mutating func keep(_ mark: ControlRecord, accounts: inout SegmentAccounts) {
         groups[mark.group, default: Group()].pending.append(mark)
         accounts.add(mark.segment, bytes: mark.length)
@@ -114,7 +113,7 @@ struct ControlLedger: Sendable {
     private mutating func addMark(_ record: ControlRecord, _ accounts: inout SegmentAccounts) {
         var group = groups[record.group] ?? Group()
         drop(group.mark, &accounts)
-        // A repeated mark for the same snapshot keeps the existing chunks, unless they were staged again.
+        // A snapshot that is committed a second time keeps its existing chunks, unless they were written again too.
         let isRepeated = group.mark?.isSameSnapshot(as: record) == true
         let new = group.pending.filter { $0.kind == .snapshotChunk && $0.isSameSnapshot(as: record) }
         if !isRepeated || !new.isEmpty {
@@ -137,7 +136,7 @@ struct ControlLedger: Sendable {
         if let group = groups.removeValue(forKey: id) {
             for record in group.all { drop(record, &accounts) }
         }
-        // Few groups have suppressors. Skipping the linear search keeps the removal of many groups fast.
+        // Few groups have tombstones. Skipping the linear search keeps the removal of many groups fast.
         guard suppressed.contains(id) else { return }
         for tombstone in tombstones where tombstone.record.group == id { drop(tombstone.record, &accounts) }
         tombstones.removeAll { $0.record.group == id }
@@ -150,7 +149,7 @@ struct ControlLedger: Sendable {
 
     // MARK: Reclamation
 
-    /// Whether the record's live copy is in `segment` and is still needed once that segment is retired.
+    /// Whether compaction must copy this record out of `segment` before deleting that segment.
     func isNeeded(_ item: LocatedRecord, in segment: UInt32, lowestOther: UInt32?) -> Bool {
         if item.kind.isTombstone {
             guard let position = tombstone(item.sequence), tombstones[position].record.segment == segment else {
@@ -161,7 +160,7 @@ struct ControlLedger: Sendable {
         return find(item)?.segment == segment
     }
 
-    /// Moves the record to its durable copy in `segment`, if the record is still live.
+    /// Updates a record's location after compaction has copied it to `segment`, unless it has become obsolete.
     mutating func relocated(_ item: LocatedRecord, to segment: UInt32, accounts: inout SegmentAccounts) {
         if item.kind.isTombstone {
             guard let position = tombstone(item.sequence) else { return }
@@ -184,8 +183,8 @@ struct ControlLedger: Sendable {
         groups[item.group] = group
     }
 
-    /// Extends suppressor bounds to `segment`, in which copies became durable. Their liveness was checked while `checkSegment`
-    /// was the active segment, so any suppressor written since then may apply to them.
+    /// Keeps recent tombstones until `segment`, into which compaction has copied records, is deleted. The records were
+    /// found live while `checkSegment` was active, so any tombstone written since then may apply to the copies.
     mutating func copiesArrived(in segment: UInt32, checkSegment: UInt32) {
         guard segment > checkSegment else { return }
         for position in tombstones.indices where tombstones[position].bound >= checkSegment {
@@ -193,7 +192,7 @@ struct ControlLedger: Sendable {
         }
     }
 
-    /// Drops the suppressors that have nothing left to suppress; `lowest` is the lowest segment that exists.
+    /// Drops the tombstones whose deleted records are no longer on disk. `lowest` is the oldest remaining segment.
     mutating func prune(lowest: UInt32, accounts: inout SegmentAccounts) {
         for tombstone in tombstones where !tombstone.isNeeded(lowest: lowest) {
             drop(tombstone.record, &accounts)
@@ -241,6 +240,6 @@ extension ControlRecord {
 }
 
 extension RecordKind {
-    /// Whether the record suppresses older ones and dies only with the last segment that may hold them.
+    /// Whether this kind of record deletes older records, and so must be kept while any segment may hold them.
     var isTombstone: Bool { self == .truncate || self == .groupRemoved }
 }

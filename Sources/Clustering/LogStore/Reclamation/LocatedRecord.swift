@@ -1,10 +1,10 @@
 import Primitives
 
-/// The copy of an entry that reclamation made.
+/// The old and new locations of a Raft entry that compaction has moved.
 package struct Relocation: Hashable, Sendable {
     /// The old location, in the segment being reclaimed.
     package var from: EntryLocation
-    /// The durable copy.
+    /// The new location, at which the entry is already durable.
     package var to: EntryLocation
 
     package init(from: EntryLocation, to: EntryLocation) {
@@ -13,7 +13,7 @@ package struct Relocation: Hashable, Sendable {
     }
 }
 
-/// A record and its location, as listed in a segment's frame directories.
+/// A log record's metadata and its position in a segment file.
 struct LocatedRecord: Sendable {
     var kind: RecordKind
     var replacesLog: Bool
@@ -27,7 +27,7 @@ struct LocatedRecord: Sendable {
     var length: UInt32
     var checksum: UInt32
 
-    /// Meaningful only if the record is an entry.
+    /// The record's position as an `EntryLocation`. Valid only if the record is a Raft entry.
     var location: EntryLocation {
         EntryLocation(
             group: group, index: LogIndex(index), term: term, segment: segment, offset: UInt32(clamping: offset),
@@ -35,21 +35,21 @@ struct LocatedRecord: Sendable {
     }
 }
 
-/// A record that is copied to the head of the log. It keeps its sequence number.
+/// A live record that compaction copies to the end of the log. It keeps its sequence number.
 struct RelocatedRecord: Sendable {
     var record: LocatedRecord
     var payload: Bytes
 }
 
-/// Relocated records that are written in one frame.
+/// The live records that compaction copies to the end of the log in one write.
 struct RelocationBatch: Sendable {
     var records: [RelocatedRecord]
-    /// The segment that was active when the records' liveness was checked.
+    /// The segment that was being appended to when compaction found that these records are still needed.
     var checkSegment: UInt32
 }
 
 extension RecoveredItem {
-    /// Returns the item's record at `position`, which begins `start` bytes after the item's first record.
+    /// Locates one record within a run of consecutive records. `start` is its byte offset from the first of them.
     func located(_ position: Int, start: Int) -> LocatedRecord {
         let record = item.records[position]
         let step = UInt64(position)

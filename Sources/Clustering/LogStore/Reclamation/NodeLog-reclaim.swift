@@ -1,59 +1,59 @@
-/// What a step of reclamation did.
+/// The result of one step of log compaction.
 package enum ReclaimProgress: Hashable, Sendable {
-    /// There is nothing worth reclaiming.
+    /// No segment holds enough garbage to be worth compacting.
     case idle
-    /// Reclamation is waiting for staged records to become durable.
+    /// Compaction is waiting for queued records to become durable.
     case waiting
     case stepped
-    /// The segment's file was deleted or kept for recycling.
+    /// The segment was removed from the log. Its file was deleted or kept for reuse.
     case retired(UInt32)
 }
 
-// Reclamation copies a segment's live records to the head of the log and then retires the segment.
+// Reclamation (log compaction) copies a segment's live records to the end of the log, then retires (removes) it.
 extension NodeLog {
-    /// The accounts of the segments in use, ascending by number. The last one is the active segment.
+    /// The size and live data of each segment in use, sorted by number. The last one is the active segment.
     package var segmentAccounts: [SegmentAccount] { accounts.accounts }
 
-    /// Whether dead data exceeds both the tolerance and twice the live data. Copying is then not rate-limited.
+    /// Whether garbage exceeds both its allowance and twice the live data. Compaction is then not rate-limited.
     package var isReclamationUrgent: Bool {
         accounts.sealedDeadBytes > max(reclamationTolerance, 2 * accounts.sealedPackedBytes)
     }
 
-    /// The dead bytes that are tolerated in sealed segments, however little data is live.
+    /// The bytes of garbage that are allowed to remain in sealed segments, however little data is live.
     private var reclamationTolerance: Int { isShortOfSpace || hasDiskAlarm ? 0 : configuration.segmentSize }
 
-    /// The most bytes that one frame copies, unless a single record is larger. Small batches cannot keep up with a log
-    /// that is written in large frames, so they grow when dead segments pile up.
+    /// The maximum bytes that compaction copies in one write, unless a single record is larger. The limit rises when
+    /// garbage piles up, because small batches cannot keep up with a heavy write load.
     private var copyLimit: Int {
         let isFallingBehind = isReclamationUrgent && accounts.sealedDeadBytes > 2 * configuration.segmentSize
         return min(isFallingBehind ? 4 << 20 : 256 << 10, configuration.segmentSize / 4)
     }
 
-    /// The most emptied files to keep. During a disk alarm, they only replace missing ready segments.
+    /// How many compacted segment files to keep for reuse. During a disk alarm, preallocated segments count too.
     private var spareLimit: Int { max(0, configuration.readySegments - (hasDiskAlarm ? ready.count : 0)) }
 
-    /// Marks entries as dead in their segments after a truncation, a snapshot, a group's removal or a repair. The
-    /// record that makes them dead must be staged first.
+    /// Counts entries as garbage after a truncation, a snapshot, a group's removal or a repair. The record that makes
+    /// them obsolete must already be queued for writing.
     package mutating func release(_ releases: [SegmentRelease]) {
         for release in releases { accounts.release(release) }
     }
 
-    /// Returns the copies that became durable since the last call. The caller must update each entry's location from
-    /// `from` to `to`, or release `to` if the entry is no longer live.
+    /// Returns the entries that compaction has moved since the last call. The caller must switch to each new location,
+    /// or pass it to `release` if the entry is no longer needed.
     package mutating func takeRelocations() -> [Relocation] {
         defer { durableCopies = [] }
         return durableCopies
     }
 
-    /// Returns the segments retired since the last call. Readers should close their descriptors for them.
+    /// Returns the segments that compaction has removed since the last call. Readers should close those files.
     package mutating func takeRetiredSegments() -> [UInt32] {
         defer { retiredSegments = [] }
         return retiredSegments
     }
 
-    /// Runs one step of reclamation synchronously, for the simulator and tests. Call `takeRelocations()` after each
-    /// frame and before the next step.
-    /// - Parameter isLive: see `ReclaimJob.ask`.
+    /// Runs one step of compaction synchronously, for the simulator and tests. Call `takeRelocations()` after each
+    /// write and before the next step.
+    /// - Parameter isLive: Returns, for each entry, whether it is still needed; see `ReclaimJob.ask`.
     package mutating func reclaimStep(
         isLive: ([EntryLocation]) -> [Bool]
     ) throws(LogStoreFailure) -> ReclaimProgress {
@@ -70,7 +70,7 @@ extension NodeLog {
         return .stepped
     }
 
-    /// Returns nil if a job is in progress, staged records are not durable yet, or no segment is worth reclaiming.
+    /// Returns the next compaction job, or nil if there is no work or compaction is waiting for a job or a sync.
     package mutating func nextReclaimJob() -> ReclaimJob<D>? {
         while true {
             switch reclaimer.phase {
@@ -121,7 +121,7 @@ extension NodeLog {
         }
     }
 
-    /// Handles the outcome of the job in progress.
+    /// Advances compaction with the result of the job that `nextReclaimJob` returned.
     package mutating func reclaimed(_ outcome: ReclaimOutcome) {
         switch (reclaimer.phase, outcome.kind) {
         case (.surveying(let segment), .surveyed(let contents)):
@@ -137,7 +137,7 @@ extension NodeLog {
                 stagedCopies = RelocationBatch(records: records, checkSegment: reclaimer.checkSegment)
             }
         case (.askingAgain, .answers(let answers)):
-            // An entry that is still live was unreadable. Keep the segment until the entry is repaired.
+            // A live entry left in the segment was too damaged to copy. Keep the segment until it is repaired.
             if answers.contains(true) { giveUp() } else { reclaimer.continueConfirming() }
         case (.retiring, .retired(let identity, let spare)):
             retired(identity, spare)
@@ -201,7 +201,7 @@ extension NodeLog {
 
     // MARK: Accounts
 
-    /// Adds the records of a durable frame to the segment accounts and the ledger.
+    /// Adds the records of a synced write to their segment's live data, and records the moves made by compaction.
     mutating func account(for draft: FrameDraft, in segment: UInt32, recordsOffset: Int) {
         var bytes = 0
         var count = 0

@@ -1,16 +1,16 @@
 package import Primitives
 
-/// The next action that reclamation needs from its caller.
+/// The next action that log compaction needs its caller to perform.
 package enum ReclaimJob<D: Disk>: Sendable {
-    /// Asks which of these entries are live. Answer in the same order, with true if the group's log or a snapshot
+    /// Asks which of these entries are still needed. Answer in the same order, with true if the Raft log or a snapshot
     /// transfer in progress has the entry at exactly this location or does not know its location yet. Answer only after
-    /// staging the records that made the other entries dead.
+    /// queuing the records, such as truncations, that made the other entries obsolete.
     case ask([EntryLocation])
     /// Call `work.run()` on any thread except the log writer's, because it blocks while reading or deleting files.
     case work(ReclaimWork<D>)
 }
 
-/// The result of a job, to be passed to `NodeLog.reclaimed`.
+/// The result of a compaction job, to be passed to `NodeLog.reclaimed`.
 package struct ReclaimOutcome: Sendable {
     enum Kind: Sendable {
         case answers([Bool])
@@ -25,10 +25,10 @@ package struct ReclaimOutcome: Sendable {
 
     let kind: Kind
 
-    /// The reply to `ReclaimJob.ask`, with one value for each entry.
+    /// Builds the reply to `ReclaimJob.ask`: for each entry, whether it is still needed.
     package static func answers(_ answers: [Bool]) -> ReclaimOutcome { ReclaimOutcome(kind: .answers(answers)) }
 
-    /// The error, if the work failed. A failure loses no data.
+    /// The error, if the compaction job failed. A failure loses no data.
     package var failure: LogStoreFailure? { if case .failed(let failure) = kind { failure } else { nil } }
 }
 
@@ -37,10 +37,10 @@ package struct ReclaimWork<D: Disk>: Sendable {
     enum Kind: Sendable {
         /// Read the segment's footer.
         case survey(UInt32)
-        /// Read and verify records.
+        /// Read the live records that are to be copied, and verify their checksums.
         case load([LocatedRecord])
-        /// Write the identity file, which lists the segment as retired. Then delete the segment file, unless `keep` is
-        /// set and the whole file is readable.
+        /// Record in the data directory's identity file that the segment was removed on purpose. Then delete the
+        /// segment file, or keep it for reuse if `keep` is set and the whole file is readable.
         case retire(StoreIdentity, SpareSegment, keep: Bool)
         /// Delete a file that was kept for recycling.
         case discard(SpareSegment)
@@ -81,7 +81,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
         let name = SegmentName.name(of: segment)
         let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
-        // The window fetches adjacent records with a single read.
+        // The read-ahead buffer fetches adjacent records with a single read.
         var scanBuffer = ScanBuffer(disk: disk, file: file, fileLength: length)
         var loaded: [RelocatedRecord] = []
         loaded.reserveCapacity(records.count)
@@ -112,12 +112,12 @@ package struct ReclaimWork<D: Disk>: Sendable {
             try disk.remove(SegmentName.name(of: segment.segment))
             try disk.syncDirectory()
         } catch {
-            // The segment is listed as retired, so the next start removes it.
+            // The segment is already recorded as removed, so the next startup deletes its file.
         }
     }
 
-    /// Reads the whole file, because a bad sector under dead records can go unnoticed. In a recycled file it would
-    /// remain until overwritten, and if the log ended just before it, recovery would report lost records.
+    /// Checks a segment file for bad sectors before it is reused. A bad sector would remain until overwritten, and if
+    /// the log ended just before it, recovery would report lost records.
     private func isReadable(_ spare: SpareSegment) -> Bool {
         guard let file = try? disk.open(SegmentName.name(of: spare.segment)) else { return false }
         defer { disk.close(file) }

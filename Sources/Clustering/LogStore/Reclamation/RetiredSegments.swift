@@ -1,15 +1,15 @@
 import Primitives
 
-/// A run of consecutive segments that reclamation has retired. A missing segment that no range lists was lost.
+/// Consecutive segments that compaction has removed. Recovery treats any other missing segment as data loss.
 struct RetiredRange: Hashable, Sendable {
     var first: UInt32
     var last: UInt32
-    /// The numbers of their first and last frames.
+    /// The sequence numbers of the first and last log frames that the removed segments held.
     var firstFrame: UInt64
     var lastFrame: UInt64
-    /// The last frame header's checksum.
+    /// The header checksum of the last removed log frame. The next frame repeats it, forming a chain.
     var lastChecksum: UInt32
-    /// The segment in which the log continues.
+    /// The number of the segment that follows the removed ones in the log.
     var next: UInt32
 
     static let encodedSize = 32
@@ -47,15 +47,15 @@ extension [RetiredRange] {
         return found < count && self[found].first <= segment ? self[found] : nil
     }
 
-    /// Returns the first segment at or after `segment` that is not retired.
+    /// Returns the first segment at or after `segment` that compaction has not removed.
     func existing(from segment: UInt32) -> UInt32 {
         var segment = segment
         while let range = range(of: segment) { segment = range.next }
         return segment
     }
 
-    /// Returns the lowest segment that is missing below an existing one, ignoring retired segments, whose files may
-    /// still exist. The missing segment may be the active one, even if no footer names it.
+    /// Returns the first gap in the segment numbers that compaction does not explain. This also detects the loss of the
+    /// active segment, which no other segment's footer may refer to.
     func gap(in numbers: [UInt32]) -> UInt32? {
         var expected = existing(from: 1)
         for number in numbers where range(of: number) == nil {

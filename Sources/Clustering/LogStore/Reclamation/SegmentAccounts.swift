@@ -1,10 +1,10 @@
 import Primitives
 
-/// Records of a segment that are not needed any more.
+/// The number and size of records in one segment that have become garbage.
 package struct SegmentRelease: Hashable, Sendable {
-    /// A release for a retired segment is ignored.
+    /// The segment that holds the records. If compaction has already removed it, the release is ignored.
     package var segment: UInt32
-    /// Bytes of the records themselves, as in `EntryLocation.length`.
+    /// The total payload size of the records, without framing overhead.
     package var bytes: Int
     package var count: Int
 
@@ -26,37 +26,37 @@ package struct SegmentAccount: Sendable {
     package internal(set) var size: Int
     package internal(set) var isSealed: Bool
     package internal(set) var liveRecords = 0
-    /// The size of the live records, excluding their directory items.
+    /// The total payload size of the live records, without framing overhead.
     package internal(set) var liveRecordBytes = 0
-    /// The value of `liveRecords` when reclamation gave up on the segment. It retries once fewer records are live.
+    /// The number of live records when compacting this segment last failed. It is retried once fewer are live.
     var blockedAt: Int?
-    /// The file is damaged, so the segment is reclaimed however much of it is live.
+    /// Whether the file's structure is damaged, which forces compaction even if most of the segment is live.
     var isCondemned = false
-    /// The scrub found damage, possibly only in records, so the file must not be recycled.
+    /// Whether the background checksum scrub found any damage in the file, which must then not be reused.
     var isSuspect = false
-    /// The numbers of the first and last frames; zero while unknown.
+    /// The sequence numbers of the segment's first and last log frames; zero while unknown.
     var firstFrame: UInt64 = 0
     var lastFrame: UInt64 = 0
 
     var hasFrames: Bool { firstFrame > 0 && firstFrame <= lastFrame }
 
-    /// The bytes of frame directory that are charged to each record.
+    /// The overhead in bytes counted for each record: its item in the log frame's table of contents.
     package static let directoryShare = 48
-    /// The maximum overhead of a record: its directory item is stored in its frame, the next frame and the footer.
+    /// The maximum overhead of a record, whose metadata is stored in its log frame, the next frame and the footer.
     static let packedShare = 3 * directoryShare
 
-    /// Bytes of the live records with their share of the directory.
+    /// The size of the live records, including a fixed metadata overhead for each.
     package var liveBytes: Int { liveRecordBytes + SegmentAccount.directoryShare * liveRecords }
-    /// An upper bound on the size of the live records after relocation. Only the rest counts as reclaimable.
+    /// The most space that the live records can take once compaction has copied them. The rest is garbage.
     var packedBytes: Int { min(size, liveRecordBytes + SegmentAccount.packedShare * liveRecords) }
     var deadBytes: Int { size - packedBytes }
 }
 
-/// The accounts of all segments that hold frames.
+/// Tracks the live data and garbage in each log segment, to choose which one to compact.
 struct SegmentAccounts: Sendable {
-    /// Ascending by number; the last one is the active segment.
+    /// The usage of each segment, sorted by number. The last one is the active segment.
     private(set) var accounts: [SegmentAccount] = []
-    /// Totals over the sealed segments.
+    /// Running totals over the sealed segments, so that deciding whether to compact needs no scan.
     private(set) var sealedPackedBytes = 0
     private(set) var sealedDeadBytes = 0
     private(set) var emptySealed = 0
@@ -68,7 +68,7 @@ struct SegmentAccounts: Sendable {
         return first.segment == segment ? accounts.dropFirst().first?.segment : first.segment
     }
 
-    /// Adds the account of the new active segment.
+    /// Starts tracking the segment that the log now appends to.
     mutating func open(_ segment: UInt32, size: Int, firstFrame: UInt64) {
         precondition(accounts.last.map { $0.segment < segment } ?? true, "segments open in order")
         var account = SegmentAccount(segment: segment, size: size, isSealed: false)
@@ -101,7 +101,7 @@ struct SegmentAccounts: Sendable {
     /// Excludes the segment from reclamation until it has fewer live records.
     mutating func block(_ segment: UInt32) { change(segment) { $0.blockedAt = $0.liveRecords } }
 
-    /// Forces reclamation of a damaged segment. Also unblocks it, because the scrub's findings may let a retry succeed.
+    /// Forces compaction of a damaged segment, even after a failed attempt: the scrub may have rebuilt its footer.
     mutating func condemn(_ segment: UInt32) {
         change(segment) {
             $0.isCondemned = true
@@ -111,7 +111,7 @@ struct SegmentAccounts: Sendable {
 
     mutating func suspect(_ segment: UInt32) { change(segment) { $0.isSuspect = true } }
 
-    /// Makes blocked segments eligible again, because the cause may have been temporary.
+    /// Lets compaction retry the segments on which it failed, because the cause may have been temporary.
     mutating func unblock() {
         for position in accounts.indices { accounts[position].blockedAt = nil }
     }
@@ -127,9 +127,9 @@ struct SegmentAccounts: Sendable {
     /// Selects the segment to reclaim by the rules in <doc:Reclamation>.
     ///
     /// - Parameters:
-    ///   - tolerance: the dead bytes that are accepted however little is live. With zero, a segment that is less than a
+    ///   - tolerance: The bytes of garbage allowed however little is live. With zero, a segment that is less than a
     ///     quarter live is always eligible, because a full disk could not be drained otherwise.
-    ///   - isEager: a segment that is less than half live is eligible regardless of the totals.
+    ///   - isEager: Makes any segment that is less than half live eligible, regardless of the total garbage.
     func victim(tolerance: Int, isEager: Bool) -> UInt32? {
         let isWorthwhile = isEager || sealedDeadBytes > max(tolerance, sealedPackedBytes)
         guard emptySealed > 0 || condemned > 0 || isWorthwhile || tolerance == 0 else { return nil }
@@ -139,7 +139,7 @@ struct SegmentAccounts: Sendable {
             if let blockedAt = account.blockedAt, account.liveRecords >= blockedAt { continue }
             if account.liveRecords == 0 || account.isCondemned { return account.segment }
             guard isWorthwhile || tolerance == 0, share * account.packedBytes < account.size else { continue }
-            // Compares the live shares without a division.
+            // Prefer the segment with the lowest fraction of live data. Cross-multiplying avoids a division.
             if let best, best.packedBytes * account.size <= account.packedBytes * best.size { continue }
             best = account
         }

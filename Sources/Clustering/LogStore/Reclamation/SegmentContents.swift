@@ -6,12 +6,12 @@ struct SegmentContents: Sendable {
     var generation: UInt32
     var length: Int
     var frames: [FrameSummary]
-    /// The last frame header's checksum.
+    /// The header checksum of the segment's last log frame.
     var lastChecksum: UInt32
-    /// The segment in which the log continues.
+    /// The number of the segment that follows this one in the log.
     var next: UInt32
 
-    /// The range that lists this segment as retired; nil if it has no frames or no valid successor.
+    /// What to persist when compaction removes this segment; nil if the segment is empty or has no valid successor.
     var retirement: RetiredRange? {
         guard let first = frames.first, let last = frames.last, next > segment else { return nil }
         return RetiredRange(
@@ -19,7 +19,7 @@ struct SegmentContents: Sendable {
             lastChecksum: lastChecksum, next: next)
     }
 
-    /// Returns the items of all frame directories, with their locations.
+    /// Returns the metadata and file offsets of all records in the segment.
     func items() throws(LogStoreFailure) -> [RecoveredItem] {
         var items: [RecoveredItem] = []
         for frame in frames {
@@ -54,7 +54,7 @@ struct SegmentContents: Sendable {
 }
 
 extension SegmentFooter {
-    /// Decodes a footer's frames. Returns nil if the footer is invalid or disagrees with its trailer.
+    /// Decodes a footer's list of log frames. Returns nil if it is invalid or disagrees with the file's trailer.
     static func frames(of footer: Bytes, trailer: Trailer) -> [FrameSummary]? {
         do throws(DecodingFailure) {
             let frames = try decodeFrames(footer)

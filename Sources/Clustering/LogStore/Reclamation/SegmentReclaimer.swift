@@ -1,5 +1,5 @@
-/// The state machine that empties one segment, the *victim*, at a time. `NodeLog` drives it, and the log's caller
-/// performs the I/O and the liveness checks. A *group* here is a batch of records, not a Raft group.
+/// The state machine that compacts one log segment, the *victim*, at a time. `NodeLog` drives it; the log's caller does
+/// the I/O and says which entries are still needed. A *group* here is a batch of records, not a Raft group.
 ///
 ///     idle ─▶ surveying ─▶ examining ⇄ asking
 ///                              │ ▲
@@ -11,20 +11,20 @@
 struct SegmentReclaimer: Sendable {
     enum Phase: Sendable {
         case idle
-        /// The victim's footer is being read.
+        /// The segment's footer is being read, to list its records.
         case surveying(UInt32)
-        /// The next records of the victim are to be examined.
+        /// Ready to check which of the segment's next records are still needed.
         case examining
-        /// Waiting to learn which of the entries among these records are live.
+        /// Waiting for the log's caller to say which Raft entries among these records are still needed.
         case asking([LocatedRecord])
-        /// The group's live records are being copied.
+        /// The live records found by the last check are being copied to the end of the log.
         case copying
         /// A batch of live records is being read.
         case loading
-        /// Copying is done. A second pass confirms that no record is still live.
+        /// Copying is done. A second pass confirms that nothing in the old segment is still needed.
         case confirming
         case askingAgain
-        /// Waiting until this many submissions are durable. They include those that made the victim's records dead.
+        /// Waiting until this many queued batches are durable, so that a crash cannot revive the segment's garbage.
         case settling(UInt64)
         case retiring
     }
@@ -32,24 +32,24 @@ struct SegmentReclaimer: Sendable {
     private(set) var phase = Phase.idle
     private(set) var victim: SegmentContents?
     private var items: [RecoveredItem] = []
-    // The next record to examine: the item, the position in its run, and the bytes of the run's records before it.
+    // The cursor over the segment: a run of consecutive records, a record in that run, and its byte offset in the run.
     private var item = 0
     private var position = 0
     private var start = 0
-    /// The current group's live records. Those from index `copied` on are not in a batch yet.
+    /// The records that the last check found still needed. The first `copied` of them were handed out for copying.
     private var live: [LocatedRecord] = []
     private var copied = 0
-    /// The segment that was active when the current group's liveness was checked.
+    /// The segment that was being appended to when compaction last asked which records are still needed.
     private(set) var checkSegment: UInt32 = 0
-    /// The scanned contents of the few sealed segments whose footers are damaged.
+    /// The record lists of sealed segments whose footers are damaged, rebuilt by scanning the files.
     private var known: [SegmentContents]
 
-    /// The maximum number of records in one liveness check.
+    /// The maximum number of records in one request that asks which records are still needed.
     static var groupLimit: Int { 4_096 }
 
     init(contents: [SegmentContents]) { known = contents }
 
-    /// Stores the scanned contents of a segment whose footer is damaged.
+    /// Stores a segment's record list, rebuilt by a scan, so that it can be compacted despite its damaged footer.
     mutating func learn(_ contents: SegmentContents) {
         known.removeAll { $0.segment == contents.segment }
         known.append(contents)
@@ -66,7 +66,7 @@ struct SegmentReclaimer: Sendable {
         return surveyed(contents)
     }
 
-    /// Sets the victim's contents. Returns false if they are unusable.
+    /// Sets the record list of the segment being compacted. Returns false if the list is invalid.
     mutating func surveyed(_ contents: SegmentContents) -> Bool {
         guard contents.retirement != nil else { return false }
         do throws(LogStoreFailure) {
@@ -80,7 +80,7 @@ struct SegmentReclaimer: Sendable {
         return true
     }
 
-    /// Returns the victim's next records, or an empty array at the end.
+    /// Returns the next records of the segment being compacted, or an empty array at its end.
     mutating func nextGroup() -> [LocatedRecord] {
         var group: [LocatedRecord] = []
         while group.count < SegmentReclaimer.groupLimit && item < items.count {
@@ -108,7 +108,7 @@ struct SegmentReclaimer: Sendable {
         phase = .copying
     }
 
-    /// Returns the next records to read: up to `limit` bytes, or one larger record. Empty when the group is done.
+    /// Returns the next live records to copy: up to `limit` bytes, or one larger record. Empty if none are left.
     mutating func nextBatch(limit: Int) -> [LocatedRecord] {
         var batch: [LocatedRecord] = []
         var bytes = 0
@@ -135,7 +135,7 @@ struct SegmentReclaimer: Sendable {
     mutating func settle(until count: UInt64) { phase = .settling(count) }
     mutating func retire() { phase = .retiring }
 
-    /// Returns to the idle phase, whether or not the victim was retired.
+    /// Ends the compaction of the current segment, whether it succeeded or was abandoned.
     mutating func end(isRetired: Bool) {
         if isRetired, let victim { known.removeAll { $0.segment == victim.segment } }
         victim = nil

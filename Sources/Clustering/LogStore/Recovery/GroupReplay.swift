@@ -1,17 +1,17 @@
 import Primitives
 
-/// The state of one group, rebuilt from its records.
+/// The state of one Raft group, rebuilt from its log records at startup.
 struct GroupReplay {
     private(set) var term = Term.zero
     private(set) var vote: NodeID?
     private var hardState: RecoveredItem?
     private(set) var created: RecoveredItem?
     private(set) var configuration: RecoveredItem?
-    /// Sorted by index. There are gaps where a snapshot made entries obsolete. Entries from an abandoned snapshot
-    /// transfer may follow the end of the contiguous log.
+    /// The Raft entries found, sorted by index. There are gaps where a snapshot made entries obsolete. Entries from an
+    /// abandoned snapshot transfer may follow the end of the contiguous log.
     private var entries: [EntryLocation] = []
     private var damaged: Set<LogIndex> = []
-    /// The highest index of any entry or snapshot mark seen, including entries dropped since.
+    /// The highest Raft index of any entry or snapshot seen, including entries dropped since.
     private var highestIndex = LogIndex.zero
     private var snapshots = SnapshotReplay()
 
@@ -69,13 +69,13 @@ struct GroupReplay {
             return
         }
         if entries[position].term == location.term {
-            // A repaired or relocated copy. A damaged one does not replace anything.
+            // Repair or compaction wrote the same entry again. Ignore this copy if it is damaged.
             guard !isDamaged else { return }
             if damaged.contains(location.index) || entries[position].isBefore(location) { entries[position] = location }
             damaged.remove(location.index)
         } else {
-            // A conflicting entry. Following entries of older terms are always dropped; the preceding truncation record
-            // determines what else is.
+            // An entry with the same index but another term replaces the old one. Later entries with older terms are
+            // dropped here; any others are dropped by the truncation record that was written before this entry.
             entries[position] = location
             mark(location, isDamaged: isDamaged)
             drop(from: position + 1) { $0.term < location.term }
@@ -104,7 +104,7 @@ struct GroupReplay {
 
     // MARK: Result
 
-    /// The live control records, excluding those of the snapshot.
+    /// The group's current hard state, creation and configuration records, which compaction must keep.
     var controls: [ControlRecord] { [hardState, created, configuration].compactMap { $0.map(ControlRecord.init) } }
 
     struct Contents {
@@ -115,12 +115,12 @@ struct GroupReplay {
         var damaged: [LogIndex] = []
         /// Whether entries that the log once held are missing.
         var hasGap = false
-        /// Whether entries were found without entry 1 or a snapshot, although no records are known to be lost.
+        /// Whether the log has entries but starts with neither entry 1 nor a snapshot, though no data loss was
+        /// detected.
         var lacksBeginning = false
         /// An upper bound on the indices that the log has ever held.
         var highestIndex = LogIndex.zero
-        /// The mark of an unusable snapshot. It may be the only evidence of the gap, so it is kept until the next
-        /// snapshot.
+        /// The commit record of a damaged snapshot. It may be the only sign of the loss, so compaction must keep it.
         var evidence: ControlRecord?
     }
 
@@ -136,8 +136,8 @@ struct GroupReplay {
         contents.retained = entries[..<split].filter { live.holds($0.index) }
         contents.missing = GroupReplay.missing(live, in: contents.retained)
         takeEntries(behind: base, at: split, isIdentityLost: isIdentityLost, into: &contents)
-        // A snapshot at a higher index is unusable, and the entries that it covered may have been reclaimed. If it
-        // replaced a log, the remains of that log may appear to connect to later entries of a different branch.
+        // A newer snapshot is damaged, and compaction may have deleted the entries that it covered. If it was installed
+        // over a conflicting log, that log's stale entries may look contiguous with the entries after it.
         if let unusable,
             unusable.item.replacesLog || LogIndex(unusable.item.index) > contents.entries.last?.index ?? base
         {
@@ -160,7 +160,7 @@ struct GroupReplay {
         var end = split + 1
         while end < entries.count && entries[end].index == entries[end - 1].index.next { end += 1 }
         contents.entries = Array(entries[split..<end])
-        // If no records were lost, entries after a gap come from an abandoned transfer and were never part of the log.
+        // Unless records were lost, entries after a gap are leftovers of an abandoned snapshot transfer.
         if end < entries.count && isIdentityLost { contents.hasGap = true }
     }
 

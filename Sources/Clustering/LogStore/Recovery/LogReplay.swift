@@ -4,15 +4,15 @@ import Primitives
 struct LogReplay {
     private var groups: [GroupID: GroupReplay] = [:]
     private var removed: Set<GroupID> = []
-    /// Truncations and removals, by ascending sequence number. `bound` is the highest segment that holds the record or
-    /// an older one of its group: an older record that was relocated concurrently may be in a later segment.
+    /// The log truncations and group removals, in write order. Each must be kept while any segment up to `bound`
+    /// exists. The bound can exceed the tombstone's own segment, because compaction moves older records forward.
     private(set) var tombstones: [(item: RecoveredItem, bound: UInt32)] = []
-    /// For each group, the highest segment that holds a record applied so far.
+    /// For each Raft group, the newest segment in which the replay has seen one of its records.
     private var highestSegments: [GroupID: UInt32] = [:]
     /// One more than the highest sequence number seen.
     private(set) var nextSequence: UInt64 = 1
 
-    /// - Parameter items: The items in scan order, which differs from sequence order if records were relocated.
+    /// - Parameter items: The records in disk order, which differs from sequence order if compaction moved any.
     init(_ items: [RecoveredItem]) {
         let isOrdered = zip(items, items.dropFirst()).allSatisfy { $0.item.sequence <= $1.item.sequence }
         // Break ties by scan order, so that the later of two copies wins even if the sort is not stable.
@@ -44,7 +44,7 @@ struct LogReplay {
             removed.remove(group)
             groups[group, default: GroupReplay()].apply(item)
         case .entries, .hardState, .configuration, .truncate, .snapshotChunk, .snapshotCurrent:
-            // Apply these even after a removal: a rewritten creation record follows the new replica's other records.
+            // Keep records that follow a group's removal: if it was recreated, its creation record may come later.
             groups[group, default: GroupReplay()].apply(item)
         }
     }
@@ -53,7 +53,7 @@ struct LogReplay {
 
     /// Returns the groups by ascending ID, each with its live records.
     /// - Parameters:
-    ///   - isIdentityLost: Whether unidentified records may have been lost.
+    ///   - isIdentityLost: Whether records may have been lost without a trace of which groups they belonged to.
     ///   - payload: Reads and verifies a record's payload.
     func recovered(
         isIdentityLost: Bool, payload: (RecoveredItem) -> Bytes?
@@ -62,7 +62,7 @@ struct LogReplay {
             let created = replay.created.map(payload)
             let configuration = replay.configuration.map(payload)
             let contents = replay.contents(isIdentityLost: isIdentityLost, payload: payload)
-            // The creation record is not required: without it, the group waits for the same facts from the metadata.
+            // A group's creation record may be missing, because the cluster metadata supplies the same parameters.
             let isComplete = configuration != .some(nil) && !contents.hasGap
             let mayVote = !isIdentityLost && isComplete
             var recovered = RecoveredGroup(
@@ -72,7 +72,8 @@ struct LogReplay {
                 retained: contents.retained, missing: contents.missing, entries: contents.entries,
                 damaged: contents.damaged, mayVote: mayVote,
                 mayLead: mayVote && contents.damaged.isEmpty && contents.missing.isEmpty)
-            // If the configuration is damaged, the caller that decodes it decides how much of the log is in doubt.
+            // Report an upper bound on the lost entries. If the configuration is damaged, the caller decides the
+            // extent.
             if !isIdentityLost && !isComplete { recovered.lostThrough = contents.highestIndex }
             if contents.lacksBeginning { recovered.strayThrough = contents.highestIndex }
             return (recovered, replay.controls + (contents.snapshot?.controls ?? []), contents.evidence)

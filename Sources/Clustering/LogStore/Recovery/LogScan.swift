@@ -1,34 +1,33 @@
 import Primitives
 
-/// Scans the segments in order and classifies each frame as intact, torn, damaged or lost.
+/// Scans the segments in order and classifies each log frame (batch of records) as intact, torn, damaged or lost.
 ///
 /// A frame is written only after the previous one was synced, so everything before an intact frame header was durable.
-/// An invalid frame there is damaged, and its records are identified from its directory or from the copy in the next
-/// frame. Only the last frame can be torn.
+/// An invalid frame there is damaged, and its records are identified from its directory (table of contents), which the
+/// next frame repeats. Only the last frame can be torn.
 struct LogScan<D: ReadableDisk> {
     let disk: D
-    /// Whether to read the frames of sealed segments too and compare them with the footer, for inspection and scrubs.
+    /// Whether to verify sealed segments in full instead of trusting their footers, for inspection and scrubs.
     let readsEverything: Bool
-    /// Structural damage in the order found, excluding damaged records. Complete only with `readsEverything`.
+    /// The damage found in log framing and footers, as opposed to records. Complete only with `readsEverything`.
     private(set) var findings: [ScanFinding] = []
     /// Bytes of intact frames and footers read.
     private(set) var verifiedBytes = 0
     private(set) var segments: [FoundSegment<D.File>] = []
     private(set) var items: [RecoveredItem] = []
     private(set) var report = RecoveryReport()
-    /// The end of the chain of accepted frames, which excludes `pending`.
+    /// The last log frame that the scan has accepted as durable.
     private(set) var chain = FrameChain.empty
-    /// Whether unidentified records may have been lost.
+    /// Whether records may have been lost without a trace of which Raft groups they belonged to.
     private(set) var isIdentityLost = false
 
-    /// The last frame found, and the segment (as a position in `segments`) that it is in.
+    /// The newest log frame found, which may still turn out to be torn, and the index of its segment in `segments`.
     private var pending: (frame: FoundFrame, segment: Int)?
-    /// The first offset since the last frame at which the scan found no valid frame header.
+    /// The file offset at which the current stretch without a valid log frame header begins.
     private var missingAt: Int?
-    /// The index in `segments` of a segment with a read error where the next frame would begin. The unreadable sector
-    /// may hold a frame.
+    /// The index of a segment with a read error right after the end of the log, which may hide a further write.
     private var unreadableEnd: Int?
-    /// Whether retired segments directly precede the segment being scanned.
+    /// Whether compaction has removed the segment directly before the one being scanned.
     private var hasPassed = false
 
     init(disk: D, readsEverything: Bool = false) {
@@ -49,13 +48,13 @@ struct LogScan<D: ReadableDisk> {
             hasPassed = false
         }
         if !readsEverything, try acceptFooter(of: index) { return }
-        // Frames follow an unsealed segment only if its footer was damaged, and then this segment starts with a frame.
+        // Skip an unused, preallocated segment. It could hold data only if the previous segment had lost its footer.
         if index > 0 && !segments[index - 1].isSealed && looksUnused(&scanBuffer) { return }
         try scanFrames(of: index, in: &scanBuffer)
         if readsEverything { try compareFooter(of: index) }
     }
 
-    /// Scans one sealed segment and nothing else. Its last frame was synced, or it would not have been sealed.
+    /// Scans a single sealed segment, for a scrub. A segment is synced before it is sealed, so no write in it is torn.
     /// - Parameter first: The number of the segment's first frame.
     mutating func scanAlone(_ found: FoundSegment<D.File>, from first: UInt64) throws(LogStoreFailure) {
         let header = try read(found, at: SegmentHeader.size, count: FrameHeader.size)?.withUnsafeBytes {
@@ -67,8 +66,8 @@ struct LogScan<D: ReadableDisk> {
         try settlePending(repeated: nil)
     }
 
-    /// Skips a range of retired segments. They were written after the frames seen so far, which proves that those
-    /// frames were synced.
+    /// Skips segments that compaction has removed. They were written later than everything scanned so far, which proves
+    /// that all of it was synced.
     mutating func pass(_ range: RetiredRange) throws(LogStoreFailure) {
         try settlePending(repeated: nil)
         hasPassed = true
@@ -84,7 +83,7 @@ struct LogScan<D: ReadableDisk> {
     /// Records that a segment is unreadable and its contents are unknown.
     mutating func loseSegment() { isIdentityLost = true }
 
-    /// Checks for missing segments and for a loss recorded by an earlier start. Call it after the last segment.
+    /// Detects data loss from missing segment files, or from a flag set at an earlier startup. Call it after the scan.
     /// - Parameter numbers: The numbers of the existing segments, ascending.
     mutating func noteMissing(among numbers: [UInt32], of identity: StoreIdentity) {
         let next = segments.filter(\.isSealed).map(\.next) + identity.retired.map(\.next)
@@ -151,7 +150,7 @@ struct LogScan<D: ReadableDisk> {
         report.frames += 1
     }
 
-    /// Reads a range without moving the scan's window.
+    /// Reads a byte range without disturbing the scan's read-ahead buffer.
     private mutating func read(_ segment: FoundSegment<D.File>, at offset: Int, count: Int) -> Bytes? {
         var scanBuffer = ScanBuffer(disk: disk, file: segment.file, fileLength: min(segment.length, offset + count))
         defer {
@@ -161,7 +160,7 @@ struct LogScan<D: ReadableDisk> {
         return scanBuffer.bytes(at: offset, count: count)
     }
 
-    /// Compares the footer, if there is one, with the frames read. A footer proves that they were synced.
+    /// Checks a segment's footer, if any, against the log frames scanned. A footer proves that they were synced.
     private mutating func compareFooter(of index: Int) throws(LogStoreFailure) {
         guard let (trailer, found) = try footer(of: index) else { return }
         let segment = segments[index].header.segment
@@ -222,7 +221,7 @@ struct LogScan<D: ReadableDisk> {
         missingAt = nil
     }
 
-    /// Whether the next frame belongs in this segment, judging by the scan so far.
+    /// Whether the log should continue in this segment, as opposed to the segment being preallocated and unused.
     private func expectsNextFrame(_ index: Int) -> Bool {
         index == 0 || hasPassed || segments[index - 1].isSealed || pending?.segment == index
             || !segments[index].frames.isEmpty
@@ -236,7 +235,7 @@ struct LogScan<D: ReadableDisk> {
         if !isZero { segments[index].garbageEnd = position + count }
     }
 
-    /// Reads the frame at `position`. Returns nil unless its header is intact and continues the chain.
+    /// Reads the log frame at `position`. Returns nil if its header is damaged or cannot follow the previous frame.
     private mutating func frame(
         at position: Int, of segment: SegmentHeader, in scanBuffer: inout ScanBuffer<D>
     ) throws(LogStoreFailure) -> FoundFrame? {
@@ -256,7 +255,7 @@ struct LogScan<D: ReadableDisk> {
             header: header, checksum: checksum, directory: own?.ifIntact(header.directoryChecksum)?.compacted(),
             previousDirectory: previous?.ifIntact(header.previousDirectoryChecksum)?.compacted())
         if let directory = frame.directory {
-            // Verify the records now, while the window covers them.
+            // Verify the records' checksums now, while their bytes are in the read-ahead buffer.
             var items = try RecoveredItem.items(of: directory, segment: segment.segment, base: frame.recordsOffset)
             for position in items.indices { items[position].verify(in: &scanBuffer) }
             frame.items = items
@@ -265,14 +264,14 @@ struct LogScan<D: ReadableDisk> {
         return frame
     }
 
-    /// Makes `frame` the pending frame and accepts the earlier ones, which it proves to have been synced.
+    /// Handles a newly found log frame. Its existence proves that all earlier frames were synced, so they are accepted.
     private mutating func follow(_ frame: FoundFrame, in index: Int) throws(LogStoreFailure) {
         let header = frame.header
         unreadableEnd = nil
         if header.number == lastNumber + 1 {
             try settlePending(repeated: frame.previousDirectory)
         } else {
-            // This offset is an estimate. If it is wrong, the record checksums will not match.
+            // Assume that the missing log frame began where valid data ended. If not, its records fail their checksums.
             let gapOffset = missingAt
             try settlePending(repeated: nil)
             try recoverMissing(before: frame, at: gapOffset, in: index)
@@ -280,8 +279,8 @@ struct LogScan<D: ReadableDisk> {
         pending = (frame, index)
     }
 
-    /// Handles the frames between `chain` and `frame`, which have no readable header. The last of them can be recovered
-    /// from the copy of its directory in `frame`. The others are lost.
+    /// Handles the log frames with unreadable headers that precede `frame`. The last of them can be recovered, because
+    /// every frame repeats its predecessor's table of contents. The others are lost.
     private mutating func recoverMissing(
         before frame: FoundFrame, at gapOffset: Int?, in index: Int
     ) throws(LogStoreFailure) {
@@ -315,7 +314,7 @@ struct LogScan<D: ReadableDisk> {
 
     // MARK: Accepting frames
 
-    /// Accepts the pending frame. `repeated` is the copy of its directory from the next frame or the footer.
+    /// Accepts the newest log frame as durable. `repeated` is a backup copy of its table of contents, if one exists.
     private mutating func settlePending(repeated: Bytes?) throws(LogStoreFailure) {
         guard let (frame, index) = pending else { return }
         pending = nil
@@ -327,7 +326,7 @@ struct LogScan<D: ReadableDisk> {
         if frame.directory == nil && repeated != nil { report.repeatedDirectories += 1 }
         guard let directory = frame.directory ?? repeated else {
             loseFrames(1)
-            // The frame is left out of the footer, where the gap in the frame numbers records the loss.
+            // Omit the lost log frame from the segment's footer, so that later startups see a gap in the numbering.
             chain = FrameChain(number: frame.header.number, checksum: frame.checksum, directory: Bytes())
             segments[index].end = frame.header.end
             return
@@ -357,7 +356,7 @@ struct LogScan<D: ReadableDisk> {
         report.cleanStop = frame.header.flags.contains(.cleanStop)
     }
 
-    /// Verifies a frame's records against a copy of its directory from the next frame or the footer.
+    /// Verifies a log frame's records against the backup copy of its table of contents, from the next frame or footer.
     private mutating func verified(
         _ directory: Bytes, of index: Int, base: Int
     ) throws(LogStoreFailure) -> [RecoveredItem] {
@@ -382,7 +381,7 @@ struct LogScan<D: ReadableDisk> {
 
     /// Ends the scan. The last frame is accepted if it is intact, and otherwise discarded as torn. A frame with a read
     /// error is accepted as damaged, because an interrupted write leaves readable sectors.
-    /// - Returns: The last frame's segment (an index in `segments`) and byte range, if it may not have been synced.
+    /// - Returns: The location of the last frame, if it may not have been synced.
     mutating func finish() throws(LogStoreFailure) -> (segment: Int, range: Range<Int>)? {
         if let index = unreadableEnd {
             loseFrames(1)
@@ -398,12 +397,12 @@ struct LogScan<D: ReadableDisk> {
         return (index, frame.header.offset..<frame.header.end)
     }
 
-    /// Rounds the segment's end up to a page: to write into an unreadable page, the kernel would have to read it first.
+    /// Moves the write position past an unreadable page, because the kernel would have to read it to write into it.
     private mutating func skipToNextPage(of index: Int) {
         segments[index].end = align(segments[index].end, to: SegmentHeader.pageSize)
     }
 
-    /// Reads and verifies the bytes of a record other than an entry.
+    /// Reads the payload of a record such as a configuration or snapshot chunk. Returns nil if it is damaged.
     func payload(of item: RecoveredItem) -> Bytes? {
         guard item.damaged.isEmpty, let record = item.item.records.first else { return nil }
         if record.length == 0 { return Bytes() }
@@ -417,7 +416,7 @@ struct LogScan<D: ReadableDisk> {
         }
     }
 
-    /// Notes that a segment which is not the last has frames and no intact footer.
+    /// Counts a full segment whose footer is damaged, for the recovery report.
     mutating func noteDamagedFooter() { report.damagedFooters += 1 }
 
     /// Counts the bytes of a torn tail that will be zeroed.

@@ -1,11 +1,11 @@
 import Primitives
 
 extension NodeLog {
-    /// Appends records to the store of a stopped node and shuts the log down cleanly. They are durable on return.
+    /// Appends records to the log of a stopped node and shuts the log down cleanly. They are durable on return.
     /// - Parameters:
-    ///   - disk: Must hold a store.
+    ///   - disk: An existing data directory.
     ///   - randomness: The source of salts, in case a new segment is needed.
-    ///   - records: Builds the records from the recovered store. With none, the store is only opened and closed.
+    ///   - records: Builds the records from the recovered state. With none, the log is only opened and closed.
     /// - Throws: On any failure, including a full disk. A full disk leaves either all of the records stored or none.
     package static func amend<R: RandomNumberGenerator>(
         disk: D, randomness: inout R, _ records: (RecoveredStore) -> [LogRecord]

@@ -1,8 +1,8 @@
 package import Primitives
 
 extension NodeLog {
-    /// Opens the store on `disk`, or creates one if the disk is empty. On return, the incarnation has increased and
-    /// everything recovered is durable.
+    /// Opens the log on `disk`, or creates one if the disk is empty. On return, the incarnation (the node's start
+    /// counter) has increased and everything recovered is durable.
     /// - Parameters:
     ///   - firstIncarnation: The minimum incarnation for this start, at least 1. A data directory that was restored
     ///     from an older copy has no record of the incarnations used since.
@@ -25,13 +25,13 @@ extension NodeLog {
     }
 }
 
-/// The steps of opening a store.
+/// Opens a data directory in three steps: reads its identity, recovers the log, and selects the segment to append to.
 struct LogOpening<D: Disk> {
     let disk: D
     var salts: SeededRandom
     private(set) var identity = StoreIdentity(
         storeID: StoreID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
-    /// Zero for a new store.
+    /// The node's start counter before this startup; zero for a new data directory.
     private(set) var previousIncarnation = Incarnation(0)
     private var numbers: [UInt32] = []
     private var scan: LogScan<D>
@@ -49,10 +49,10 @@ struct LogOpening<D: Disk> {
 
     // MARK: Identity
 
-    /// An upper bound on the number of segments that a store creates between two starts.
+    /// An upper bound on the segments that a node creates between two startups, used to recognize foreign files.
     private static var strayDistance: UInt32 { 1 << 24 }
 
-    /// Reads or creates the store's identity and makes the new incarnation durable.
+    /// Reads or creates the data directory's identity file, and durably increases the start counter in it.
     mutating func identify(newStore: StoreID, from first: Incarnation) throws(LogStoreFailure) {
         let names = try withDiskFailure { () throws(DiskFailure) in
             let names = try disk.list()
@@ -67,7 +67,7 @@ struct LogOpening<D: Disk> {
             try removeRetired()
             guard identity.incarnation.rawValue < CounterBound.segment else { throw .identityDamaged }
         } else {
-            // A new store must not mistake the streams of an earlier one for its own.
+            // Without an identity file, existing segments or stream files are of unknown origin and must not be used.
             guard numbers.isEmpty, !names.contains(where: SegmentName.isStreamFile) else { throw .identityMissing }
             identity.storeID = newStore
         }
@@ -83,7 +83,7 @@ struct LogOpening<D: Disk> {
         try identity.write(to: disk)
     }
 
-    /// Deletes the files of retired segments, which were kept for recycling or left behind by a crash.
+    /// Deletes the files of segments that compaction has removed, which were kept for reuse or left by a crash.
     private mutating func removeRetired() throws(LogStoreFailure) {
         let retired = numbers.filter { identity.retired.range(of: $0) != nil }
         guard !retired.isEmpty else { return }
@@ -138,10 +138,10 @@ struct LogOpening<D: Disk> {
         return FoundSegment(header: header, file: file, length: length)
     }
 
-    /// The position in `scan.segments` of the last one that holds frames.
+    /// The index in `scan.segments` of the last segment that has been written to.
     private var lastUsed: Int? { scan.segments.lastIndex { $0.isSealed || !$0.frames.isEmpty } }
 
-    /// The position in `scan.segments` of the segment that takes the next frame.
+    /// The index in `scan.segments` of the segment to append to, or nil if a new segment must be created.
     private var activePosition: Int? {
         let last = lastUsed
         let segment = last.map { scan.segments[$0].header.segment } ?? 0
@@ -159,14 +159,14 @@ struct LogOpening<D: Disk> {
 
     private mutating func clean() throws(LogStoreFailure) {
         let activePosition = activePosition
-        // Clear a torn frame even if the log continues in a new segment, whose first frame will reuse its number.
+        // Erase a torn log frame even if writing continues in a new segment, or two frames would have the same number.
         for position in scan.segments.indices.dropFirst(activePosition ?? lastUsed ?? 0) {
             var segment = scan.segments[position]
             let isTorn = segment.garbageEnd > segment.end
             var stale: [Range<Int>] = []
             if position == activePosition && segment.header.generation > 0 {
-                // In a recycled file, a torn frame can be told from old contents only if its header is readable. So
-                // always zero the sector of the next header and the rest of its page.
+                // In a reused segment file, a torn write without a readable header looks like the file's old contents.
+                // So always zero the sector after the end of the log, and the rest of its page.
                 let next = min(align(segment.end + SegmentHeader.alignment, to: SegmentHeader.pageSize), segment.length)
                 segment.garbageEnd = max(segment.garbageEnd, next)
                 // A footer that is unreadable now may become readable again and hide the frames written since. Zero the
@@ -271,7 +271,7 @@ struct LogOpening<D: Disk> {
             nextSequence: nextSequence, chain: scan.chain, accounts: accounts, contents: contents)
     }
 
-    /// Builds the replacement for a segment's damaged footer from the scan.
+    /// Rebuilds a segment's record list from the scan, as a substitute for its damaged footer.
     private func contents(of segment: FoundSegment<D.File>) -> SegmentContents {
         let number = segment.header.segment
         let behind = numbers.filter { $0 > number } + identity.retired.map(\.first).filter { $0 > number }
@@ -291,7 +291,7 @@ struct LogOpening<D: Disk> {
     }
 }
 
-/// The groups as replayed.
+/// The state of all Raft groups after the log has been replayed.
 struct RecoveredLog {
     private let replay: LogReplay
     private let hasRecords: Bool
@@ -304,8 +304,8 @@ struct RecoveredLog {
     var nextSequence: UInt64 { replay.nextSequence }
     var tombstones: [(item: RecoveredItem, bound: UInt32)] { replay.tombstones }
 
-    /// Returns the recovered store, its live control records (records other than entries), and the marks of unusable
-    /// snapshots that are kept as evidence of damage.
+    /// Returns the recovered state, and the records besides Raft entries that compaction must keep: those in use
+    /// (`controls`) and the commit records of damaged snapshots (`evidence`).
     func store<D: Disk>(
         _ opening: LogOpening<D>
     ) -> (store: RecoveredStore, controls: [ControlRecord], evidence: [ControlRecord]) {

@@ -1,6 +1,6 @@
 import Primitives
 
-/// A directory item found by recovery, with the location of its records.
+/// A record, or a run of consecutive Raft entries, that recovery found, with its location on disk.
 struct RecoveredItem: Sendable {
     var item: DirectoryItem
     var segment: UInt32
@@ -15,16 +15,16 @@ struct RecoveredItem: Sendable {
 struct FoundFrame: Sendable {
     var header: FrameHeader
     var checksum: UInt32
-    /// Nil if the directory is damaged. The next frame holds a copy.
+    /// The log frame's table of contents, or nil if it is damaged. The next frame holds a backup copy.
     var directory: Bytes?
-    /// This frame's copy of the previous frame's directory, or nil if the copy is damaged.
+    /// The backup copy of the previous log frame's table of contents, or nil if the copy is damaged.
     var previousDirectory: Bytes?
-    /// The directory's items with their records verified; nil when the directory is damaged.
+    /// The log frame's records with their checksum results, or nil if its table of contents is damaged.
     var items: [RecoveredItem]?
     /// Whether a read error occurred in any part of the frame.
     var isUnreadable = false
 
-    /// Whether the frame's own directory and all of its records are intact.
+    /// Whether the log frame's table of contents and all of its records are intact.
     var isWhole: Bool { items?.allSatisfy { $0.damaged.isEmpty } ?? false }
 
     var recordsOffset: Int { header.offset + header.headLength }
@@ -40,11 +40,11 @@ struct FoundSegment<File: Sendable>: Sendable {
     var sealedFrames = 0
     /// The first and last frame numbers in the footer.
     var footerFrames: (first: UInt64, last: UInt64)?
-    /// The segment that the footer names as the next.
+    /// The number of the following segment, according to this segment's footer.
     var next: UInt32 = 0
-    /// Where the next frame would go.
+    /// The file offset at which the next write to this segment would start.
     var end = SegmentHeader.size
-    /// The end of the last frame or nonzero sector that the scan found. In a recycled file, only frames count.
+    /// The offset at which written data ends, including a torn write. A reused file's old contents do not count.
     var garbageEnd = 0
     var frames: [FrameSummary] = []
     /// The header checksum of the last frame in `frames`.
@@ -59,7 +59,7 @@ extension FoundSegment {
 }
 
 extension RecoveredItem {
-    /// Decodes a directory and locates its records. It does not verify them; every later read does.
+    /// Locates the records listed in a log frame's table of contents. Their checksums are verified on later reads.
     /// - Parameter base: The file offset of the records. If 0 (unknown), all records with a payload count as damaged.
     static func items(of directory: Bytes, segment: UInt32, base: Int) throws(LogStoreFailure) -> [RecoveredItem] {
         var result: [RecoveredItem] = []

@@ -2,14 +2,14 @@ package import Primitives
 
 /// The current snapshot of a group's state machine.
 package struct RecoveredSnapshot: Sendable {
-    /// The last entry that it includes.
+    /// The index of the last Raft entry that the snapshot includes.
     package var index: LogIndex
     package var term: Term
     /// The serialized state, reassembled from its chunks.
     package var bytes: Bytes
-    /// The entries up to `index` that the state refers to: ascending, disjoint.
+    /// The entries up to the snapshot's index that the state machine still needs, as ascending, disjoint ranges.
     package var live: [ClosedRange<LogIndex>]
-    /// See `SnapshotMark.replacesLog`.
+    /// Whether this snapshot or an earlier one was installed over a Raft log that may conflict with it.
     package var replacesLog = false
 
     package init(index: LogIndex, term: Term, bytes: Bytes, live: [ClosedRange<LogIndex>]) {
@@ -20,40 +20,40 @@ package struct RecoveredSnapshot: Sendable {
     }
 }
 
-/// What the log of one group held when the store was opened.
+/// The persistent state of one Raft group, as recovered at startup.
 package struct RecoveredGroup: Sendable {
     package var group: GroupID
     /// Highest term recorded; zero when there was none.
     package var term: Term
     /// The vote cast in `term`.
     package var vote: NodeID?
-    /// The parameters of the newest `groupCreated` record.
+    /// The encoded parameters with which the Raft group was created.
     package var created: Bytes?
     /// The newest configuration record; empty when it is damaged.
     package var configuration: Bytes?
     package var snapshot: RecoveredSnapshot?
-    /// The entries up to the snapshot's index that its state refers to, ascending by index, with gaps.
+    /// The entries up to the snapshot's index that the state machine still needs, sorted by index, with gaps.
     package var retained: [EntryLocation] = []
     /// The ascending indices of entries that the snapshot references but recovery did not find. They are repaired by
-    /// fetching them from a peer and staging them again.
+    /// fetching them from a peer and writing them again.
     package var missing: [LogIndex] = []
     /// The contiguous entries that directly follow the snapshot. Without a snapshot they start at index 1, unless
     /// records were lost.
     package var entries: [EntryLocation]
-    /// The ascending indices of damaged entries. Their term, length and checksum in `entries` or `retained` are
-    /// correct. They are repaired by fetching them from a peer and staging them with the same index and term.
+    /// The ascending indices of entries whose bytes are damaged. Their terms, lengths and checksums are still known.
+    /// They are repaired by fetching them from a peer and writing them again with the same index and term.
     package var damaged: [LogIndex]
-    /// False if unidentified records may have been lost, because the replica could then vote twice in a term. Also
-    /// false if the log has a gap or the configuration record is damaged.
+    /// Whether the replica may vote. False if a lost record may have been its vote, because it could then vote twice in
+    /// a term, and if its log has a gap or its configuration record is damaged.
     package var mayVote: Bool
-    /// False as long as entries are damaged or records may be missing.
+    /// Whether the replica may become leader: it may vote, and none of its entries is damaged or missing.
     package var mayLead: Bool
-    /// If `mayVote` is false only because of a gap or a damaged configuration record, an upper bound on the indices
-    /// that the log has ever held. Zero otherwise.
+    /// The highest Raft index that the replica may have lost through a log gap or a damaged configuration record. Zero
+    /// if it has neither, or if the node has lost unknown records, so that no bound exists.
     package var lostThrough = LogIndex.zero
-    /// The highest index of entries that were dropped because neither entry 1 nor a snapshot was found, or zero. An
-    /// abandoned snapshot transfer to an empty log leaves such entries. If the caller knows of no transfer, they are
-    /// the remains of the log.
+    /// The highest index of entries that recovery dropped because neither entry 1 nor a snapshot precedes them, or
+    /// zero. Such entries are harmless if a snapshot transfer to an empty replica was interrupted. Otherwise the start
+    /// of the log was lost.
     package var strayThrough = LogIndex.zero
 
     package init(
@@ -79,18 +79,18 @@ package struct RecoveredGroup: Sendable {
     package var lastIndex: LogIndex { entries.last?.index ?? snapshot?.index ?? .zero }
 }
 
-/// What `NodeLog.open` found.
+/// The state recovered from a data directory at startup.
 package struct RecoveredStore: Sendable {
     package var storeID: StoreID
-    /// The number of this start, already durable.
+    /// The node's start counter for this startup, which is already durable.
     package var incarnation: Incarnation
-    /// The number of the start before this one; zero for a new store.
+    /// The node's start counter before this startup; zero for a new data directory.
     package var previousIncarnation = Incarnation(0)
-    /// The number of the last frame found, or zero if there is none.
+    /// The sequence number of the last log frame (batch of records) found, or zero if the log is empty.
     package var lastFrame: UInt64 = 0
-    /// Whether no record was ever durable here. If so, the node has acknowledged nothing and may join a bootstrap.
+    /// Whether the log has never held a record. If so, the node has acknowledged nothing and may help form a cluster.
     package var isFresh: Bool
-    /// False if unidentified records may have been lost. This also applies to groups that are not in `groups`.
+    /// Whether the node may vote. False if unknown records were lost, which may affect any group, recovered or not.
     package var mayVote: Bool
     /// The groups, ascending by id.
     package var groups: [RecoveredGroup]
@@ -114,28 +114,28 @@ package struct RecoveredStore: Sendable {
 
 /// Recovery statistics, for logging and metrics.
 package struct RecoveryReport: Hashable, Sendable {
-    /// Segments that hold frames.
+    /// The number of segments that hold data.
     package var segments = 0
-    /// Segments of which only the footer was read.
+    /// The number of sealed segments that were recovered from their footer alone.
     package var sealedSegments = 0
-    /// Frames found, intact or damaged.
+    /// The number of log frames (batches of records) found, intact or damaged.
     package var frames = 0
-    /// Records in those frames, counting each entry separately.
+    /// The number of log records found. Each Raft entry counts as one.
     package var records = 0
     package var bytesRead = 0
     /// Bytes of a torn tail: written, but never acknowledged.
     package var tornBytes = 0
-    /// Records that are damaged but could be identified from a frame directory.
+    /// The number of records whose payload is damaged, but whose group and index are still known.
     package var damagedRecords = 0
-    /// Frames whose records could not be identified.
+    /// The number of log frames so damaged that it is unknown which records they held.
     package var lostFrames = 0
-    /// Frames whose directory was taken from the copy in the next one.
+    /// The number of log frames whose table of contents was recovered from its backup copy in the next frame.
     package var repeatedDirectories = 0
-    /// Segments before the active one whose frames were scanned because their footer is damaged.
+    /// The number of sealed segments that had to be scanned in full because their footer is damaged.
     package var damagedFooters = 0
     /// Reads that failed on every attempt.
     package var readErrors = 0
-    /// Whether the last frame has the clean shutdown flag.
+    /// Whether the log ends with the marker of a clean shutdown.
     package var cleanStop = false
 
     package init() {}
@@ -143,7 +143,7 @@ package struct RecoveryReport: Hashable, Sendable {
 
 /// The progress of `NodeLog.open`.
 package struct OpeningProgress: Hashable, Sendable {
-    /// Segments read.
+    /// The number of segments that recovery has read so far.
     package var segments: Int
     /// The total number of segments.
     package var of: Int

@@ -1,18 +1,18 @@
 import Primitives
 
-/// Reads a file forward through a window, so that a scan neither maps nor loads whole segments.
+/// A read-ahead buffer for one file, so that a sequential scan neither maps nor loads a whole segment.
 struct ScanBuffer<D: ReadableDisk> {
     let disk: D
     let file: D.File
     let fileLength: Int
     private var buffered = Bytes()
     private var bufferStart = 0
-    /// The end of the last window that could not be read. Read-ahead is disabled below this offset.
+    /// The end offset of the last read-ahead that failed. Below it, only the requested bytes are read.
     private var unreadableUntil = 0
     private(set) var bytesRead = 0
     /// The number of reads that failed on every attempt. The contents of those ranges are unknown.
     private(set) var readErrors = 0
-    /// Whether a read was cancelled. After that, a nil result does not indicate damage.
+    /// Whether a read was cancelled. All later reads then return nil, which must not be taken for disk damage.
     private(set) var isCancelled = false
 
     static var size: Int { 1 << 20 }

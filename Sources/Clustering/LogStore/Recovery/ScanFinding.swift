@@ -1,4 +1,4 @@
-/// Structural damage found by a scan. Damaged records are reported separately.
+/// Damage to the log's framing or to a segment footer. Damaged record payloads are reported separately.
 struct ScanFinding: Sendable {
     enum Kind: Sendable {
         /// No headers with these frame numbers were found, although the log continues after them.
@@ -6,7 +6,7 @@ struct ScanFinding: Sendable {
         /// The footer lists the frame, but the scan found no intact header for it.
         case unreadableHeader(UInt64)
         case directoryDamaged(UInt64)
-        /// The frame's copy of the previous frame's directory is damaged.
+        /// This log frame's backup copy of the previous frame's table of contents is damaged.
         case repeatedDamaged(UInt64)
         case footerDamaged
         case footerDiffers(UInt64)
@@ -36,7 +36,7 @@ struct ScanFinding: Sendable {
 
 /// Compares a footer with the frames read from its segment. Both lists must be sorted by frame number.
 struct FooterComparison {
-    /// Numbers of frames that differ, or that the footer does not have.
+    /// The numbers of the scanned log frames that the footer omits or describes differently.
     var differing: [UInt64] = []
     /// Frames that the footer lists but the scan did not find.
     var unread: [FrameSummary] = []
@@ -53,7 +53,7 @@ struct FooterComparison {
                 continue
             }
             rest.removeFirst()
-            // The record offset of a frame without a readable header is only an estimate.
+            // Do not compare the offsets of a damaged log frame: without a readable header, they are only estimates.
             let isGuessed = frame.holdsDamage || first.holdsDamage
             let isSameLocation =
                 frame.recordsOffset == first.recordsOffset && frame.recordsLength == first.recordsLength

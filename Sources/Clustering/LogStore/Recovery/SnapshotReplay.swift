@@ -3,15 +3,15 @@ import Primitives
 /// A complete, intact snapshot and its records.
 struct FoundSnapshot {
     var recovered: RecoveredSnapshot
-    /// The chunks in their order, and the mark.
+    /// The snapshot's log records: its chunks in order, then its commit record.
     var controls: [ControlRecord]
 }
 
-/// The snapshot records of one group, by sequence number.
+/// Collects one Raft group's snapshot records during recovery, and reassembles the newest intact snapshot.
 struct SnapshotReplay {
     private var marks: [RecoveredItem] = []
     private var chunks: [RecoveredItem] = []
-    /// The highest index of any snapshot mark seen so far.
+    /// The highest Raft index of any committed snapshot seen so far.
     private(set) var highestMark = LogIndex.zero
 
     mutating func addMark(_ item: RecoveredItem) {
@@ -23,16 +23,16 @@ struct SnapshotReplay {
 
     private static func add(_ item: RecoveredItem, to items: inout [RecoveredItem]) {
         if let last = items.last, last.item.sequence == item.item.sequence {
-            // A copy; a damaged one does not replace anything.
+            // Compaction wrote the same record again. Use this copy unless it is damaged.
             if item.damaged.isEmpty { items[items.count - 1] = item }
         } else {
             items.append(item)
         }
     }
 
-    /// Returns the newest intact snapshot and, as `unusable`, the highest mark above its index, preferring marks that
-    /// replaced a log. That mark may be older than the snapshot: a replica that loses a snapshot and starts over takes
-    /// new snapshots at lower indices.
+    /// Returns the most recently written intact snapshot and, as `unusable`, the commit record of a lost snapshot with
+    /// a higher index. If there are several, it prefers one that replaced a conflicting log, then the highest. The lost
+    /// snapshot may be the older one, because a replica that starts over takes snapshots at lower indices.
     func current(payload: (RecoveredItem) -> Bytes?) -> (snapshot: FoundSnapshot?, unusable: RecoveredItem?) {
         var snapshot: FoundSnapshot?
         for mark in marks.reversed() where snapshot == nil { snapshot = whole(mark, payload: payload) }
@@ -59,7 +59,7 @@ struct SnapshotReplay {
         var item: RecoveredItem
     }
 
-    /// Joins the chunks that were staged before the mark.
+    /// Reassembles a snapshot from the chunks written before its commit record. Returns nil if one is missing.
     private func assemble(
         _ mark: SnapshotMark, _ item: RecoveredItem, payload: (RecoveredItem) -> Bytes?
     ) throws(DecodingFailure) -> FoundSnapshot? {
@@ -69,11 +69,11 @@ struct SnapshotReplay {
                 let bytes = payload(chunk)
             else { continue }
             let (offset, part) = try SnapshotChunk.decode(bytes)
-            // A chunk at offset 0 restarts the snapshot.
+            // A chunk at offset 0 means that the snapshot was written again, so drop its earlier chunks.
             if offset == 0 { parts = [] }
             parts.append(Part(offset: offset, bytes: part, item: chunk))
         }
-        // If a chunk was staged twice, the later one wins.
+        // If a chunk was written twice, the later one wins.
         parts.reverse()
         var writer = ByteWriter(capacity: parts.reduce(0) { $0 + $1.bytes.count })
         var controls: [ControlRecord] = []

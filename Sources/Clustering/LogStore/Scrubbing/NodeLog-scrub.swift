@@ -1,8 +1,8 @@
 /// Selects the next sealed segment to scrub.
 struct ScrubCursor: Sendable {
-    /// The segment read last.
+    /// The number of the segment that was scrubbed last.
     private var position: UInt32 = 0
-    /// The highest segment of the pass; nil between two passes.
+    /// The last segment that the current scrub pass will check; nil between passes.
     private var end: UInt32?
     /// Segments that could not be read at the last attempt.
     private var unread: Set<UInt32> = []
@@ -40,8 +40,8 @@ struct ScrubCursor: Sendable {
 // Scrubbing reads cold segments periodically. Otherwise undetected damage could accumulate until no majority has an
 // intact copy.
 extension NodeLog {
-    /// The next sealed segment to read; nil at the end of a pass over all of them. The call after that begins another.
-    /// Run the job on any thread and hand its outcome to `scrubbed`; reclamation may retire the segment meanwhile.
+    /// Returns a job that verifies the next sealed segment, or nil at the end of a pass; the next call starts over. Run
+    /// the job on any thread and pass its result to `scrubbed`. Compaction may remove the segment meanwhile.
     package mutating func nextScrub() -> ScrubJob? {
         if scrub.isBetweenPasses { accounts.unblock() }
         return scrub.next(in: accounts.accounts).map {
@@ -49,11 +49,11 @@ extension NodeLog {
         }
     }
 
-    /// Handles the outcome of a scrub job. If the segment's structure is damaged, reclamation will relocate its live
-    /// records. The shards repair the damaged entries and records in the returned report.
+    /// Handles the result of a scrub job. A segment with damaged headers or a damaged footer is scheduled for
+    /// compaction. The caller must repair the damaged entries and records in the returned report.
     package mutating func scrubbed(_ outcome: ScrubOutcome) -> ScrubReport {
         var report = ScrubReport(segment: outcome.segment, bytes: outcome.bytes)
-        // If the segment was retired during the scrub, its file may have been deleted or recycled.
+        // Ignore the result if compaction removed the segment during the scrub: its file may be deleted or reused.
         guard accounts.account(of: outcome.segment) != nil, !scrub.isExcused(outcome) else { return report }
         if !outcome.records.isEmpty || !outcome.problems.isEmpty { accounts.suspect(outcome.segment) }
         for record in outcome.records {
@@ -73,7 +73,7 @@ extension NodeLog {
         return report
     }
 
-    /// The segment that follows `segment` in the log, even if it has been retired.
+    /// Returns the segment that follows `segment` in the log, even if compaction has removed it.
     private func successor(of segment: UInt32) -> UInt32? {
         let existing = accounts.accounts.first { $0.segment > segment }?.segment
         let retired = identity.retired.first { $0.first > segment }?.first

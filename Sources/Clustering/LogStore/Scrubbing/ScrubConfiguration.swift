@@ -1,6 +1,6 @@
 package import Primitives
 
-/// How often and how fast cold segments are read.
+/// How often and how fast sealed log segments are read in the background to detect corruption.
 package struct ScrubConfiguration: Hashable, Sendable {
     /// The time between the starts of two passes over all sealed segments. Zero disables scrubbing.
     package var interval = Interval.seconds(24 * 3_600)
@@ -20,7 +20,7 @@ package struct ScrubTotals: Hashable, Sendable {
     package var passes = 0
     package var segments = 0
     package var bytes = 0
-    /// Segments found to have structural damage.
+    /// The number of segments found with damaged framing, such as a header or the footer.
     package var damagedSegments = 0
 
     package init() {}

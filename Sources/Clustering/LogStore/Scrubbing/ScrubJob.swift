@@ -3,7 +3,7 @@ package import Primitives
 /// A background job that reads a sealed segment and verifies its checksums.
 package struct ScrubJob: Sendable {
     package let segment: UInt32
-    /// The numbers of the segment's frames.
+    /// The sequence numbers of the log frames that the segment should contain.
     let frames: ClosedRange<UInt64>
     let storeID: StoreID
 
@@ -50,8 +50,8 @@ package struct ScrubJob: Sendable {
         }
         guard let found = scan.segments.first, !found.isSealed else { return }
         outcome.add("the footer is not intact")
-        // The scan can replace the footer only if it found every frame: an omitted frame would be lost when the segment
-        // is retired. Every header must be readable too, or the record offsets are only estimates.
+        // Rebuild the damaged footer only if the scan found every log frame, because compaction would discard an
+        // omitted one. Every frame header must be readable too, or the record offsets are only estimates.
         guard scan.report.lostFrames == 0, !scan.findings.contains(where: \.isMissing),
             scan.chain.number == frames.upperBound,
             found.frames.first?.number == frames.lowerBound
@@ -66,13 +66,13 @@ package struct ScrubJob: Sendable {
 package struct ScrubOutcome: Sendable {
     let segment: UInt32
     var bytes = 0
-    /// Records that could not be verified against the checksums in the frame directory.
+    /// The records that are unreadable or fail their checksums.
     var records: [LocatedRecord] = []
-    /// Damage to the segment's structure.
+    /// Damage to the segment's framing, such as a header or the footer.
     var problems: [StoreProblem] = []
     /// The segment could not be read. This counts as damage only if it happens again in the next pass.
     var isUnread = false
-    /// The replacement for a damaged footer. Its `next` is not set yet.
+    /// The segment's record list, rebuilt because its footer is damaged. The log fills in the next segment's number.
     var contents: SegmentContents?
 
     init(segment: UInt32) { self.segment = segment }
@@ -82,15 +82,15 @@ package struct ScrubOutcome: Sendable {
     }
 }
 
-/// The damage found in a scrubbed segment, which the shards and reclamation must repair.
+/// The damage that a scrub found in one segment and that must be repaired.
 package struct ScrubReport: Sendable {
     package let segment: UInt32
     package let bytes: Int
     /// All damaged entries, including obsolete ones. Those still needed can be fetched from other members.
     package internal(set) var entries: [EntryLocation] = []
-    /// Damaged records, other than entries, that are still needed and must be staged again.
+    /// Damaged records besides Raft entries, such as snapshot chunks, that are still needed and must be rewritten.
     package internal(set) var records: [DamagedRecord] = []
-    /// Damage to the segment's structure, which makes reclamation relocate its live records.
+    /// Damage to the segment's framing, which makes compaction move the live records to another segment.
     package internal(set) var problems: [StoreProblem] = []
 
     package init(segment: UInt32, bytes: Int, entries: [EntryLocation] = [], records: [DamagedRecord] = []) {
@@ -103,12 +103,12 @@ package struct ScrubReport: Sendable {
     package var isClean: Bool { entries.isEmpty && records.isEmpty && problems.isEmpty }
 }
 
-/// A damaged record other than an entry. The running node can rewrite it from memory.
+/// A damaged configuration, group creation or snapshot record. The running node can rewrite it from memory.
 package struct DamagedRecord: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         case configuration
         case groupCreated
-        /// A part of the group's snapshot, or its mark.
+        /// A chunk of the group's snapshot, or the record that commits the snapshot.
         case snapshot
     }
 
@@ -125,7 +125,7 @@ package struct DamagedRecord: Hashable, Sendable {
         self.offset = offset
     }
 
-    /// Returns nil for entries and for records that have no payload.
+    /// Describes a record to rewrite. Returns nil for Raft entries, which peers supply, and records without a payload.
     init?(_ record: LocatedRecord) {
         switch record.kind {
         case .configuration: kind = .configuration

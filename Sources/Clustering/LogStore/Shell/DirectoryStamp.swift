@@ -8,7 +8,7 @@ package import Primitives
 package enum DirectoryStamp {
     private static let fileName = "stamp"
 
-    /// Whether the files are copies of those that were stamped. A directory without a stamp counts as an original.
+    /// Whether the data directory was copied since its `stamp` file was written. False if it has no such file.
     package static func isCopy(_ disk: FileDisk) throws(DiskFailure) -> Bool {
         guard let text = try disk.text(of: fileName, limit: 128) else { return false }
         let numbers = text.split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
@@ -20,8 +20,8 @@ package enum DirectoryStamp {
         return birth > 0 && numbers[1] > 0 ? birth != numbers[1] : inode != numbers[0]
     }
 
-    /// Marks the directory as an original. Each stamp is a new file, so that a backup with an earlier one is detected
-    /// even when it is written over the existing files.
+    /// Marks the data directory as an original by writing its `stamp` file. The file gets a new inode each time, so
+    /// that an older backup is detected even when it is restored over the existing files.
     package static func renew(on disk: FileDisk) throws(DiskFailure) {
         try disk.replace(fileName, isDurable: true) { file throws(DiskFailure) in
             let (inode, birth) = try origin(of: file)

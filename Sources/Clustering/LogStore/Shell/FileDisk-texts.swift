@@ -17,7 +17,7 @@ extension FileDisk {
         try replace(name, isDurable: isDurable) { _ in text }
     }
 
-    /// Replaces a text file with one whose text depends on the new file itself.
+    /// Replaces a text file atomically. `text` receives the new file, so that the contents can include its inode.
     func replace(_ name: String, isDurable: Bool, text: (File) throws(DiskFailure) -> String) throws(DiskFailure) {
         let temporaryName = name + ".new"
         if try list().contains(temporaryName) { try remove(temporaryName) }

@@ -2,7 +2,7 @@ import CPlatform
 import Glibc
 package import Primitives
 
-/// A directory of POSIX files, locked for this process as long as the value or a copy lives.
+/// A directory of POSIX files. The process holds its lock file until the last copy of this value is released.
 package struct FileDisk: Disk {
     /// An open file, which must be closed with `close(_:)`.
     package struct File: Sendable {
@@ -48,7 +48,7 @@ package struct FileDisk: Disk {
         directory = Directory(descriptor: descriptor, lock: lock)
     }
 
-    /// For ``ReadOnlyDisk``, which locks in its own way.
+    /// Wraps an open directory without locking it, for ``ReadOnlyDisk``, which takes a shared lock itself.
     init(_ directory: Directory, path: String) {
         self.directory = directory
         self.path = path
@@ -97,7 +97,7 @@ package struct FileDisk: Disk {
         return done
     }
 
-    /// Starts reading that range into the page cache.
+    /// Asks the kernel to prefetch a byte range into the page cache.
     package func willNeed(_ file: File, at offset: Int, count: Int) {
         _ = warren_will_need(file.descriptor, UInt64(offset), UInt64(count))
     }
@@ -119,7 +119,7 @@ package struct FileDisk: Disk {
     package func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure) {
         let result = withUnsafeTemporaryAllocation(of: iovec.self, capacity: max(parts.count, 1)) { vectors in
             for (index, part) in parts.enumerated() {
-                // `parts` keeps the memory alive until after the call.
+                // The pointer may escape this closure, because `parts` keeps the buffers alive until the write returns.
                 part.withUnsafeBytes { buffer in
                     vectors.initializeElement(
                         at: index,
@@ -143,7 +143,7 @@ package struct FileDisk: Disk {
     /// Closes the descriptor. The file must not be used afterwards.
     package func close(_ file: File) { Glibc.close(file.descriptor) }
 
-    /// Replaces `newName` if it exists.
+    /// Renames a file, replacing `newName` if it exists.
     package func rename(_ name: String, to newName: String) throws(DiskFailure) {
         let result = renameat(directory.descriptor, name, directory.descriptor, newName)
         try FileDisk.check(result == 0 ? 0 : errno, "rename", name)

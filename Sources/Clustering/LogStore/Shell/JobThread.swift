@@ -9,13 +9,13 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
 
     private let name: String
     private let monitor = Monitor()
-    // Guarded by the monitor.
+    // `monitor` is the lock for the job and the flags below.
     private var pending: Pending?
     private var isUrgent = false
     private var isStopping = false
     private var thread: WorkerThread?
 
-    /// - Parameter name: at most 15 bytes.
+    /// - Parameter name: The thread's name, which Linux limits to 15 bytes.
     init(name: String) { self.name = name }
 
     /// Starts the thread; `perform` is called on it.
@@ -25,7 +25,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Schedules a job. The previous job must have started, or it is replaced.
+    /// Schedules a job, replacing any earlier job that has not started yet.
     func submit(_ job: Job, notBefore: Instant = .zero) {
         monitor.withLock {
             pending = Pending(job: job, notBefore: notBefore)
@@ -33,7 +33,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Sets whether the pauses before and within jobs are skipped.
+    /// Sets whether jobs run at full speed, ignoring their start times and rate-limiting pauses.
     func setUrgent(_ urgent: Bool) {
         monitor.withLock {
             guard urgent != isUrgent else { return }
@@ -44,7 +44,7 @@ final class JobThread<Job: Sendable>: @unchecked Sendable {
 
     var skipsPauses: Bool { monitor.withLock { isUrgent } }
 
-    /// Pauses the current job. Call it only on this thread.
+    /// Sleeps until `deadline`, to limit the rate of a job. Only the running job may call it.
     /// - Returns: false if the thread is stopping and the job must be abandoned.
     func pause(until deadline: Instant) -> Bool {
         monitor.withLock {

@@ -7,7 +7,7 @@ package final class LogReader: @unchecked Sendable {
 
     private let disk: FileDisk
     private let monitor = Monitor()
-    // Guarded by the monitor.
+    // `monitor` is the lock for the queues and the flag below.
     private var requests = Ring<Request>()
     private var retired: [UInt32] = []
     private var isStopping = false
@@ -35,8 +35,8 @@ package final class LogReader: @unchecked Sendable {
         }
     }
 
-    /// Closes the descriptors of retired segments. An open descriptor would pin a deleted file's space, or read another
-    /// segment's data from a recycled file. Thread-safe.
+    /// Closes the files of segments that compaction has removed. An open descriptor would pin a deleted file's space,
+    /// or read another segment's data from a reused file. Thread-safe.
     package func forget(_ segments: [UInt32]) {
         monitor.withLock {
             guard !isStopping else { return }
@@ -74,7 +74,7 @@ package final class LogReader: @unchecked Sendable {
             let file = try reader.file(of: location.segment)
             disk.willNeed(file, at: Int(location.offset) + Int(location.length), count: LogReader.readAhead)
         } catch {
-            // The read has already reported this error.
+            // Prefetching is optional, and the preceding read has already reported that the file cannot be opened.
         }
     }
 

@@ -4,11 +4,11 @@ import Synchronization
 /// The log writer for real files.
 package typealias LogWriter = DiskLogWriter<FileDisk>
 
-/// The thread that writes the node log. It batches queued submissions into frames (group commit), with one write, one
-/// `fdatasync` and one completion callback for each frame.
+/// The thread that writes the node's write-ahead log. It batches queued records (group commit), with one write, one
+/// `fdatasync` and one completion callback for each batch.
 package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let monitor = Monitor()
-    // Guarded by the monitor.
+    // Other threads pass work to the writer through these properties, under the lock `monitor`.
     private var queue: [Submission] = []
     private var queuedBytes = 0
     private var oldestQueued = Instant.zero
@@ -29,7 +29,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private var blocked: FrameWrite<D.File>?
     /// When to retry writing; nil unless the log is waiting for disk space.
     private var retryAt: Instant?
-    /// Whether the last segment preparation failed on a full disk.
+    /// Whether the last attempt to create a segment file failed because the disk is full.
     private var lacksSegments = false
     private var space = LogSpace.sufficient
     private let onCompletion: @Sendable ([LogCompletion]) -> Void
@@ -37,12 +37,12 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let onSpaceChange: @Sendable (LogSpace) -> Void
 
     private let preparer = SegmentPreparer<D>()
-    /// Reads records and deletes files for reclamation.
+    /// The thread that reads records and deletes files for log compaction.
     private let reclaimWorker = JobThread<ReclaimWork<D>>(name: "log reclaimer")
-    /// Accessed only by the writer thread. Nil if no `isLive` callback was given, which disables reclamation.
+    /// Drives log compaction; nil if compaction is disabled. Accessed only by the writer thread.
     private var reclaim: ReclaimPump<D>?
     private let scrubThread = JobThread<ScrubJob?>(name: "log scrubber")
-    /// Accessed only by the writer thread. Nil if scrubbing is disabled.
+    /// Drives the background checksum scrub; nil if it is disabled. Accessed only by the writer thread.
     private var scrub: ScrubPump<D>?
     private var thread: WorkerThread?
     /// When the write under way began, in monotonic nanoseconds; 0 when there is none.
@@ -52,7 +52,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let syncTimes = Mutex(BucketHistogram.times)
     private let scrubbed = Mutex(ScrubTotals())
 
-    /// The delay before a failed segment preparation is retried.
+    /// The delay before a failed attempt to create a segment file is retried.
     private static var preparationRetry: Interval { .seconds(1) }
     /// The delay before a write that failed on a full disk is retried.
     private static var spaceRetry: Interval { .milliseconds(20) }
@@ -62,12 +62,12 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     ///   - onCompletion: receives all submissions that one sync made durable.
     ///   - onFailure: called once if a write or sync fails. The writer stops, uncompleted submissions may or may not be
     ///     on disk, and the node must exit. If a write finds the disk full, the writer waits instead.
-    ///   - isLive: asks which of the entries are live at these locations, one request at a time. The reply may come
-    ///     later, from any thread, but only after the records that made the other entries dead were submitted; see
-    ///     `ReclaimJob.ask`. Nil disables reclamation.
-    ///   - onRelocation: reports durable copies. Before answering the next `isLive`, the receiver must update each
-    ///     entry's location from `from` to `to`, or release `to` if the entry is no longer live.
-    ///   - onRetirement: reports retired segments, for `LogReader.forget`.
+    ///   - isLive: asks which entries compaction must keep, one request at a time. The reply may come later, from any
+    ///     thread, but only after the records that made the other entries obsolete were submitted; see
+    ///     `ReclaimJob.ask`. Nil disables compaction.
+    ///   - onRelocation: reports entries that compaction has moved. Before answering the next `isLive`, the receiver
+    ///     must switch to each new location, or release it if the entry is no longer needed.
+    ///   - onRetirement: reports segments that compaction has removed, for `LogReader.forget`.
     ///   - onSpaceChange: reports changes of ``LogSpace``. While a write waits for space, `oldestUnfinishedSync` grows.
     ///   - relocationRate: the limit on copying, in bytes per second, unless `NodeLog.isReclamationUrgent`.
     ///   - scrub: configures the background verification of sealed segments.
@@ -124,7 +124,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         if isEnough { monitor.signal() }
     }
 
-    /// Marks entries as dead; see `NodeLog.release`. Thread-safe.
+    /// Marks entries as garbage, so that compaction can free their space; see `NodeLog.release`. Thread-safe.
     package func release(_ releases: [SegmentRelease]) {
         guard !releases.isEmpty else { return }
         monitor.withLock {
@@ -134,7 +134,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
     }
 
-    /// Sets `NodeLog.hasDiskAlarm`, from any thread.
+    /// Tells the log whether the free disk space alarm is raised, which makes it free space sooner. Thread-safe.
     package func setDiskAlarm(_ isRaised: Bool) {
         monitor.withLock {
             reclaimInput.hasDiskAlarm = isRaised
@@ -142,13 +142,13 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
     }
 
-    /// How long the write and sync under way has taken; zero when there is none. For heartbeats, from any thread.
+    /// Returns how long the current write and sync have taken, or zero if idle. Heartbeats report it. Thread-safe.
     package func oldestUnfinishedSync(at now: Instant) -> Interval {
         let began = writeBegan.load(ordering: .relaxed)
         return began == 0 ? .zero : now - Instant(nanoseconds: began)
     }
 
-    /// The last frame that is durable; for heartbeats, from any thread.
+    /// The sequence number of the last synced log frame, which heartbeats report to peers. Thread-safe.
     package var lastFrame: UInt64 { frame.load(ordering: .relaxed) }
 
     /// How long writes with their syncs took, and the bytes written; for metrics.
@@ -156,7 +156,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         (syncTimes.withLock { $0 }, bytes.load(ordering: .relaxed))
     }
 
-    /// What the scrub has done so far; for metrics.
+    /// The counters of the background checksum scrub, for metrics.
     package var scrubTotals: ScrubTotals { scrubbed.withLock { $0 } }
 
     /// Writes the queued submissions and a clean-shutdown frame, then joins the threads. A write that is waiting for
@@ -170,7 +170,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         thread = nil
     }
 
-    /// The caller holds the lock.
+    /// Wakes the writer thread. The caller must hold the lock.
     private func wake() {
         wakeBytes = .max
         monitor.signal()
@@ -237,7 +237,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         for submission in round.submissions { log.stage(submission) }
         log.release(round.reclaimInput.releases)
         if let isRaised = round.reclaimInput.hasDiskAlarm { log.hasDiskAlarm = isRaised }
-        // Submissions must be staged first: they may hold the records that made the entries in this outcome dead.
+        // Queue new records first: compaction must wait for the sync of those that made a segment's entries obsolete.
         if let outcome = round.reclaimInput.outcome { reclaim?.finished(outcome, &log) }
         if let turn = round.scrubStep { handle(turn) }
         switch round.outcome {
@@ -293,7 +293,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
     }
 
-    /// Returns false when the disk is full.
+    /// Writes to the segment file without syncing. If the disk is full, schedules a retry and returns false.
     private func put(_ write: FrameWrite<D.File>) throws(LogStoreFailure) -> Bool {
         do throws(DiskFailure) {
             try log.disk.write(write.file, at: write.offset, write.parts)
@@ -307,7 +307,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
     }
 
-    /// The age of a write counts from its first attempt.
+    /// Records when a write began. A retry keeps the first attempt's time, so that a full disk shows as a stall.
     private func noteBegin() {
         guard writeBegan.load(ordering: .relaxed) == 0 else { return }
         writeBegan.store(Instant.now.nanoseconds, ordering: .relaxed)
@@ -326,7 +326,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         (!queue.isEmpty && retryAt == nil) || outcome != nil || reclaimInput.isDue || scrubStep != nil || isStopping
     }
 
-    /// The time of the next retry, attestation or segment preparation.
+    /// When the idle writer must wake: to retry, to record that the last write was synced, or to create a segment.
     private var nextDeadline: Instant? {
         var deadline = min(retryAt ?? .distantFuture, reclaim?.retryAt ?? .distantFuture)
         if log.needsAttestation { deadline = min(deadline, lastWrite + LogConfiguration.attestationDelay) }

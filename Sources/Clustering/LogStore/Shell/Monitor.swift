@@ -69,7 +69,7 @@ final class WorkerThread: @unchecked Sendable {
         }
     }
 
-    /// - Parameter name: at most 15 bytes.
+    /// - Parameter name: The thread's name, which Linux limits to 15 bytes.
     init(name: String, body: @escaping @Sendable () -> Void) {
         let start = Unmanaged.passRetained(Start(name: name, body: body))
         let result = pthread_create(

@@ -1,6 +1,6 @@
 import Primitives
 
-// Data that is set aside stays on disk while the node copies the current data from its peers.
+// A node whose data directory was rolled back keeps the old files while it copies the current data from its peers.
 extension NextStart {
     /// Checks that there is space for a second copy of the log and the streams. If the disk filled up during the copy,
     /// publishers would be blocked on all nodes.
@@ -15,7 +15,7 @@ extension NextStart {
                 needed += try disk.length(of: file)
             }
             for name in files {
-                // Segments that are retired or still being prepared hold no live data.
+                // Skip segment files that compaction has emptied or that are still being created.
                 guard let number = SegmentName.number(in: name), !retired.contains(where: { $0.contains(number) })
                 else { continue }
                 needed += try bytesHeld(by: name, on: disk)
@@ -29,7 +29,7 @@ extension NextStart {
     private static func bytesHeld(by name: String, on disk: FileDisk) throws(DiskFailure) -> Int {
         let file = try disk.open(name)
         defer { disk.close(file) }
-        // Preparation clears the area after the header, where the first frame goes, so zeros mean no frames.
+        // A new segment is zeroed after its header, so zeros there mean that nothing was written to it.
         var start = [UInt8](repeating: 0, count: SegmentHeader.clearedSize)
         let count = (try? start.withUnsafeMutableBytes { try disk.read(file, at: 0, into: $0) }) ?? 0
         let isSpare = count == start.count && start[SegmentHeader.size...].allSatisfy { $0 == 0 }

@@ -3,21 +3,21 @@ package import Primitives
 /// Instructions for the next start, stored in the data directory's file `next-start`. Each line has a keyword and a
 /// value, so that an operator can read it.
 package struct NextStart: Hashable, Sendable {
-    /// The minimum incarnation, for when peers have seen a higher one than the clock and the directory would give.
+    /// The minimum for the node's start counter, set when peers have seen a higher value than it would choose.
     package var leastIncarnation: Incarnation?
     /// The subdirectory into which the existing data is moved, so that the node starts empty.
     package var setAside: String?
-    /// An operator has accepted that the directory is an older copy of itself.
+    /// Whether an operator has allowed the node to start from a data directory that was rolled back.
     package var acceptsOlderCopy = false
 
     private static let fileName = "next-start"
     private static let sizeLimit = 4_096
-    /// The name of a set-aside subdirectory is this prefix followed by a number.
+    /// The subdirectories that keep a node's outdated data are named with this prefix and a number.
     package static let asidePrefix = "set-aside-"
 
     package init() {}
 
-    /// Reads the instructions. A missing file means that there are none.
+    /// Reads the startup instructions from the file `next-start`. A missing file means that there are none.
     package init(on disk: FileDisk) throws(DiskFailure) {
         self.init(text: try disk.text(of: NextStart.fileName, limit: NextStart.sizeLimit) ?? "")
     }
@@ -37,7 +37,7 @@ package struct NextStart: Hashable, Sendable {
         }
     }
 
-    /// Writes the instructions atomically and durably, or removes the file if there are none.
+    /// Writes the file `next-start` atomically and durably, or removes it if there are no startup instructions.
     package func write(to disk: FileDisk) throws(DiskFailure) {
         guard self != NextStart() else {
             guard try disk.list().contains(NextStart.fileName) else { return }
@@ -51,7 +51,7 @@ package struct NextStart: Hashable, Sendable {
         try disk.replace(NextStart.fileName, with: lines.joined(), isDurable: true)
     }
 
-    /// Instructs the next start to move the data into a new set-aside subdirectory.
+    /// Makes the next startup move the node's data into a new subdirectory and begin with an empty log.
     /// - Returns: the name of the subdirectory.
     package mutating func scheduleSetAside(on disk: FileDisk) throws(DiskFailure) -> String {
         let numbers = try disk.list().compactMap { name in
@@ -63,7 +63,7 @@ package struct NextStart: Hashable, Sendable {
         return name
     }
 
-    /// Returns the subdirectory of an interrupted set-aside, or nil if none has begun.
+    /// Returns the subdirectory into which an interrupted startup had begun to move the node's old data, if any.
     package static func interruptedSetAside(on disk: ReadOnlyDisk) throws(DiskFailure) -> String? {
         let names = try disk.list()
         guard names.contains(fileName) else { return nil }
@@ -75,16 +75,16 @@ package struct NextStart: Hashable, Sendable {
         return NextStart(text: text).setAside.flatMap { names.contains($0) ? $0 : nil }
     }
 
-    /// Moves the data into the `setAside` subdirectory, if one is set. An interrupted move resumes at the next start.
+    /// Moves the node's old data into a subdirectory, if scheduled. An interrupted move continues at the next startup.
     package mutating func setAside(on disk: FileDisk) throws(LogStoreFailure) {
         guard let name = setAside else { return }
         let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
         if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {
-            // Peers have seen this incarnation, so the empty directory must start with a higher one.
+            // Peers have seen the old start counter, so the emptied data directory must continue with a higher one.
             let next = Incarnation(found.incarnation.rawValue + 1)
             leastIncarnation = max(leastIncarnation ?? next, next)
         }
-        // An interrupted move is always completed, regardless of free space.
+        // Check free space only before the first file is moved. An interrupted move must always be completed.
         if !names.contains(name) { try NextStart.checkFreeSpace(for: names, on: disk) }
         try withDiskFailure { () throws(DiskFailure) in
             try write(to: disk)

@@ -6,7 +6,7 @@ struct PacedDisk<D: ReadableDisk>: ReadableDisk {
     typealias File = D.File
 
     let disk: D
-    /// In bytes per second.
+    /// The maximum read rate in bytes per second.
     let rate: Int
     /// Waits until the given time. Returns false if the read must be cancelled.
     let pause: @Sendable (Instant) -> Bool

@@ -1,6 +1,6 @@
-/// The input for reclamation that other threads have queued since the log writer's last round.
+/// The events for log compaction that other threads have queued for the log writer's thread.
 struct ReclaimInput {
-    /// The number of released bytes at which an idle writer is woken.
+    /// The bytes of new garbage at which an idle log writer is woken to consider compaction.
     private static let enoughReleased = 1 << 20
 
     private(set) var releases: [SegmentRelease] = []
@@ -9,7 +9,7 @@ struct ReclaimInput {
     /// The new state of the disk alarm, if it has changed.
     var hasDiskAlarm: Bool?
 
-    /// Whether the writer should begin a round for it.
+    /// Whether the queued events justify waking the log writer.
     var isDue: Bool { outcome != nil || hasDiskAlarm != nil || releasedBytes >= Self.enoughReleased }
 
     mutating func add(_ new: [SegmentRelease]) {

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The callbacks from reclamation to the owners of the entries; see `DiskLogWriter.init`.
+/// The callbacks with which log compaction asks which entries are needed and reports what it has moved or removed.
 struct ReclaimHooks: Sendable {
     var isLive: @Sendable ([EntryLocation], @escaping @Sendable ([Bool]) -> Void) -> Void
     var onRelocation: @Sendable ([Relocation]) -> Void
@@ -12,11 +12,11 @@ struct ReclaimPump<D: Disk> {
     private let hooks: ReclaimHooks
     private let worker: JobThread<ReclaimWork<D>>
     private let deliver: @Sendable (ReclaimOutcome) -> Void
-    /// In bytes per second.
+    /// The limit on copying by compaction, in bytes per second.
     private let rate: Int
     private var isBusy = false
     private var nextCopy = Instant.zero
-    /// When work begins again after a failure.
+    /// When compaction is retried after a failure.
     private(set) var retryAt: Instant?
 
     /// The delay before reclamation resumes after a failure.
@@ -32,7 +32,7 @@ struct ReclaimPump<D: Disk> {
         self.rate = max(rate, 1)
     }
 
-    /// Passes a job's outcome to the log and reports retired segments.
+    /// Passes a compaction job's result to the log, and reports any segments that were removed.
     mutating func finished(_ outcome: ReclaimOutcome, _ log: inout NodeLog<D>) {
         isBusy = false
         if outcome.failure != nil { retryAt = .now + ReclaimPump.retry }
@@ -41,7 +41,7 @@ struct ReclaimPump<D: Disk> {
         if !retired.isEmpty { hooks.onRetirement(retired) }
     }
 
-    /// Reports the copies of a frame that became durable.
+    /// Reports the new locations of entries that compaction has moved. Call it after each sync.
     func report(_ log: inout NodeLog<D>) {
         let relocations = log.takeRelocations()
         if !relocations.isEmpty { hooks.onRelocation(relocations) }

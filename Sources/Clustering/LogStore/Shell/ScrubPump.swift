@@ -2,7 +2,7 @@ import Primitives
 
 /// The result of one job of the scrub thread.
 enum ScrubStep: Sendable {
-    /// The pause between two passes is over.
+    /// The wait before the next scrub pass over the log has ended.
     case waited
     case read(ScrubOutcome)
 }
@@ -10,7 +10,7 @@ enum ScrubStep: Sendable {
 /// Drives the scrub from the log writer's thread: one segment at a time, read by a thread of its own.
 struct ScrubPump<D: Disk> {
     private let configuration: ScrubConfiguration
-    /// A nil job is the pause before a pass.
+    /// The thread that reads the segments. A nil job only acts as the timer for the next scrub pass.
     private let thread: JobThread<ScrubJob?>
     private let report: @Sendable (ScrubReport) -> Void
     private var passBegan = Instant.zero

@@ -1,17 +1,17 @@
 import Primitives
 
-/// Prepares segments in the background, in small steps so that the log's own syncs are not delayed.
+/// Creates zero-filled segment files in the background, in small steps so that the log's own syncs are not delayed.
 final class SegmentPreparer<D: Disk>: Sendable {
     enum Outcome: Sendable {
         case ready(PreparedSegment<D.File>)
         case failed(DiskFailure, SpareSegment?)
     }
 
-    /// The size and interval of steps, which give 16 MiB/s. Syncing a step takes little longer than syncing a frame. If
-    /// the log is written faster than that, its segments are only partly zero-filled.
+    /// New segments are zero-filled in steps of this size and interval (16 MiB/s), so that each sync stays about as
+    /// short as the log's own. If the log is written faster than that, its segments are only partly zero-filled.
     private static var step: Int { 128 << 10 }
     private static var interval: Interval { .milliseconds(8) }
-    /// Preparation waits this long so that it does not compete with startup I/O, unless the log is short of segments.
+    /// The delay before the first segment is created, to avoid competing with startup I/O. Skipped if one is urgent.
     private static var startDelay: Interval { .seconds(2) }
 
     private let thread = JobThread<SegmentPreparation<D>>(name: "log segments")
@@ -32,7 +32,7 @@ final class SegmentPreparer<D: Disk>: Sendable {
     /// Sets whether to finish the next segment as fast as possible, because the log has none ready.
     func setUrgent(_ urgent: Bool) { thread.setUrgent(urgent) }
 
-    /// Stops the thread. The next start removes a partly prepared segment.
+    /// Stops the thread. A partly created segment file is deleted at the node's next startup.
     func stop() { thread.stop() }
 
     private static func run(_ job: SegmentPreparation<D>, on thread: JobThread<SegmentPreparation<D>>) -> Outcome? {

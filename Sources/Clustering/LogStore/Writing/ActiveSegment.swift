@@ -1,14 +1,14 @@
 import Primitives
 
-/// The segment to which frames are appended.
+/// The log segment file that is currently being appended to.
 struct ActiveSegment<File: Sendable>: Sendable {
     let header: SegmentHeader
     let file: File
-    /// Where the next frame goes: a multiple of the alignment.
+    /// The file offset of the next write, a multiple of 512.
     private(set) var position: Int
     /// The file size in bytes. A frame that ends before this offset does not grow the file.
     private(set) var fileLength: Int
-    /// All frames in it, for the footer.
+    /// A summary of each log frame in the segment, which is written as the footer when the segment is full.
     private(set) var index = FrameIndex()
 
     init(header: SegmentHeader, file: File, position: Int, fileLength: Int, frames: [FrameSummary]) {
@@ -44,7 +44,7 @@ struct ActiveSegment<File: Sendable>: Sendable {
     /// Skips the rest of the page, so that the next frame starts on a page boundary.
     mutating func skipToNextPage() { position = align(position, to: SegmentHeader.pageSize) }
 
-    /// Bytes that `skipToNextPage()` would leave empty.
+    /// The number of bytes from the write position to the next page boundary.
     var pageRest: Int { align(position, to: SegmentHeader.pageSize) - position }
 
     /// Records that the file was extended with zeros to `length`.
@@ -57,13 +57,13 @@ struct ActiveSegment<File: Sendable>: Sendable {
     }
 }
 
-/// The end of the chain of frames.
+/// The facts about the last log frame (batch of records) that the next frame needs in order to link to it.
 struct FrameChain: Sendable {
-    /// 0 before the first frame.
+    /// The last log frame's sequence number, or 0 if the log is empty.
     var number: UInt64
     /// The last frame header's checksum.
     var checksum: UInt32
-    /// The last frame's directory, of which the next frame stores a copy.
+    /// The last log frame's table of contents, of which the next frame stores a backup copy.
     var directory: Bytes
 
     static let empty = FrameChain(number: 0, checksum: 0, directory: Bytes())
@@ -78,13 +78,13 @@ struct LogStart<D: Disk>: Sendable {
     var salts: SeededRandom
     var nextSequence: UInt64
     var chain: FrameChain
-    /// Covers the active segment and all others that hold frames.
+    /// The size and live data of the active segment and of every other segment that holds data.
     var accounts: SegmentAccounts
     var ledger = ControlLedger()
-    /// The scanned contents of sealed segments whose footers are damaged.
+    /// The record lists of sealed segments whose footers are damaged, rebuilt by scanning the files.
     var contents: [SegmentContents]
 
-    /// Counts what was recovered as live. Everything else is dead.
+    /// Counts the recovered records as live data. Compaction treats everything else in the segments as garbage.
     mutating func settle(
         _ store: RecoveredStore, controls: [ControlRecord], evidence: [ControlRecord],
         tombstones: [(item: RecoveredItem, bound: UInt32)]

@@ -5,7 +5,7 @@ struct Submission: Sendable {
     var ticket: UInt64
     var records: [LogRecord]
     var byteCount: Int
-    /// The checksums of the entries among the records; empty if the writer has to compute them.
+    /// The precomputed checksums of the Raft entries in this batch; empty if the log writer must compute them.
     var entryChecksums: [UInt32] = []
 
     init(ticket: UInt64, records: [LogRecord]) {
@@ -20,25 +20,25 @@ struct Submission: Sendable {
     }
 }
 
-/// A frame's contents before its segment and offset are assigned.
+/// A log frame (a batch of records written with one sync) that has not been assigned a position on disk yet.
 struct FrameDraft: Sendable {
     var flags: FrameHeader.Flags
     var directory: Bytes
     var payloads: [Bytes]
     var recordsLength: Int
-    /// The locations' offsets are relative to the frame's first record until `settle` is called.
+    /// The results to report after the sync. Entry offsets are relative to the batch until its position is assigned.
     var completions: [LogCompletion]
-    /// The records other than entries. Their segment is not set yet.
+    /// The records besides Raft entries, such as votes, for space accounting. Their segment is not set yet.
     var controls: [ControlRecord] = []
-    /// The originals of the relocated records, each with its copy's offset relative to the frame's first record.
+    /// The records that compaction is moving, each with its old location and its new offset within this batch.
     var copies: [(record: LocatedRecord, offset: Int)] = []
-    /// The segment that was active when the liveness of `copies` was checked.
+    /// The segment that was being appended to when compaction found that the copied records are still needed.
     var copiesCheckSegment: UInt32 = 0
 
-    /// Whether the frame is empty and only attests that the previous frame was synced.
+    /// Whether this log frame is empty and serves only to prove to recovery that the previous frame was synced.
     var onlyAttests: Bool { completions.isEmpty && copies.isEmpty }
 
-    /// Numbers the submitted records from `sequence` on. Relocated records come last and keep their sequence numbers.
+    /// Builds a log frame. New records are numbered from `sequence`; those moved by compaction keep their numbers.
     init(
         _ submissions: [Submission], copies batch: RelocationBatch?, flags: FrameHeader.Flags, sequence: inout UInt64
     ) {

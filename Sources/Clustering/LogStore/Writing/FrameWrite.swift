@@ -1,11 +1,10 @@
 package import Primitives
 
-/// One write that the core asks for: write `parts` at `offset`, sync the file, then hand the value to
-/// `NodeLog.frameDurable`.
+/// A write that the log asks its caller to do: write `parts` at `offset`, sync, then call `NodeLog.frameDurable`.
 package struct FrameWrite<File: Sendable>: Sendable {
     package let file: File
     package let segment: UInt32
-    /// The file offset of the first part.
+    /// The file offset at which the write starts.
     package let offset: Int
     /// The buffers to write contiguously.
     package let parts: [Bytes]
@@ -15,7 +14,7 @@ package struct FrameWrite<File: Sendable>: Sendable {
 
     package enum Content: Sendable {
         case frame
-        /// A frame of relocated records only.
+        /// A write that holds only records moved by compaction.
         case copies
         /// A segment's footer.
         case footer

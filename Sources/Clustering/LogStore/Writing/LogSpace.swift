@@ -1,6 +1,6 @@
-/// Whether the disk has room for the log.
+/// Whether the disk has enough free space for the log.
 package enum LogSpace: Hashable, Sendable {
-    /// Neither segment preparation nor writing lacks space.
+    /// There is enough space both for writes and for new segment files.
     case sufficient
     /// There is no space for another segment. The log continues in the segments that are already prepared.
     case short

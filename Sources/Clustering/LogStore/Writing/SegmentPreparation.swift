@@ -1,13 +1,13 @@
 package import Primitives
 
-/// A segment that is ready to take frames.
+/// An empty, preallocated segment file that is ready for writing.
 package struct PreparedSegment<File: Sendable>: Sendable {
     let header: SegmentHeader
     let file: File
     let length: Int
 }
 
-/// The file of a retired segment, kept for recycling.
+/// A segment file that compaction has emptied and kept for reuse.
 package struct SpareSegment: Hashable, Sendable {
     var segment: UInt32
     var generation: UInt32
@@ -16,8 +16,8 @@ package struct SpareSegment: Hashable, Sendable {
 /// Prepares a segment in bounded steps: fills a temporary file with zeros, syncs it and renames it. Without the zeros,
 /// every `fdatasync` would wait for the file system's journal, even if the space were preallocated.
 ///
-/// A recycled file is not filled again, because the new header's salt invalidates its old frames. If the log needs a
-/// segment urgently, the rest of the file stays preallocated: writing it twice would cost more than the journal does.
+/// A reused file is not zeroed again, because a new checksum salt invalidates its old contents. If the log needs a
+/// segment urgently, zero-filling stops early: writing the file twice would cost more than the journal does.
 package struct SegmentPreparation<D: Disk>: Sendable {
     private let disk: D
     private let header: SegmentHeader
@@ -32,15 +32,15 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     private var isAllocated = false
     private let zeros: Bytes
 
-    /// The file's current name.
+    /// Which name the segment file currently has, so that a failed preparation can clean it up.
     private enum NameStage: Sendable {
-        /// The name of the retired segment.
+        /// A reused file still has the name of the old segment that it held.
         case spare
         case temporary
         case final
     }
 
-    /// The number of bytes that a step fills by default.
+    /// The default number of bytes that one call of `step` fills with zeros.
     package static var largestStep: Int { 1 << 20 }
     /// The size of the reusable buffer of zeros.
     private static var zerosSize: Int { 128 << 10 }
@@ -63,7 +63,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     private var name: String { SegmentName.name(of: header.segment) }
     private var temporaryName: String { name + SegmentName.temporarySuffix }
 
-    /// Does one step; returns the segment after the last one.
+    /// Zero-fills and syncs the next part of the file. Returns the segment once it is complete.
     /// - Parameters:
     ///   - bytes: the maximum number of bytes to fill.
     ///   - isUrgent: the log has no ready segment. This step is then the last, if the file could be preallocated.
@@ -98,7 +98,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return parts
     }
 
-    /// Renames the file before modifying it. A crash leaves a temporary or a retired file, and recovery removes either.
+    /// Reuses an old segment file. After a crash it has its old name or a temporary one, and recovery deletes either.
     private mutating func recycle(_ spare: SpareSegment) throws(DiskFailure) -> PreparedSegment<D.File> {
         let oldName = SegmentName.name(of: spare.segment)
         let file = try disk.open(oldName)
@@ -118,8 +118,8 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     }
 
     private mutating func finish(_ file: D.File) throws(DiskFailure) -> PreparedSegment<D.File> {
-        // The kernel caches the zeros in units larger than a frame. Unless they are evicted, each frame would dirty a
-        // whole unit.
+        // Evict the zeros from the page cache, which holds them in large units: each small write would dirty a whole
+        // unit.
         disk.evict(file, at: 0, count: size)
         try disk.rename(temporaryName, to: name)
         stage = .final
@@ -127,9 +127,9 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return PreparedSegment(header: header, file: file, length: size)
     }
 
-    /// Cleans up after a failed step, ignoring further errors. Closes and removes the file, but keeps a spare if the
-    /// only problem was a lack of space.
-    /// - Returns: that spare, for `NodeLog.preparationFailed`.
+    /// Cleans up after a failed step, ignoring further errors. Deletes the file, unless it is a reused segment file and
+    /// the only problem was a lack of space.
+    /// - Returns: The file that was kept, for `NodeLog.preparationFailed`.
     package mutating func abandon(after failure: DiskFailure) -> SpareSegment? {
         if let file { disk.close(file) }
         file = nil
@@ -142,14 +142,14 @@ package struct SegmentPreparation<D: Disk>: Sendable {
                 return isSound ? spare : try remove(oldName)
             case .temporary:
                 guard isSound else { return try remove(temporaryName) }
-                // Its old name is still listed as retired.
+                // Restore the file's old name, which recovery still knows as a segment removed by compaction.
                 try disk.rename(temporaryName, to: oldName)
                 return spare
             case .final:
                 return try remove(name)
             }
         } catch {
-            // The next start removes it, or finds a segment without frames.
+            // A leftover file is harmless: the next startup deletes it or treats it as an empty segment.
             return nil
         }
     }

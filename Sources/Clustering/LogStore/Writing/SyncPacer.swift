@@ -8,13 +8,13 @@ package import Primitives
 package struct SyncPacer: Sendable {
     /// Mean interval between syncs under which the log counts as busy: about 1,500 a second.
     package static let busyInterval = Interval.microseconds(667)
-    /// The number of queued bytes that ends the wait.
+    /// The number of queued bytes at which the log writer stops waiting for a larger batch.
     package static let enoughBytes = 128 << 10
     package static let longestWait = Interval.microseconds(300)
-    /// The mean number of submissions per round, in units of 1/256, from which waiting is likely to collect more.
+    /// Delaying a sync pays off only if batches average at least 1.25 write requests. The unit is 1/256 of a request.
     static let enoughSubmissions = 320
 
-    // Moving averages over about 16 syncs. A gap is capped at 11 ms; one such gap makes the log count as idle.
+    // The moving averages span about 16 syncs. The time between syncs is capped at 11 ms, which counts as idle.
     private static let weight: UInt64 = 16
     private static let longestGap = Interval.milliseconds(11)
     private var meanInterval = longestGap.nanoseconds
@@ -24,7 +24,7 @@ package struct SyncPacer: Sendable {
 
     package init() {}
 
-    /// Records a sync that ended at `now`. `latency` is measured from its oldest submission.
+    /// Records a sync that ended at `now`. `latency` is how long the oldest write request in its batch waited.
     package mutating func synced(at now: Instant, latency: Interval) {
         if let lastSync {
             let gap = min(now - lastSync, SyncPacer.longestGap).nanoseconds
@@ -34,12 +34,12 @@ package struct SyncPacer: Sendable {
         lastSync = now
     }
 
-    /// Records how many submissions were written together.
+    /// Records how many write requests were batched together.
     package mutating func record(submissions count: Int) {
         meanSubmissions += (min(count, 64) * 256 - meanSubmissions) / Int(SyncPacer.weight)
     }
 
-    /// Returns how long to wait for more submissions when `bytes` are queued.
+    /// Returns how long to delay the next sync to collect a larger batch, given that `bytes` are already queued.
     package func wait(at now: Instant, bytes: Int) -> Interval {
         guard bytes < SyncPacer.enoughBytes, let lastSync, now - lastSync < SyncPacer.longestGap,
             meanInterval < SyncPacer.busyInterval.nanoseconds, meanSubmissions >= SyncPacer.enoughSubmissions
