@@ -127,7 +127,6 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.queues[Bytes(QueueRecord.mqttStoreName)]?.record
     }
 
-    /// The queue of this group.
     package func queue(group: GroupID) -> QueueRecord? { box.state.queue(id: group.rawValue) }
 
     /// Sorted by name; empty when there is no such virtual host.
@@ -143,7 +142,6 @@ extension Topology {
     /// The number of exchanges in a virtual host.
     package func exchangeCount(vhost: String) -> Int { box.state.hosts[Bytes(vhost)]?.exchanges.count ?? 0 }
 
-    /// The number of records in `groups`.
     package var groupCount: Int { box.state.queueKeys.count }
 
     /// The records of all groups, including MQTT stores, sorted by id.

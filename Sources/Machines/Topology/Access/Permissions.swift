@@ -22,7 +22,6 @@ package struct Permissions: Hashable, Sendable {
     /// What may be read from.
     package let read: PermissionPattern
 
-    /// Compiles the patterns.
     package init(user: String, vhost: String, configure: String, write: String, read: String) {
         self.user = user
         self.vhost = vhost
@@ -82,7 +81,6 @@ package struct PermissionPattern: Hashable, Sendable {
     /// Whether the text did not compile, so that the pattern matches nothing.
     var isBroken: Bool { if case .nothing = program { true } else { false } }
 
-    /// Whether `text` compiles.
     package static func isValid(_ text: String) -> Bool { text.isEmpty || CompiledPattern(text) != nil }
 
     /// Returns a pattern that matches `text` literally.

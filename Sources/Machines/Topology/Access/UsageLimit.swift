@@ -47,7 +47,6 @@ package struct UsageLimits: Hashable, Sendable {
 
     package init() {}
 
-    /// The configured value, if any.
     package subscript(limit: UsageLimit) -> Int64? {
         get { values[limit] }
         set { values[limit] = newValue }
@@ -61,7 +60,6 @@ package struct UsageLimits: Hashable, Sendable {
         UsageLimit.allCases.compactMap { limit in values[limit].map { (limit, $0) } }
     }
 
-    /// Whether nothing was set.
     package var isEmpty: Bool { values.isEmpty }
 }
 

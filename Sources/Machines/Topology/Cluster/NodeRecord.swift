@@ -1,6 +1,5 @@
 package import Primitives
 
-/// A node of the cluster.
 package struct NodeRecord: Hashable, Sendable {
     /// The configured number.
     package var id: NodeID

@@ -56,7 +56,6 @@ extension QueueRecord {
     /// All replicas, including those being removed, sorted by node.
     package var replicas: [QueueReplica] { membership?.replicas ?? members.map { QueueReplica(node: $0, since: 0) } }
 
-    /// The replica on a node, if any.
     package func replica(on node: NodeID) -> QueueReplica? { replicas.first { $0.node == node } }
 }
 

@@ -5,7 +5,6 @@ package import Primitives
 package struct QueueRebalancer: Sendable {
     /// A membership change for one queue.
     package struct Move: Hashable, Sendable {
-        /// The queue's id.
         package let queue: UInt64
         /// Sorted.
         package let members: [NodeID]

@@ -45,7 +45,6 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Deletes a queue and the bindings to it. With `expected` only the queue of that id, so that a delete proposed
     /// again does not hit a successor of the same name.
     case deleteQueue(vhost: String, name: String, expected: UInt64?)
-    /// Adds a binding.
     case bind(Binding)
     /// Removes a binding; a missing one is no error.
     case unbind(Binding)
@@ -87,11 +86,8 @@ package struct TopologyBootstrap: Hashable, Sendable {
     package var vhost: String
     /// The user to create.
     package var user: UserRecord
-    /// The user's configure permission pattern.
     package var configure: String
-    /// The user's write permission pattern.
     package var write: String
-    /// The user's read permission pattern.
     package var read: String
 
     /// The password hash in `user` includes its salt.

@@ -128,7 +128,6 @@ package struct TopologyApplied: Hashable, Sendable {
     package let request: TopologyRequestID
     /// The result for the proposer.
     package let outcome: TopologyOutcome
-    /// What changed; empty when nothing did.
     package let changes: [TopologyChange]
 
     package init(request: TopologyRequestID, outcome: TopologyOutcome, changes: [TopologyChange]) {

@@ -88,7 +88,6 @@ final class CompiledPattern: @unchecked Sendable {
 
     deinit { pcre2_code_free_8(code) }
 
-    /// Whether the pattern occurs in `name`.
     func isFound(in name: String) -> Bool {
         guard let context = pcre2_match_context_create_8(nil), let data = pcre2_match_data_create_8(1, nil) else {
             return false

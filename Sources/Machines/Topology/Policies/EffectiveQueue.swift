@@ -52,7 +52,6 @@ extension Topology {
         policies(exchange.vhost)?.policy(kind, ofExchange: exchange.name)
     }
 
-    /// The policy of this name.
     package func policy(_ kind: PolicyKind, _ name: String, vhost: String) -> PolicyRecord? {
         policies(vhost)?.find(kind, name)
     }

@@ -1,13 +1,9 @@
 package import Primitives
 
-/// What a binding leads to.
 package enum BindingDestination: Hashable, Sendable {
-    /// A queue, by name.
     case queue(String)
-    /// An exchange, by name.
     case exchange(String)
 
-    /// The name of the queue or exchange.
     package var name: String {
         switch self {
         case .queue(let name), .exchange(let name): name
@@ -22,7 +18,6 @@ package struct Binding: Hashable, Sendable {
     package var vhost: String
     /// The exchange that messages come from; never the default exchange.
     package var source: String
-    /// Where messages go.
     package var destination: BindingDestination
     /// At most 255 bytes.
     package var routingKey: Bytes

@@ -57,7 +57,6 @@ package struct QueueDeclaration: Hashable, Sendable {
     }
 }
 
-/// A queue as the topology knows it.
 package struct QueueRecord: Hashable, Sendable {
     /// The index of the metadata entry that created the queue, or the next free number if that entry or earlier ones
     /// assigned several IDs. IDs are never reused.

@@ -3,7 +3,6 @@ import Primitives
 /// The arguments of a queue, exchange or binding: named values, sorted by name, no name twice (the first wins, as a
 /// lookup in RabbitMQ's field tables does), so that equality does not depend on the order a client wrote them in.
 package struct TopologyArguments: Hashable, Sendable {
-    /// One named value.
     package struct Field: Hashable, Sendable {
         /// At most 255 bytes.
         package let name: String
@@ -16,7 +15,6 @@ package struct TopologyArguments: Hashable, Sendable {
     /// Sorted by the bytes of the name.
     package let fields: [Field]
 
-    /// No arguments.
     package init() { fields = [] }
 
     /// Sorts the fields and keeps the first of each name.

@@ -34,7 +34,6 @@ final class Router: @unchecked Sendable {
 
     init(serial: UInt64) { self.serial = serial }
 
-    /// Creates an independent copy.
     init(copying other: Router) {
         serial = other.serial
         exchanges = other.exchanges

@@ -1,7 +1,6 @@
 import HashTreeCollections
 import Primitives
 
-/// The state behind `Topology`.
 struct TopologyState: Sendable {
     struct User: Sendable {
         var record: UserRecord
