@@ -15,7 +15,6 @@ package struct DiscoveryOptions: Hashable, Sendable {
     /// `cluster.listen.port`: TCP for replication, and UDP for discovery.
     package var port: UInt16 = 25_672
 
-    /// The defaults.
     package init() {}
 
     /// Whether a text can identify a node in records and messages.

@@ -21,7 +21,6 @@ package struct DiscoveryRecord: Hashable, Sendable {
     /// The last known address of each member, including this node.
     package var members: [String: PeerAddress]
 
-    /// Collects the parts.
     package init(name: String, founders: [String], stage: Stage, members: [String: PeerAddress]) {
         (self.name, self.founders, self.stage, self.members) = (name, founders, stage, members)
     }

@@ -1,6 +1,5 @@
 /// What a node answers when another node asks for its state.
 package struct DiscoveryReport: Hashable, Sendable {
-    /// The node's name.
     package var name: String
     /// A random number of the process, by which a node recognizes its own address.
     package var process: UInt64

@@ -4,9 +4,9 @@ import Glibc
 import PeerLink
 import Synchronization
 
-/// Asks other nodes for their state over UDP, and answers their questions.
+/// Asks other nodes for their state over UDP, and answers their requests.
 ///
-/// A datagram is an HMAC-SHA256 followed by text. An answer repeats the random number of its question, which identifies
+/// A datagram is an HMAC-SHA256 followed by text. An answer repeats the random number of its request, which identifies
 /// the address that was asked and makes a recorded answer useless.
 final class DiscoverySocket: Sendable {
     private struct State {
