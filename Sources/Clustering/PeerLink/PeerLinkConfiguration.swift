@@ -23,13 +23,11 @@ package struct PeerLinkLimits: Sendable {
     /// notice that a partition has healed, since its retransmissions back off.
     package var silentLinkTimeout = Interval.seconds(1)
 
-    /// The defaults.
     package init() {}
 }
 
 /// What a node must know to talk to its peers.
 package struct PeerLinkConfiguration: Sendable {
-    /// Who this node is.
     package var identity: PeerIdentity
     /// The cluster this node belongs to; nil until it was bootstrapped, then checked against every peer's.
     package var cluster: ClusterID?
@@ -51,12 +49,9 @@ package struct PeerLinkConfiguration: Sendable {
     package var workers = 0
     /// For the data connections; nil for plain text.
     package var encryption: PeerEncryption?
-    /// The detector's times.
     package var liveness = LivenessConfiguration()
-    /// The bounds of buffers and times.
     package var limits = PeerLinkLimits()
 
-    /// Collects what must be said; the rest has defaults.
     package init(
         identity: PeerIdentity, cluster: ClusterID?, listen: PeerAddress, peers: [PeerEndpoint], secrets: [PeerSecret]
     ) {

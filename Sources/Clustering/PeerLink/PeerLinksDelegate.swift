@@ -95,9 +95,7 @@ package protocol PeerLinksDelegate: AnyObject {
 }
 
 extension PeerLinksDelegate {
-    /// Lets every peer in.
     package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? { nil }
-    /// Takes no strangers in.
     package func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool { false }
     package func notAdmitted(_ refusal: PeerRefusal) {}
     package func outrun(by known: Incarnation) {}

@@ -12,7 +12,6 @@ struct Backoff: Sendable {
         next = minimum
     }
 
-    /// The pause before the next attempt.
     mutating func pause() -> Interval {
         let pause = next
         next = min(next * 2, maximum)

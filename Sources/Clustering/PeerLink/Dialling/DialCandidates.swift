@@ -34,7 +34,6 @@ package struct DialCandidates: Sendable {
         var isOutdated = false
     }
 
-    /// Where the peer is configured to be.
     package var configured: PeerAddress { didSet { update() } }
     /// Where it says that it listens.
     private var advertised: PeerAddress?
@@ -47,7 +46,6 @@ package struct DialCandidates: Sendable {
     /// The places with numeric hosts, none twice; empty while nothing is known but a name.
     package private(set) var all: [PeerAddress] = []
 
-    /// Knows no more than the configuration.
     package init(_ configured: PeerAddress) {
         self.configured = configured
         update()

@@ -2,12 +2,10 @@ package import Primitives
 
 /// Where a node is for its peers: a numeric IPv4 or IPv6 address, or a host name, and a TCP port.
 package struct PeerAddress: Hashable, Sendable {
-    /// Numeric, or a name to resolve.
     package var host: String
     /// 0 lets the system choose; only for a listener.
     package var port: UInt16
 
-    /// Names a place.
     package init(host: String, port: UInt16) {
         self.host = host
         self.port = port
@@ -45,12 +43,9 @@ extension PeerAddress: CustomStringConvertible {
 
 /// A configured peer.
 package struct PeerEndpoint: Hashable, Sendable {
-    /// The configured number.
     package var node: NodeID
-    /// Where it listens.
     package var address: PeerAddress
 
-    /// Names a peer.
     package init(node: NodeID, address: PeerAddress) {
         self.node = node
         self.address = address

@@ -19,7 +19,6 @@ package struct FrameAuthenticator: Sendable {
     private var lastSent: UInt64 = 0
     private var lastReceived: UInt64 = 0
 
-    /// Creates an authenticator without keys.
     package init() {}
 
     /// Signs a frame and appends it to `writer`.

@@ -8,7 +8,6 @@ package struct PeerBacklog {
     /// What makes one frame.
     package struct Piece {
         package var parts: [Bytes]
-        /// Bytes of the parts.
         package var count: Int
         package var isContinued: Bool
         /// The whole message's length, to be told with this frame.
@@ -58,7 +57,6 @@ package struct PeerBacklog {
 }
 
 extension PeerBacklog.Message {
-    /// The next `count` bytes.
     mutating func take(_ count: Int) -> [Bytes] {
         var taken: [Bytes] = []
         var missing = count

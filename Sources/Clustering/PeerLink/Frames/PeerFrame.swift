@@ -1,6 +1,5 @@
 package import Primitives
 
-/// What a frame carries.
 package enum PeerFrameKind: UInt8, Sendable {
     /// Who a side is and its nonce: the first frame in each direction.
     case hello = 1
@@ -44,7 +43,6 @@ package enum PeerFrameFailure: Error, Hashable, Sendable {
 /// flags (u8) and 16 zero bits. Flags: bit 0, more chunks of this message follow; bit 1, from protocol 2 on, this is
 /// the first of them, and its payload begins with the whole message's length (u32).
 package struct PeerFrame: Sendable {
-    /// Bytes of the header.
     package static let headerSize = 12
     /// The longest payload on an established connection: 4 MiB.
     package static let maximumPayload = 4 << 20
@@ -57,7 +55,6 @@ package struct PeerFrame: Sendable {
     /// The payload of each chunk of a longer message.
     package static let chunkSize = 256 << 10
 
-    /// What the payload is.
     package var kind: PeerFrameKind
     /// Whether the message goes on in the next frame.
     package var isContinued: Bool
@@ -66,7 +63,6 @@ package struct PeerFrame: Sendable {
     /// At most `maximumPayload` bytes.
     package var payload: Bytes
 
-    /// A frame; the checksum is made when it is encoded.
     package init(kind: PeerFrameKind, isContinued: Bool = false, hasTotal: Bool = false, payload: Bytes) {
         self.kind = kind
         self.isContinued = isContinued

@@ -25,7 +25,6 @@ package struct PeerFrameReader: ~Copyable, Sendable {
     /// What has come of the payload of `header`.
     private var payload = ByteWriter()
 
-    /// A reader that refuses what is longer than `limit` bytes.
     package init(limit: Int) { self.limit = limit }
 
     /// Whether the stream ended between two frames.
@@ -104,7 +103,6 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
     /// What the first chunk said; nil between messages, and for chunks of protocol 1.
     private var total: Int?
 
-    /// A reader that refuses what is longer than `limit` bytes.
     package init(limit: Int) { self.limit = limit }
 
     /// The message that `frame`, a message frame, completes; nil when more chunks follow.

@@ -18,7 +18,6 @@ package struct ConnectionOrder: Sendable {
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<PeerLinkBug>()
 
-    /// Creates an order in which no connection has begun.
     package init() {}
 
     /// Returns the number of a connection whose handshake begins now. Numbers start at 1.

@@ -2,7 +2,6 @@ package import Primitives
 
 /// The far side of a connection that has proved who it is.
 package struct AuthenticatedPeer: Hashable, Sendable {
-    /// Who the node is.
     package var identity: PeerIdentity
     /// The cluster it belongs to; nil before it was founded.
     package var cluster: ClusterID?
@@ -22,7 +21,6 @@ package struct AuthenticatedPeer: Hashable, Sendable {
 
 /// What the handshake wants done, and how far it is.
 package struct HandshakeStep: Sendable {
-    /// Where the handshake stands after a step.
     package enum Outcome: Sendable {
         /// More frames are needed.
         case pending
@@ -38,7 +36,6 @@ package struct HandshakeStep: Sendable {
 
     /// Bytes to send, in order, before anything else.
     package var output: Bytes
-    /// Where the handshake stands.
     package var outcome: Outcome
 }
 
@@ -73,29 +70,24 @@ package struct PeerHandshake: Sendable {
         /// The certificate that the other side presented.
         package var peer: Bytes
 
-        /// Collects the two certificates.
         package init(own: Bytes, peer: Bytes) {
             self.own = own
             self.peer = peer
         }
     }
 
-    /// Which side of the connection speaks.
     package enum Role: Sendable { case dialler, acceptor }
 
     /// What a side brings.
     package struct Parameters: Sendable {
-        /// Who the node is.
         package var identity: PeerIdentity
         /// The cluster it belongs to; nil before it was founded.
         package var cluster: ClusterID?
-        /// What the connection is for.
         package var kind: PeerConnectionKind
         /// See `PeerHello.lane`.
         package var lane: UInt16 = 0
         /// Optional abilities, as bits.
         package var features: UInt64 = 0
-        /// The protocol versions spoken.
         package var protocols = PeerHandshake.protocols
         /// The first proves who we are; any proves a peer.
         package var secrets: [PeerSecret]
@@ -108,7 +100,6 @@ package struct PeerHandshake: Sendable {
         /// 32 fresh random bytes.
         package var nonce: Bytes
 
-        /// Collects what this side says of itself.
         package init(
             identity: PeerIdentity, cluster: ClusterID?, kind: PeerConnectionKind, secrets: [PeerSecret],
             listen: PeerAddress, nonce: Bytes
@@ -150,7 +141,6 @@ package struct PeerHandshake: Sendable {
         self.target = target
     }
 
-    /// The accepting side.
     package init(accepting parameters: Parameters) {
         role = .acceptor
         self.parameters = parameters

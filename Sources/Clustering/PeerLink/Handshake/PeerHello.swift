@@ -1,6 +1,5 @@
 internal import Primitives
 
-/// What a connection is for.
 package enum PeerConnectionKind: UInt8, Sendable {
     case data = 1
     case heartbeat = 2
@@ -11,7 +10,6 @@ package enum PeerConnectionKind: UInt8, Sendable {
 /// The eight bytes that open a connection, from the dialling side: they tell peers from strangers, and say which thread
 /// is to serve the connection before anything else is read.
 package enum PeerPreamble {
-    /// Bytes of the preamble.
     package static let size = 8
     private static let prefix: [UInt8] = Array("WARRENP".utf8)
 
@@ -54,7 +52,6 @@ struct PeerHello: Hashable, Sendable {
     var features: UInt64
     /// Counts the connections that the sender's process opened, so that a late one does not replace a newer one.
     var attempt: UInt64
-    /// Fresh random bytes.
     var nonce: Bytes
     /// Where the sender listens for its peers; nil for one of an older version.
     var listen: PeerAddress?

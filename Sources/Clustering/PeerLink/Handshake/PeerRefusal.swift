@@ -37,14 +37,12 @@ package struct PeerRefusal: Error, Hashable, Sendable {
     /// Bytes of text that travel at most.
     static let maximumText = 512
 
-    /// Why, for programs.
     package var code: PeerRefusalCode
     /// Why, for people; at most 512 bytes travel.
     package var text: String
     /// The later start of the refused node that the peer knows, where that is the reason.
     package var known: Incarnation?
 
-    /// A refusal with its sentence.
     package init(_ code: PeerRefusalCode, _ text: String, known: Incarnation? = nil) {
         self.code = code
         self.text = text
@@ -92,7 +90,6 @@ package struct PeerRefusal: Error, Hashable, Sendable {
 }
 
 extension PeerRefusal: CustomStringConvertible {
-    /// Code and sentence.
     package var description: String { "\(code): \(text)" }
 }
 

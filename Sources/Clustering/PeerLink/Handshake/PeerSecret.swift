@@ -43,7 +43,6 @@ package struct PeerSecret: Sendable {
 }
 
 extension PeerSecret: CustomStringConvertible, CustomReflectable {
-    /// Never the secret.
     package var description: String { "(secret)" }
     /// Never the secret.
     package var customMirror: Mirror { Mirror(self, children: []) }

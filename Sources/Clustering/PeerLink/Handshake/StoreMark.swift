@@ -9,7 +9,6 @@ package struct StoreMark: Hashable, Sendable {
     /// The last frame of its log.
     package var frame: UInt64
 
-    /// Names how far a directory had come.
     package init(incarnation: Incarnation, frame: UInt64) {
         self.incarnation = incarnation
         self.frame = frame

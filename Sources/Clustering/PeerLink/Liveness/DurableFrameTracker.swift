@@ -2,9 +2,7 @@ package import Primitives
 
 /// The last frame of its node's log that a process reported as durable.
 package struct ProcessFrame: Hashable, Sendable {
-    /// Which start of the node it is.
     package var incarnation: Incarnation
-    /// The number of the frame.
     package var frame: UInt64
 
     package init(incarnation: Incarnation, frame: UInt64) {
@@ -27,7 +25,6 @@ package struct DurableFrameTracker: Sendable {
     /// The last process on each store whose frame has fallen.
     private var rewound: [StoreID: Incarnation] = [:]
 
-    /// Creates a witness that has heard nothing.
     package init() {}
 
     /// Records the durable frame that a heartbeat of `process` reported.

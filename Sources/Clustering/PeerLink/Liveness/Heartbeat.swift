@@ -4,7 +4,6 @@ package import Primitives
 ///
 /// Later versions append fields; a decoder ignores what follows the ones it knows.
 package struct Heartbeat: Hashable, Sendable {
-    /// The sender.
     package var node: NodeID
     /// The sender's process.
     package var incarnation: Incarnation
@@ -25,7 +24,6 @@ package struct Heartbeat: Hashable, Sendable {
     /// The sender's `cluster.failure_timeout`; nil for an older release, and without `wall`.
     package var failureTimeout: Interval?
 
-    /// Collects what a heartbeat says.
     package init(
         node: NodeID, incarnation: Incarnation, sequence: UInt64, sentAt: Instant, diskAge: Interval = .zero,
         loopAge: Interval = .zero, digest: UInt64 = 0, frame: UInt64? = nil,

@@ -63,7 +63,6 @@ extension LivenessVerdict {
 }
 
 extension SuspicionReason: CustomStringConvertible {
-    /// For the log.
     package var description: String {
         func milliseconds(_ time: Interval) -> String { "\(time.nanoseconds / 1_000_000) ms" }
         return switch self {

@@ -6,7 +6,6 @@ package import Primitives
 /// at least once an interval; when it notices that it was not, it stood still itself and forgets the silence it
 /// believed to observe. Evidence of an older incarnation than the newest known is ignored.
 package struct NodeLiveness: Sendable {
-    /// What is known of one peer.
     struct Peer: Sendable {
         let node: NodeID
         var status = LivenessStatus.unknown
@@ -26,13 +25,11 @@ package struct NodeLiveness: Sendable {
         var loopStall = LoopStallThreshold()
     }
 
-    /// The times in force.
     package let configuration: LivenessConfiguration
     /// Sorted by node.
     private var peers: [Peer] = []
     private var lastTurn: Instant
 
-    /// Starts to watch `nodes`.
     package init(configuration: LivenessConfiguration, nodes: [NodeID], now: Instant) {
         self.configuration = configuration
         self.lastTurn = now
@@ -46,7 +43,6 @@ package struct NodeLiveness: Sendable {
         peers.insert(Peer(node: node, lastHeard: now), at: position)
     }
 
-    /// Stops watching a node.
     package mutating func remove(_ node: NodeID) { peers.removeAll { $0.node == node } }
 
     /// The nodes watched, ascending.

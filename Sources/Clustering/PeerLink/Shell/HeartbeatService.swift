@@ -15,7 +15,6 @@ package struct HeartbeatSources: Sendable {
     /// The system's wall clock; nil for one that is not told of.
     package var wall: @Sendable () -> WallTime?
 
-    /// Collects the parts.
     package init(
         diskAge: @escaping @Sendable (Instant) -> Interval = { _ in .zero },
         digest: @escaping @Sendable (NodeID) -> UInt64 = { _ in 0 },
@@ -90,7 +89,6 @@ package final class HeartbeatService: Sendable {
         var refusal: PeerRefusal
     }
 
-    /// Callbacks of the thread.
     package struct Handlers: Sendable {
         /// Verdicts are waiting.
         package var notify: @Sendable () -> Void
@@ -100,7 +98,6 @@ package final class HeartbeatService: Sendable {
         package var workerConnection: @Sendable (CInt, Int) -> Void = { descriptor, _ in SystemSocket.close(descriptor)
         }
 
-        /// Collects the parts.
         package init(
             notify: @escaping @Sendable () -> Void, dataConnection: @escaping @Sendable (CInt) -> Void
         ) {
@@ -117,7 +114,6 @@ package final class HeartbeatService: Sendable {
     private let state: Mutex<Shared>
     private let wakeUp: WakePipe
 
-    /// Collects the parts.
     package init(
         configuration: PeerLinkConfiguration, sources: HeartbeatSources, eventLoops: [any EventLoop], logger: Logger
     ) {
@@ -231,7 +227,6 @@ package final class HeartbeatService: Sendable {
         }
     }
 
-    /// What the detector believes of the node.
     package func status(of node: NodeID) -> LivenessStatus { withShared { $0.liveness.status(of: node) } }
 
     /// The newest incarnation of the node that proved itself.
@@ -246,7 +241,6 @@ package final class HeartbeatService: Sendable {
     /// Whether a process has called less of its log durable than it had before.
     package func isRewound(_ process: PeerIdentity) -> Bool { withShared { $0.frameTracker.isRewound(process) } }
 
-    /// See `NodeLiveness.isResponsive`.
     func isResponsive(_ node: NodeID) -> Bool {
         let now = MonotonicClock.now()
         return withShared { $0.liveness.isResponsive(node, now: now) }

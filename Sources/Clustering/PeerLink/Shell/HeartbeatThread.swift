@@ -6,7 +6,6 @@ import Primitives
 /// The heartbeat thread: polls its sockets, beats every interval, turns the detector. Everything here is confined to
 /// it.
 final class HeartbeatThread {
-    /// What the thread is started with.
     struct Start: Sendable {
         var service: HeartbeatService
         var handlers: HeartbeatService.Handlers

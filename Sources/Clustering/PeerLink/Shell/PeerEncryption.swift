@@ -4,12 +4,10 @@ package import NIOCore
 package struct PeerEncryption: Sendable {
     /// The encryption of one connection.
     package struct Session {
-        /// Encrypts and decrypts.
         package var handler: any ChannelHandler
         /// Returns the certificates that both sides presented. It is called once decrypted bytes have arrived.
         package var certificates: () throws -> PeerHandshake.Certificates
 
-        /// Collects the parts.
         package init(handler: any ChannelHandler, certificates: @escaping () throws -> PeerHandshake.Certificates) {
             self.handler = handler
             self.certificates = certificates
@@ -19,7 +17,6 @@ package struct PeerEncryption: Sendable {
     /// Makes the session for one connection, in which this node has the given role.
     package var makeSession: @Sendable (PeerHandshake.Role) throws -> Session
 
-    /// Encrypts with the sessions that `makeSession` makes.
     package init(makeSession: @escaping @Sendable (PeerHandshake.Role) throws -> Session) {
         self.makeSession = makeSession
     }

@@ -13,7 +13,6 @@ extension PeerLinks: PeerConnectionOwner {
         logger.warning("a peer connection from \(handler.remoteHost ?? "an unknown address") failed: \(reason)")
     }
 
-    /// Why an authenticated peer is not let in.
     func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal? {
         let node = peer.identity.node
         // First: a node on another store counts its incarnations anew, and should hear the real reason.

@@ -18,15 +18,12 @@ package struct PeerTraffic: Hashable, Sendable {
 
 /// The state of one peer, for display.
 package struct PeerStatus: Hashable, Sendable {
-    /// Where the peer is configured to be.
     package var endpoint: PeerEndpoint
-    /// What the detector believes of it.
     package var liveness: LivenessStatus
     /// Time since its last sign of life.
     package var silence: Interval
     /// The peer at the other end of the open link; nil without one.
     package var linked: PeerIdentity?
-    /// Of the open link.
     package var traffic: PeerTraffic
     /// Why the last attempt to connect failed, while there is no link.
     package var lastError: String?
@@ -40,7 +37,6 @@ package struct PeerStatus: Hashable, Sendable {
 /// heartbeats, so that the other need not wait to dial it. Messages arrive in order and once, or not at all when the
 /// link goes down: whoever sends keeps what must not be lost.
 package final class PeerLinks {
-    /// What is known of one peer.
     struct Peer {
         var endpoint: PeerEndpoint
         /// The open connection.
@@ -223,10 +219,8 @@ package final class PeerLinks {
     /// The features that both ends of the open link to `node` announced; nil without a link.
     package func features(of node: NodeID) -> UInt64? { index(of: node).flatMap { peers[$0].link?.peer?.features } }
 
-    /// What the detector believes of `node`.
     package func liveness(of node: NodeID) -> LivenessStatus { heartbeats.status(of: node) }
 
-    /// The newest incarnation of `node` that proved itself.
     package func incarnation(of node: NodeID) -> Incarnation? { heartbeats.incarnation(of: node) }
 
     /// The last heartbeat of the node's newest process, with its digest.

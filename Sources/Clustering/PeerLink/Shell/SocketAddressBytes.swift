@@ -86,7 +86,6 @@ struct SocketAddressBytes: Sendable {
         return host.hasPrefix("::ffff:") && host.contains(".") ? String(host.dropFirst(7)) : host
     }
 
-    /// As NIO takes it.
     var socketAddress: SocketAddress? {
         withUnsafeBytes(of: storage) { bytes in
             switch family {

@@ -2,21 +2,16 @@ import Glibc
 
 /// Why a socket operation failed.
 package struct SocketFailure: Error, Hashable, Sendable, CustomStringConvertible {
-    /// What was tried.
     package var operation: String
-    /// The error of the system.
     package var errno: Int32
 
-    /// The operation and the error in words.
     package var description: String { "\(operation): \(String(cString: strerror(errno)))" }
 }
 
 /// Non-blocking TCP, straight on the system calls: the heartbeat thread polls its few sockets itself.
 enum SystemSocket {
-    /// What a read brought.
     enum ReadResult {
         case bytes(Int)
-        /// Nothing there now.
         case wouldBlock
         /// FIN.
         case end

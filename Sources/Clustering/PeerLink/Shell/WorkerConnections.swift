@@ -157,7 +157,6 @@ package final class WorkerConnections {
         connection.open?.isBackedUp ?? (connection.unsentBytes > configuration.limits.backedUpBytes)
     }
 
-    /// The traffic of each open connection.
     package var traffic: [(peer: NodeID, traffic: PeerTraffic)] {
         connections.compactMap { connection in connection.open.map { (connection.route.peer.node, $0.traffic) } }
     }
