@@ -7,9 +7,9 @@ package struct PeerLinkLimits: Sendable {
     package var messageBytes = 128 << 20
     /// Bytes waiting for a peer's socket from which `PeerLinks.isBackedUp` is true.
     package var backedUpBytes = 8 << 20
-    /// Bytes waiting for a peer's socket at which the link is reset, because messages are never dropped one by one.
+    /// The unsent bytes at which a peer link is reset. Single messages are never dropped.
     package var outboundBytes = 256 << 20
-    /// Connections that have not proved who they are. More are closed at once.
+    /// The maximum number of unauthenticated connections. Further ones are closed at once.
     package var unauthenticatedConnections = 64
     /// Time for a whole handshake.
     package var handshakeTimeout = Interval.seconds(2)
@@ -31,23 +31,23 @@ package struct PeerLinkConfiguration: Sendable {
     package var identity: PeerIdentity
     /// The cluster this node belongs to; nil until it was bootstrapped, then checked against every peer's.
     package var cluster: ClusterID?
-    /// Where this node is for its peers. A numeric host, and `localhost`, is listened on alone, and dials to addresses
-    /// of its family leave from it, so that one firewall rule cuts a pair of nodes. With a host name, which may stand
-    /// for something else on the node's own machine, it listens on all interfaces. Port 0 lets the system choose.
+    /// This node's address for cluster traffic. An IP address or `localhost` is bound exclusively. An IP address is
+    /// also the source of outgoing connections of its family, so that one firewall rule separates two nodes. With a
+    /// host name, which may resolve differently locally, all interfaces are bound. Port 0 lets the kernel choose.
     package var listen: PeerAddress
-    /// The port to listen on instead, if a proxy forwards that of `listen` to it. Peers are not told of it.
+    /// The port to bind if a proxy forwards the advertised port to it. Peers are not told this port.
     package var bindPort: UInt16?
-    /// What the node found in its data directory when it started; nil where nobody looked.
+    /// How far the data directory had advanced at startup, so that peers can detect a rollback; nil if unknown.
     package var found: StoreMark?
     /// The other nodes; this node itself is ignored when listed.
     package var peers: [PeerEndpoint]
-    /// The first is used to prove who we are; a peer may use any of them, so that a secret can be changed step by step.
+    /// The cluster's secrets. This node authenticates with the first and accepts any, which allows rolling changes.
     package var secrets: [PeerSecret]
     /// Optional abilities of this version, announced to peers as bits.
     package var features: UInt64 = 0
-    /// The number of this node's workers. Those of two nodes with the same number connect to each other.
+    /// The number of worker threads. If two nodes have the same number, their workers connect directly.
     package var workers = 0
-    /// For the data connections; nil for plain text.
+    /// The TLS setup of the data connections; nil for plain text.
     package var encryption: PeerEncryption?
     package var liveness = LivenessConfiguration()
     package var limits = PeerLinkLimits()
@@ -62,11 +62,11 @@ package struct PeerLinkConfiguration: Sendable {
         self.secrets = secrets
     }
 
-    /// Equal on two nodes whose workers host the same groups. The low byte is the number of workers. The high byte
-    /// names the function that assigns groups to them: 0 for the modulo of release 0.2.0, and 1 for a hash.
+    /// A code that is equal on two nodes whose worker threads host the same Raft groups. The low byte is the number of
+    /// workers. The high byte says how groups are assigned: 0 for the modulo of release 0.2.0, and 1 for a hash.
     var layout: UInt16 { workers == 0 ? 0 : 0x100 | UInt16(workers) }
 
-    /// What this node says of itself when a connection opens.
+    /// Returns this node's handshake parameters for a new connection, with a fresh nonce.
     ///
     /// - Parameter attempt: counts the connections of the process.
     func parameters(

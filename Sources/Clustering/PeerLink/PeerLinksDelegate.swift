@@ -1,22 +1,22 @@
 package import Primitives
 
-/// Why an established link is gone.
+/// Why an established peer link was closed.
 package enum PeerLinkDownReason: Hashable, Sendable {
-    /// The far side's kernel closed or reset the connection without a farewell, as it does for a killed process.
+    /// The peer's kernel closed or reset the connection without a close frame, as it does for a killed process.
     case reset(String)
     /// The peer's process stops.
     case stopping
-    /// The peer lives but gave this connection up.
+    /// The peer is still running but closed this connection.
     case closedByPeer
-    /// Bytes that are no frames, or frames out of turn.
+    /// The peer sent an invalid or unexpected frame.
     case malformed(PeerFrameFailure)
-    /// A message that the caller did not understand: `PeerLinks.reset`.
+    /// The delegate could not decode a message and called `PeerLinks.reset`.
     case notUnderstood
     /// More than `PeerLinkLimits.outboundBytes` waited for the peer's socket.
     case overflow
-    /// A newer connection from the same process took its place.
+    /// A newer connection from the same process replaced this one.
     case replaced
-    /// A newer process of the node proved itself.
+    /// The peer restarted, and its new process has authenticated.
     case newIncarnation(Incarnation)
     /// Nothing was heard for `PeerLinkLimits.silentLinkTimeout` after the node was suspected of silence.
     case silent
@@ -24,7 +24,7 @@ package enum PeerLinkDownReason: Hashable, Sendable {
     case unresponsive
     /// A worker's own connection did not open in time.
     case workerUnreachable
-    /// The caller closed it or removed the peer.
+    /// This node closed the peer link or removed the peer.
     case closed
     /// This node stops.
     case shutdown
@@ -54,40 +54,37 @@ extension PeerLinkDownReason: CustomStringConvertible {
 /// What happens on the peer links. All calls come on the event loop of the `PeerLinks` and must not block. They never
 /// come from inside `send` or `flush`.
 package protocol PeerLinksDelegate: AnyObject {
-    /// Whether a peer that has proved its identity may connect; nil lets it in. The place to compare the store id with
-    /// the membership, and the features with those that the cluster needs.
-    /// - Returns: `.notAdmitted`, `.retired`, or `.wentBack` and `.older` for a peer that said what it found.
+    /// Returns why an authenticated peer may not connect, or nil to admit it. Implementations check its data
+    /// directory's ID against the membership, and its features against those that the cluster needs.
+    /// - Returns: `.notAdmitted` or `.retired`; `.wentBack` or `.older` only if `peer.found` is set.
     func refusal(of peer: AuthenticatedPeer) -> PeerRefusal?
 
-    /// A node that is none of the peers has proved who it is: whether it is one from now on. Otherwise it is refused,
-    /// and asks again.
+    /// Returns whether to add an authenticated but unknown node as a peer. If not, it is refused and retries.
     func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool
 
-    /// A peer refused this node by its own `refusal(of:)`.
+    /// A peer's delegate has refused to admit this node.
     func notAdmitted(_ refusal: PeerRefusal)
 
-    /// A peer refuses this process as it knows a later one of this node, `known`: nobody will listen to this one. The
-    /// clock may have been behind when the node's first data directory was made.
+    /// A peer refused this process because it has seen this node with the higher start counter `known`, so no peer will
+    /// accept it. The clock may have been behind when the data directory was created.
     func outrun(by known: Incarnation)
 
     /// Messages can be sent to the node from now on. `bootstrap` is what the peer's `PeerLinks.bootstrap` was.
     func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes)
 
-    /// The link is gone, with everything sent and not received; exactly once for each `peerLinkUp`.
+    /// The peer link has closed, and messages in transit are lost. Called exactly once for each `peerLinkUp`.
     func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason)
 
-    /// One message, in the order in which the peer sent them. Nothing comes behind one for which the delegate calls
-    /// `PeerLinks.reset`.
+    /// Delivers one message, in the order sent. If the delegate calls `PeerLinks.reset`, no further message follows.
     func received(_ payload: Bytes, from node: NodeID)
 
-    /// All that a read brought has been handed over: the moment to act on it and flush.
+    /// All messages of one socket read have been delivered, so the delegate can process the batch and flush.
     func receivedAll(from node: NodeID)
 
-    /// No more than half of `PeerLinkLimits.backedUpBytes` waits for the node's socket, after it was more than all of
-    /// it.
+    /// Backpressure has ended: the unsent bytes for the node have fallen to half of `PeerLinkLimits.backedUpBytes`.
     func peerLinkDrained(_ node: NodeID)
 
-    /// What the detector believes changed. A killed node is suspected right after its `peerLinkDown`, or before it.
+    /// Reports the failure detector's changes. A killed node is suspected before or right after its `peerLinkDown`.
     func livenessChanged(_ verdicts: [LivenessVerdict])
 
     /// The node's name for log messages, or nil if it is not known yet.

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// The growing pauses between attempts: doubled each time up to a maximum.
+/// Exponential backoff: the delay between attempts doubles up to a maximum.
 struct Backoff: Sendable {
     let minimum: Interval
     let maximum: Interval

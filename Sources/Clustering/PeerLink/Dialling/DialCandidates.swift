@@ -1,49 +1,48 @@
-/// Where one peer may be reached: the places to dial, in order, and how far each kind of connection has come with them.
+/// The addresses at which one peer may be reached, and which of them each kind of connection has tried.
 ///
-/// The order is that of trust: all addresses that the configured name stands for, then where the peer itself says that
-/// it listens, then the host that it was seen to connect from, with the port that it listens on. A dial that fails
-/// moves on to the next place, one that succeeds stays with its own. Names are not looked up here: whoever does it
-/// tells what they stand for (`resolved`).
+/// The most trusted come first: the addresses of the configured host, then the address that the peer advertises, then
+/// the host that it last connected from, with its listening port. A failed dial moves on to the next address, and a
+/// successful address is kept. The caller resolves host names and reports the results to `resolved`.
 package struct DialCandidates: Sendable {
-    /// As many addresses of one name are tried.
+    /// The maximum number of IP addresses that are tried for one host name.
     package static let addressLimit = 8
 
-    /// How a connection came about.
+    /// Which side initiated a connection.
     package enum Opening: Sendable {
         case dialled
-        /// The numeric address that it came from, where the system tells.
+        /// The peer connected to this node, from this IP address if it is known.
         case accepted(from: String?)
     }
 
     private struct Failure: Sendable {
         var candidate: PeerAddress
         var reason: String
-        /// The peer was heard of since that dial began, which may have come too early.
+        /// Whether the peer connected or its addresses changed after the failed dial began, so a retry may succeed.
         var isOutdated: Bool
     }
 
-    /// One kind of connection on its way through the places.
+    /// The progress of one kind of connection through the peer's addresses.
     private struct Search: Sendable {
-        /// Where the last dial succeeded: the first to be tried, as long as it is among the places.
+        /// The address of the last successful dial, which is tried first while it remains a candidate.
         var good: PeerAddress?
         var dialled: PeerAddress?
-        /// What has failed in this round, the oldest first. What is outdated is dialled again behind the places that
-        /// were not yet: a peer that is heard of faster than a round ends would keep the last ones from their turn.
+        /// The failed dials of this pass over the addresses, oldest first. Untried addresses go before any retry,
+        /// because frequent retries could otherwise starve the last addresses.
         var failures: [Failure] = []
-        /// The peer was heard of since the last dial began.
+        /// Whether the peer connected or its addresses changed after the last dial began.
         var isOutdated = false
     }
 
     package var configured: PeerAddress { didSet { update() } }
-    /// Where it says that it listens.
+    /// The listening address that the peer announced in its handshake.
     private var advertised: PeerAddress?
-    /// The host that it was last seen to connect from.
+    /// The IP address from which the peer last connected.
     private var seen: String?
-    /// What names stand for.
+    /// The resolved IP addresses of each host name.
     private var addresses: [String: [String]] = [:]
     private var searches: [PeerConnectionKind: Search] = [:]
 
-    /// The places with numeric hosts, none twice; empty while nothing is known but a name.
+    /// The distinct IP addresses and ports to dial; empty while only an unresolved host name is known.
     package private(set) var all: [PeerAddress] = []
 
     package init(_ configured: PeerAddress) {
@@ -51,14 +50,14 @@ package struct DialCandidates: Sendable {
         update()
     }
 
-    /// The names to be looked up.
+    /// The peer's host names, which the caller must resolve.
     package var names: Set<String> {
         Set([configured, advertised].compactMap { $0 }.filter { !$0.isNumeric }.map(\.host))
     }
 
     // MARK: - Dialling
 
-    /// Where to dial; nil when no place is known.
+    /// Returns the next address to dial, or nil if none is known.
     package mutating func next(for kind: PeerConnectionKind) -> PeerAddress? {
         var search = searches[kind, default: Search()]
         let untried = all.filter { candidate in !search.failures.contains { $0.candidate == candidate } }
@@ -69,10 +68,10 @@ package struct DialCandidates: Sendable {
         return search.dialled
     }
 
-    /// The last dial led to nobody, or to somebody else.
+    /// Records that the last dial failed or reached the wrong node.
     ///
-    /// - Returns: what came of all places when none is left, which is the time to wait, and to look names up anew; nil
-    ///   when there is another to dial at once.
+    /// - Returns: nil if another address can be dialled at once. Otherwise the errors of all addresses; the caller
+    ///   should then back off and resolve the host names again.
     package mutating func failed(_ kind: PeerConnectionKind, _ reason: String) -> String? {
         guard var search = searches[kind], let candidate = search.dialled else { return nil }
         search.failures.removeAll { $0.candidate == candidate }
@@ -87,9 +86,9 @@ package struct DialCandidates: Sendable {
         return all.count <= 1 ? reason : failures.map { "\($0.candidate): \($0.reason)" }.joined(separator: "; ")
     }
 
-    // MARK: - What becomes known
+    // MARK: - Learning addresses
 
-    /// A connection stands with the peer, which has proved itself and listens at `listen`.
+    /// Records an authenticated connection with the peer, which advertises the address `listen`.
     package mutating func opened(_ kind: PeerConnectionKind, _ opening: Opening, listen: PeerAddress?) {
         advertised = listen ?? advertised
         switch opening {
@@ -98,13 +97,13 @@ package struct DialCandidates: Sendable {
             searches[kind] = Search(good: candidate, dialled: candidate)
         case .accepted(let host):
             seen = host ?? seen
-            // It lives: where it was not a moment ago it may be now.
+            // The peer is alive, so addresses that just failed may work now.
             startOver()
         }
         update()
     }
 
-    /// A name was looked up and stands for these numeric addresses; without any it keeps those that it had.
+    /// Records the IP addresses of a host name. An empty result keeps the previous addresses.
     package mutating func resolved(_ name: String, to addresses: [String]) {
         guard names.contains(name), !addresses.isEmpty else { return }
         self.addresses[name] = Array(addresses.prefix(DialCandidates.addressLimit))
@@ -123,7 +122,7 @@ package struct DialCandidates: Sendable {
 
     private mutating func update() {
         addresses = addresses.filter { names.contains($0.key) }
-        // A port of 0 is the system's choice and nobody's address.
+        // Port 0 only asks the kernel to choose a port, so it cannot be dialled.
         let port = advertised.flatMap { $0.port == 0 ? nil : $0.port } ?? configured.port
         var candidates = numeric(configured) + (advertised.map(numeric) ?? [])
         if let seen { candidates.append(PeerAddress(host: seen, port: port)) }
@@ -134,7 +133,7 @@ package struct DialCandidates: Sendable {
         startOver()
     }
 
-    /// The places that an address stands for; none when it says nothing but a port.
+    /// Returns the known IP addresses for `address`; none for a wildcard such as 0.0.0.0.
     private func numeric(_ address: PeerAddress) -> [PeerAddress] {
         if address.isWildcard { return [] }
         if address.isNumeric { return [address] }

@@ -1,9 +1,9 @@
 package import Primitives
 
-/// Where a node is for its peers: a numeric IPv4 or IPv6 address, or a host name, and a TCP port.
+/// A node's address for cluster traffic: an IP address or host name, and a TCP port.
 package struct PeerAddress: Hashable, Sendable {
     package var host: String
-    /// 0 lets the system choose; only for a listener.
+    /// The TCP port. A listener may use 0 to let the kernel choose.
     package var port: UInt16
 
     package init(host: String, port: UInt16) {
@@ -11,7 +11,7 @@ package struct PeerAddress: Hashable, Sendable {
         self.port = port
     }
 
-    /// Reads what `description` writes; nil for anything else.
+    /// Parses `host:port`, with an IPv6 host in brackets. Returns nil if the text is invalid.
     package init?(_ text: String) {
         guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]) else {
             return nil
@@ -22,17 +22,17 @@ package struct PeerAddress: Hashable, Sendable {
         self.init(host: String(host), port: port)
     }
 
-    /// Whether the host is an address, not a name that stands for one or several.
+    /// Whether the host is an IP address rather than a name.
     package var isNumeric: Bool {
         host.utf8.contains(UInt8(ascii: ":"))
             || host.utf8.allSatisfy { $0 == UInt8(ascii: ".") || UInt8(ascii: "0")...UInt8(ascii: "9") ~= $0 }
     }
 
-    /// Whether it stands for all addresses of a machine.
+    /// Whether the address means all interfaces of a machine.
     var isWildcard: Bool { host == "0.0.0.0" || host == "::" }
 
-    /// Whether a node with this address listens there and nowhere else. A host name tells the others where to find the
-    /// node. On its own machine it may stand for something else: Debian's installer has it be 127.0.1.1.
+    /// Whether the listener binds to this host only, instead of all interfaces. A host name is not bound, because it
+    /// may resolve differently on the node's own machine: Debian's installer maps it to 127.0.1.1.
     var bindsOnlyThisHost: Bool { isNumeric || host == "localhost" }
 }
 

@@ -1,10 +1,10 @@
-/// Names one link between two nodes with the same number of workers, so that each pair of workers can add a connection
-/// of its own to it.
+/// Identifies a peer link between two nodes with the same number of worker threads, so that each pair of workers can
+/// open its own connection alongside the main one.
 package struct PeerRoute: Hashable, Sendable {
     package let peer: PeerIdentity
-    /// The number that the dialling node has given the link's main connection.
+    /// The serial number that the dialling node gave the peer link's main connection.
     package let attempt: UInt64
-    /// Where the main connection was dialled; nil on the node that has accepted it.
+    /// The address that was dialled for the main connection; nil on the accepting node.
     package let address: PeerAddress?
 
     package init(peer: PeerIdentity, attempt: UInt64, address: PeerAddress? = nil) {

@@ -34,7 +34,7 @@ package struct FrameAuthenticator: Sendable {
         signed.encode(into: &writer)
     }
 
-    /// Checks a received frame, and returns it without its counter and code, or nil if it is not authentic.
+    /// Verifies a received frame and strips its counter and HMAC. Returns nil if the frame is not authentic.
     package mutating func verify(_ signed: PeerFrame) -> PeerFrame? {
         guard let receivingKey else { return signed }
         let length = signed.payload.count - FrameAuthenticator.overhead
@@ -52,7 +52,7 @@ package struct FrameAuthenticator: Sendable {
         return frame
     }
 
-    /// Returns the bytes that a frame's code covers.
+    /// Returns the bytes that a frame's HMAC covers.
     private static func statement(_ frame: PeerFrame, counter: UInt64) -> Bytes {
         var writer = ByteWriter(capacity: frame.payload.count + 2 + counterSize)
         writer.write(frame.kind.rawValue)

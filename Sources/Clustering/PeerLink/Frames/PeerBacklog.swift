@@ -1,31 +1,31 @@
 package import Primitives
 
-/// Messages that wait for a link behind one that is too large for a frame, by reference, and the cut into frames.
+/// Queues a message that is too large for one frame, and all messages sent after it, and splits them into frames.
 ///
-/// They leave strictly in order, since whoever listens relies on it: a group's appends, a session's commands and a
-/// queue's events would all start over at a gap.
+/// Messages are not copied, and are sent strictly in order: a gap would force Raft appends, queue commands and queue
+/// events to be sent again.
 package struct PeerBacklog {
-    /// What makes one frame.
+    /// The payload and flags of one outgoing frame.
     package struct Piece {
         package var parts: [Bytes]
         package var count: Int
         package var isContinued: Bool
-        /// The whole message's length, to be told with this frame.
+        /// The length of the whole message, if this frame is its first chunk and must announce it.
         package var total: Int?
     }
 
     fileprivate struct Message {
         var parts: [Bytes]
         var count: Int
-        /// Bytes that have left.
+        /// The bytes of the message that have already been put into frames.
         var sent = 0
-        /// The part that goes on, and where.
+        /// The buffer in `parts`, and the offset in it, at which the next chunk starts.
         var part = 0
         var offset = 0
     }
 
     private var messages = Ring<Message>()
-    /// Bytes that have not left.
+    /// The queued bytes that have not been put into frames yet.
     package private(set) var byteCount = 0
 
     package init() {}
@@ -37,9 +37,9 @@ package struct PeerBacklog {
         byteCount += count
     }
 
-    /// Takes the next frame's worth: a whole message, or a chunk.
+    /// Removes and returns the payload of the next frame: a whole message, or a chunk of a large one.
     ///
-    /// - Parameter announcesTotal: the first chunk of a message has its length.
+    /// - Parameter announcesTotal: Whether a message's first chunk carries the length of the whole message.
     package mutating func next(announcesTotal: Bool) -> Piece? {
         guard var message = messages.popFirst() else { return nil }
         if message.count <= PeerFrame.wholeMessage {
@@ -66,7 +66,7 @@ extension PeerBacklog.Message {
             missing -= step
             offset += step
             if offset == parts[part].count && part + 1 < parts.count {
-                // What has left is not kept.
+                // Release each buffer as soon as it has been consumed.
                 parts[part] = Bytes()
                 part += 1
                 offset = 0

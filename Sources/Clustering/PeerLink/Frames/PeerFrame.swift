@@ -1,35 +1,35 @@
 package import Primitives
 
 package enum PeerFrameKind: UInt8, Sendable {
-    /// Who a side is and its nonce: the first frame in each direction.
+    /// The sender's identity and nonce: the first frame in each direction.
     case hello = 1
-    /// The proof of knowing the secret.
+    /// An HMAC that proves that the sender knows the cluster's secret.
     case proof = 2
-    /// The end of the handshake, with what the caller tells every peer first.
+    /// The last frame of the handshake, which carries the sender's view of the cluster.
     case welcome = 3
-    /// The end of the connection before it was established, with the reason.
+    /// Rejects a connection during the handshake, with the reason.
     case refusal = 4
-    /// The announced end of an established connection, with the reason.
+    /// Announces the orderly close of an established connection, with the reason.
     case farewell = 5
-    /// A message of the caller, or a chunk of one.
+    /// An application message, or a chunk of one.
     case message = 6
     /// A `Heartbeat`, or an empty ping on a data connection.
     case heartbeat = 7
 }
 
-/// Why bytes from a peer are not frames. Such a link is closed; nothing can be trusted behind the first bad byte.
+/// A framing error in the bytes from a peer. The connection is closed, because nothing after the error can be trusted.
 package enum PeerFrameFailure: Error, Hashable, Sendable {
     /// A payload longer than allowed at this point of the connection.
     case tooLong(length: Int, limit: Int)
     case checksum
     case unknownKind(UInt8)
-    /// Bits that no version gives a meaning are set.
+    /// Reserved bits of the frame header are set.
     case reserved
-    /// A message, or what its first chunk says of it, exceeds what a message may have.
+    /// A message's actual or announced length exceeds the limit.
     case messageTooLong(limit: Int)
-    /// The chunks of a message do not add up to what the first one said, or do not follow each other.
+    /// A message's chunks are out of sequence or do not add up to the announced length.
     case chunks
-    /// A frame that does not belong here.
+    /// This kind of frame is not allowed in the connection's current state.
     case unexpected(PeerFrameKind)
     /// A frame whose authentication code is missing or wrong, or whose counter does not rise.
     case notAuthentic
@@ -48,11 +48,11 @@ package struct PeerFrame: Sendable {
     package static let maximumPayload = 4 << 20
     /// The longest payload before the peer has proved who it is.
     package static let maximumUnauthenticatedPayload = 4 << 10
-    /// The longest payload of the welcome.
+    /// The maximum payload of the `welcome` frame, which ends the handshake.
     package static let maximumWelcomePayload = 64 << 10
-    /// The longest message that travels in one frame: more than what a tick gathers of small ones.
+    /// The largest message that is sent in one frame. A usual batch of small messages stays below this size.
     package static let wholeMessage = 2 << 20
-    /// The payload of each chunk of a longer message.
+    /// The size of the chunks into which a message is split if it is too large for one frame.
     package static let chunkSize = 256 << 10
 
     package var kind: PeerFrameKind
@@ -70,7 +70,7 @@ package struct PeerFrame: Sendable {
         self.payload = payload
     }
 
-    /// Fills in the header of `frame`, whose payload is already in place behind room for the header.
+    /// Fills in the header at the start of `frame`. The payload must already follow the space for the header.
     package static func seal(
         _ frame: UnsafeMutableRawBufferPointer, kind: PeerFrameKind, isContinued: Bool = false, hasTotal: Bool = false
     ) {
@@ -85,7 +85,7 @@ package struct PeerFrame: Sendable {
         frame.storeBytes(of: checksum.littleEndian, toByteOffset: 4, as: UInt32.self)
     }
 
-    /// Appends head, checksum and payload.
+    /// Appends the frame's header, including the checksum, and its payload.
     package func encode(into writer: inout ByteWriter) {
         let size = PeerFrame.headerSize + payload.count
         writer.append(maximum: size) { destination in

@@ -2,7 +2,7 @@ package import Primitives
 
 /// Cuts a stream of bytes into frames, however the bytes are split over reads. Each payload is copied once.
 package struct PeerFrameReader: ~Copyable, Sendable {
-    /// The header of the frame that is under way.
+    /// The parsed header of a frame whose payload is still being received.
     private struct Header {
         var length: Int
         var checksum: UInt32
@@ -22,7 +22,7 @@ package struct PeerFrameReader: ~Copyable, Sendable {
     /// Bytes of a header that was cut by the end of a read.
     private var head = ByteWriter()
     private var header: Header?
-    /// What has come of the payload of `header`.
+    /// The part of the current frame's payload that has arrived so far.
     private var payload = ByteWriter()
 
     package init(limit: Int) { self.limit = limit }
@@ -30,7 +30,7 @@ package struct PeerFrameReader: ~Copyable, Sendable {
     /// Whether the stream ended between two frames.
     package var isAtBoundary: Bool { header == nil && head.isEmpty }
 
-    /// The next whole frame of `input` from `offset` on, which moves behind what was used; nil when all of it was used.
+    /// Returns the next complete frame in `input` and advances `offset`. Returns nil if more input is needed.
     package mutating func next(
         _ input: UnsafeRawBufferPointer, at offset: inout Int
     ) throws(PeerFrameFailure) -> PeerFrame? {
@@ -92,7 +92,7 @@ package struct PeerFrameReader: ~Copyable, Sendable {
     }
 }
 
-/// Puts the chunks of a message together.
+/// Reassembles a message from its chunks.
 ///
 /// A message whose length is known gets its memory at once, which the system commits as the chunks come in; nothing is
 /// allocated for a length beyond the limit.
@@ -100,12 +100,12 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
     /// The longest message accepted, in bytes.
     package let limit: Int
     private var parts = ByteWriter()
-    /// What the first chunk said; nil between messages, and for chunks of protocol 1.
+    /// The message length that the first chunk announced; nil between messages and in protocol version 1.
     private var total: Int?
 
     package init(limit: Int) { self.limit = limit }
 
-    /// The message that `frame`, a message frame, completes; nil when more chunks follow.
+    /// Adds a frame and returns the completed message, or nil if more chunks follow.
     package mutating func add(_ frame: consuming PeerFrame) throws(PeerFrameFailure) -> Bytes? {
         if frame.hasTotal { frame.payload = try begin(frame) }
         if let total {
@@ -121,7 +121,7 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
         return parts.take()
     }
 
-    /// Takes note of the message's length; returns what follows it in the first chunk.
+    /// Reads the message's length from its first chunk, and returns the rest of the chunk.
     private mutating func begin(_ frame: borrowing PeerFrame) throws(PeerFrameFailure) -> Bytes {
         let payload = frame.payload
         guard parts.isEmpty, total == nil, frame.isContinued, payload.count >= PeerMessageAssembler.totalSize else {
@@ -134,6 +134,6 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
         return payload[PeerMessageAssembler.totalSize..<payload.count]
     }
 
-    /// Bytes of the length in the first chunk.
+    /// The size of the message length field at the start of a first chunk.
     package static let totalSize = 4
 }

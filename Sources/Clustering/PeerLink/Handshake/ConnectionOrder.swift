@@ -13,7 +13,7 @@ package enum PeerLinkBug: Sendable {
 /// count of attempts cannot serve, because it goes back when a machine is restored together with its memory.
 package struct ConnectionOrder: Sendable {
     private var lastNumber: UInt64 = 0
-    /// The highest number that has opened for each node, even if that connection has closed since.
+    /// The number of the newest connection established with each node, even if it has closed since.
     private var newest: [NodeID: UInt64] = [:]
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<PeerLinkBug>()

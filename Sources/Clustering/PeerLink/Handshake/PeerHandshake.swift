@@ -1,32 +1,32 @@
 package import Primitives
 
-/// The far side of a connection that has proved who it is.
+/// The remote node of a connection, after it has authenticated.
 package struct AuthenticatedPeer: Hashable, Sendable {
     package var identity: PeerIdentity
-    /// The cluster it belongs to; nil before it was founded.
+    /// The peer's cluster; nil until that cluster has been formed.
     package var cluster: ClusterID?
     /// The highest protocol version that both sides speak.
     package var version: UInt16
-    /// What both sides announced.
+    /// The feature bits that both sides announced.
     package var features: UInt64
     /// Counts the attempts of the dialling process, so that the newer of two connections wins.
     package var attempt: UInt64
-    /// See `PeerHello.lane`.
+    /// The peer's worker thread layout or, on a worker's connection, the worker's number; see `PeerHello.lane`.
     package var lane: UInt16
-    /// Where the node says that it listens for its peers; nil when it is of an older version.
+    /// The listening address that the peer advertises; nil if it runs an older release.
     package var listen: PeerAddress?
-    /// What the node found in its data directory when it started; nil when it is of an older version.
+    /// How far the peer's data directory had advanced at startup; nil if it runs an older release.
     package var found: StoreMark?
 }
 
-/// What the handshake wants done, and how far it is.
+/// The result of one handshake step: the bytes to send and the new state.
 package struct HandshakeStep: Sendable {
     package enum Outcome: Sendable {
         /// More frames are needed.
         case pending
         /// The peer proved who it is; the caller answers with `accept` or `refuse`.
         case authenticated(AuthenticatedPeer)
-        /// The connection is open. `bootstrap` is what the peer's caller told us.
+        /// The connection is open. `bootstrap` is the application data from the peer's last handshake frame.
         case established(AuthenticatedPeer, bootstrap: Bytes)
         /// We refused; close once `output` is sent.
         case refused(PeerRefusal)
@@ -39,7 +39,7 @@ package struct HandshakeStep: Sendable {
     package var outcome: Outcome
 }
 
-/// The opening of a connection between two nodes: who they are, that both know the secret, and what they tell first.
+/// The handshake between two nodes: they exchange identities, prove that they know the secret, and send initial data.
 ///
 /// ```
 /// dialler                      acceptor
@@ -78,22 +78,22 @@ package struct PeerHandshake: Sendable {
 
     package enum Role: Sendable { case dialler, acceptor }
 
-    /// What a side brings.
+    /// The local node's inputs to the handshake.
     package struct Parameters: Sendable {
         package var identity: PeerIdentity
-        /// The cluster it belongs to; nil before it was founded.
+        /// This node's cluster; nil until the cluster has been formed.
         package var cluster: ClusterID?
         package var kind: PeerConnectionKind
-        /// See `PeerHello.lane`.
+        /// This node's worker thread layout or, on a worker's connection, the worker's number.
         package var lane: UInt16 = 0
-        /// Optional abilities, as bits.
+        /// The optional features that this node supports, as bits.
         package var features: UInt64 = 0
         package var protocols = PeerHandshake.protocols
-        /// The first proves who we are; any proves a peer.
+        /// The cluster's secrets. This node authenticates with the first, and accepts any of them from a peer.
         package var secrets: [PeerSecret]
         /// Where this node listens for its peers.
         package var listen: PeerAddress
-        /// What this node found in its data directory when it started.
+        /// How far this node's data directory had advanced at startup, so that peers can detect a rollback.
         package var found: StoreMark?
         /// Counts the attempts of the dialling process, so that the newer of two connections wins.
         package var attempt: UInt64 = 0
@@ -122,7 +122,7 @@ package struct PeerHandshake: Sendable {
 
     private let role: Role
     private let parameters: Parameters
-    /// Whom the dialler wants.
+    /// The node being dialled; nil on the accepting side.
     private let target: NodeID?
     private var state = State.start
     private var ownHello = Bytes()
@@ -130,8 +130,7 @@ package struct PeerHandshake: Sendable {
     private var peer: AuthenticatedPeer?
     /// The certificates of a TLS connection. The caller sets them before it passes the peer's hello to `receive`.
     package var certificates: Certificates?
-    /// Signs and verifies the frames that follow the proofs. The owner of a heartbeat connection takes it over once the
-    /// connection is established.
+    /// Signs and verifies frames after authentication. A heartbeat connection keeps using it after the handshake.
     package private(set) var authenticator = FrameAuthenticator()
 
     /// The dialling side; `target` is whom it wants to reach.
@@ -147,13 +146,13 @@ package struct PeerHandshake: Sendable {
         target = nil
     }
 
-    /// The longest payload acceptable now; to be asked after each frame.
+    /// The maximum payload size of the next frame. It depends on the state, so read it again after each frame.
     package var frameLimit: Int {
         if case .welcome = state { return PeerFrame.maximumWelcomePayload + FrameAuthenticator.overhead }
         return PeerFrame.maximumUnauthenticatedPayload
     }
 
-    /// Begins: the dialler speaks first.
+    /// Starts the handshake. Only the dialling side has something to send at this point.
     package mutating func start() -> HandshakeStep {
         precondition(parameters.nonce.count == PeerHello.nonceSize && !parameters.secrets.isEmpty)
         guard case .start = state else { preconditionFailure("started twice") }
@@ -162,7 +161,7 @@ package struct PeerHandshake: Sendable {
         return HandshakeStep(output: makeHello(to: target), outcome: .pending)
     }
 
-    /// Takes a frame of the peer.
+    /// Handles a handshake frame from the peer.
     package mutating func receive(_ received: PeerFrame) -> HandshakeStep {
         if received.isContinued { return refuse(PeerRefusal(.malformed, "a handshake frame was split into chunks")) }
         guard let frame = authenticator.verify(received) else {
@@ -190,7 +189,7 @@ package struct PeerHandshake: Sendable {
         }
     }
 
-    /// Lets the authenticated peer in, telling it `bootstrap` (at most 64 KiB).
+    /// Admits the authenticated peer and sends it the application data `bootstrap` (at most 64 KiB).
     package mutating func accept(bootstrap: Bytes) -> HandshakeStep {
         guard case .decision(let peer) = state else { preconditionFailure("nothing to accept") }
         precondition(bootstrap.count <= PeerFrame.maximumWelcomePayload)
@@ -201,10 +200,10 @@ package struct PeerHandshake: Sendable {
         return HandshakeStep(output: writer.take(), outcome: .pending)
     }
 
-    /// Ends the handshake for a reason of the caller's or our own.
+    /// Ends the handshake and tells the peer why it is refused.
     package mutating func refuse(_ reason: PeerRefusal) -> HandshakeStep {
         var writer = ByteWriter()
-        // To a peer that has proved itself the reason comes with a proof.
+        // Authenticate to an authenticated peer before refusing it, so that it can trust the refusal.
         if case .decision = state, role == .acceptor { writeProof(into: &writer) }
         state = .done
         authenticator.encode(PeerFrame(kind: .refusal, payload: reason.encode()), into: &writer)

@@ -7,25 +7,25 @@ package enum PeerConnectionKind: UInt8, Sendable {
     case worker = 3
 }
 
-/// The eight bytes that open a connection, from the dialling side: they tell peers from strangers, and say which thread
-/// is to serve the connection before anything else is read.
+/// The first eight bytes that the dialling side sends. They identify the peer protocol, and select the thread that
+/// serves the connection before anything else is read.
 package enum PeerPreamble {
     package static let size = 8
     private static let prefix: [UInt8] = Array("WARRENP".utf8)
 
-    /// In the last byte, which otherwise is the connection's kind, this bit is added to the number of a worker.
+    /// Marks the preamble's last byte as a worker thread's number instead of a connection kind.
     private static let workerBit: UInt8 = 0x80
 
-    /// What a connection for a worker begins with.
+    /// Returns the preamble of a worker thread's connection.
     package static func bytes(worker: Int) -> [UInt8] { prefix + [workerBit | UInt8(worker)] }
 
     /// Returns the number of the worker that a preamble of the kind `worker` names.
     static func worker(in bytes: [UInt8]) -> Int { Int(bytes[size - 1] & ~workerBit) }
 
-    /// What a main data connection or a heartbeat connection begins with.
+    /// Returns the preamble of a main data connection or a heartbeat connection.
     package static func bytes(_ kind: PeerConnectionKind) -> [UInt8] { prefix + [kind.rawValue] }
 
-    /// The kind that `bytes`, exactly `size` of them, open; nil when they are no preamble.
+    /// Returns the connection kind that a preamble announces, or nil if `bytes` are not a valid preamble.
     package static func parse(_ bytes: UnsafeRawBufferPointer) -> PeerConnectionKind? {
         guard bytes.count == size, bytes[0..<7].elementsEqual(prefix) else { return nil }
         if bytes[7] > workerBit { return .worker }
@@ -37,7 +37,7 @@ package enum PeerPreamble {
 struct PeerHello: Hashable, Sendable {
     static let nonceSize = 32
     static let format: UInt8 = 1
-    /// Bytes of a host's name.
+    /// The maximum length of a host name in bytes.
     static let hostLimit = 255
 
     /// The protocol versions that the sender speaks.
@@ -47,15 +47,15 @@ struct PeerHello: Hashable, Sendable {
     var lane: UInt16
     var cluster: ClusterID?
     var identity: PeerIdentity
-    /// Whom the sender believes to talk to.
+    /// The node that the sender expects at the other end.
     var to: NodeID
     var features: UInt64
     /// Counts the connections that the sender's process opened, so that a late one does not replace a newer one.
     var attempt: UInt64
     var nonce: Bytes
-    /// Where the sender listens for its peers; nil for one of an older version.
+    /// The sender's listening address; nil if it runs an older release.
     var listen: PeerAddress?
-    /// What the sender's start found; nil for one of an older version. Never without `listen`, which it follows.
+    /// How far the sender's data directory had advanced at startup; nil for older releases. Sent only with `listen`.
     var found: StoreMark?
 
     func encode() -> Bytes {

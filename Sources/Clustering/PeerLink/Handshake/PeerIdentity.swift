@@ -18,9 +18,9 @@ extension ClusterID: CustomStringConvertible {
     package var description: String { StoreID(high: high, low: low).description }
 }
 
-/// Who a node is: its configured number, its data directory, and which start of the process on that directory this is.
+/// Identifies a node's process: the node number, its data directory's ID and its incarnation (start counter).
 ///
-/// A new incarnation proves that the process of every older one is dead. A new store means that the disk was lost.
+/// A higher incarnation proves that all earlier processes are dead. A new directory ID means that the disk was lost.
 package struct PeerIdentity: Hashable, Sendable {
     package var node: NodeID
     package var store: StoreID

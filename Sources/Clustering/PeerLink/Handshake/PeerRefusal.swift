@@ -11,36 +11,35 @@ package enum PeerRefusalCode: UInt8, Hashable, Sendable {
     case misdirected = 4
     /// The other side is not configured as a peer here.
     case unknownNode = 5
-    /// The proof does not hold: different secrets, or a replay.
+    /// Authentication failed: the secrets differ, or the handshake was replayed.
     case secret = 6
     /// A newer process of that node, or a newer connection from it, is known.
     case stale = 7
-    /// The node's store, or something else the caller looks at, was not accepted.
+    /// The application rejected the node, for example because of its data directory's ID.
     case notAdmitted = 8
-    /// Too many connections that have not proved who they are.
+    /// There are too many unauthenticated connections.
     case busy = 9
     case timeout = 10
-    /// Another store has taken the place of the node's, or the cluster has left the node's release behind: this process
-    /// never counts again.
+    /// The process is refused for good: its data directory was replaced, or its release is too old for the cluster.
     case retired = 11
-    /// The data directory is an older copy of itself: the node has forgotten what it promised since. Only for nodes
-    /// that say what they found in it (`AuthenticatedPeer.found`); older ones cannot read this code.
+    /// The node's data directory was rolled back, so it has lost acknowledged writes. Sent only to nodes that report
+    /// `AuthenticatedPeer.found`, because older releases cannot decode this code.
     case wentBack = 12
-    /// The same, and there may be no majority without the node: an operator has to decide.
+    /// The node's data directory was rolled back, but there may be no majority without it. An operator must decide.
     case older = 13
 }
 
-/// A refusal with a sentence for the log.
+/// The reason for refusing a peer connection: a code and a message for the log.
 ///
 /// Later versions append fields; a decoder ignores what follows the ones it knows.
 package struct PeerRefusal: Error, Hashable, Sendable {
-    /// Bytes of text that travel at most.
+    /// The maximum number of bytes of the message that are sent.
     static let maximumText = 512
 
     package var code: PeerRefusalCode
-    /// Why, for people; at most 512 bytes travel.
+    /// The explanation for the log. Only the first 512 bytes are sent.
     package var text: String
-    /// The later start of the refused node that the peer knows, where that is the reason.
+    /// The higher start counter already seen for the refused node, if that is the reason for the refusal.
     package var known: Incarnation?
 
     package init(_ code: PeerRefusalCode, _ text: String, known: Incarnation? = nil) {
@@ -49,23 +48,23 @@ package struct PeerRefusal: Error, Hashable, Sendable {
         self.known = known
     }
 
-    /// A process comes after a later one of its node.
+    /// Refuses a process because its node has already been seen with a higher start counter.
     package static func outrun(_ peer: PeerIdentity, by known: Incarnation) -> PeerRefusal {
         PeerRefusal(
             .stale, "\(peer.node) has already run as \(known), but this process is \(peer.incarnation)", known: known)
     }
 
-    /// A process takes the number of a node that runs on another data directory.
+    /// Refuses a process whose node number is in use by a running node with another data directory.
     static func twice(_ node: NodeID) -> PeerRefusal {
         PeerRefusal(.stale, "\(node) is already running on another data directory; each node needs a unique number")
     }
 
-    /// A node that is refused so does not come back as it is.
+    /// Whether the refusal is permanent, so that reconnecting cannot help.
     package var isFinal: Bool { [.notAdmitted, .retired, .wentBack].contains(code) }
-    /// The refused node has to do something about it.
+    /// Whether the refused node or its operator must act, instead of just retrying.
     var needsAction: Bool { isFinal || code == .older }
 
-    /// What is left of it when nobody knows who says so: nothing to act on.
+    /// This refusal without the parts that would make the node act, for use when the sender is not authenticated.
     var unauthenticated: PeerRefusal { PeerRefusal(needsAction ? .malformed : code, text) }
 
     func encode() -> Bytes {
@@ -97,7 +96,7 @@ extension PeerRefusal: CustomStringConvertible {
 package enum PeerCloseReason: UInt8, Hashable, Sendable {
     /// The sender's process stops.
     case stopping = 1
-    /// The sender lives on, but not this connection: replaced, silent too long, too much waiting, or not understood.
+    /// The sender keeps running, but closes this connection: it was replaced, silent, overloaded or invalid.
     case closing = 2
 
     func encode() -> Bytes { Bytes([rawValue]) }

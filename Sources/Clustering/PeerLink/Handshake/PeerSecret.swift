@@ -28,7 +28,7 @@ package struct PeerSecret: Sendable {
 
     static let codeLength = 32
 
-    /// Empty when libcrypto has no SHA-256, which authenticates nothing.
+    /// Computes the HMAC. If libcrypto lacks SHA-256, the result is empty and authentication always fails.
     private func code(of message: Bytes) -> [UInt8] {
         message.withUnsafeBytes { message in
             [UInt8](unsafeUninitializedCapacity: Int(EVP_MAX_MD_SIZE)) { code, length in
@@ -44,6 +44,6 @@ package struct PeerSecret: Sendable {
 
 extension PeerSecret: CustomStringConvertible, CustomReflectable {
     package var description: String { "(secret)" }
-    /// Never the secret.
+    /// Hides the secret from reflection, such as `dump`.
     package var customMirror: Mirror { Mirror(self, children: []) }
 }

@@ -1,12 +1,12 @@
 package import Primitives
 
-/// What a node found in its data directory when it started: how far it had come with it.
+/// How far a node's data directory had advanced when the node started.
 ///
-/// Both only grow. A directory that is behind what its peers have heard of it is an older copy of itself.
+/// Both values only grow, so a data directory that is behind what its peers have seen was rolled back.
 package struct StoreMark: Hashable, Sendable {
-    /// The number of the start before this one.
+    /// The node's start counter before this startup.
     package var incarnation: Incarnation
-    /// The last frame of its log.
+    /// The sequence number of the last frame in the node's write-ahead log.
     package var frame: UInt64
 
     package init(incarnation: Incarnation, frame: UInt64) {

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// The recent times between a node's heartbeats, and the silence to tolerate that follows from them.
+/// Derives a peer's failure timeout from the recent gaps between its heartbeats.
 ///
 /// The threshold is `max(minimum, 4 intervals, mean + 6 standard deviations, 1.5 × the worst gap remembered)`, at most
 /// the maximum, and doubled within it for a while after a false alarm. Whole microseconds throughout.
@@ -8,14 +8,14 @@ struct ArrivalWindow: Sendable {
     private static let capacity = 128
     private static let buckets = 6
 
-    /// Gaps in microseconds; a circle once full.
+    /// A ring buffer of the recent gaps between heartbeats, in microseconds.
     private var gaps: [UInt32] = []
     private var next = 0
     private var sum: UInt64 = 0
     private var sumOfSquares: UInt64 = 0
-    /// The worst gap of each sixth of the configured memory, in microseconds.
+    /// The longest heartbeat gap, in microseconds, in each of six time buckets that span the observation period.
     private var worst = [UInt32](repeating: 0, count: ArrivalWindow.buckets)
-    /// The number, counted from the clock's zero, of the sixth that was written last.
+    /// The number of the newest time bucket, counted from the clock's zero.
     private var newestBucket: UInt64 = 0
     private var doubledUntil = Instant.zero
 
@@ -41,7 +41,7 @@ struct ArrivalWindow: Sendable {
         doubledUntil = now + configuration.memory
     }
 
-    /// Clears the sixths that have passed since the last record.
+    /// Clears the time buckets that have expired since the last call.
     private mutating func advance(to now: Instant, memory: Interval) {
         let width = max(memory.nanoseconds / UInt64(ArrivalWindow.buckets), 1)
         let bucket = now.nanoseconds / width
@@ -52,7 +52,7 @@ struct ArrivalWindow: Sendable {
         newestBucket = bucket
     }
 
-    /// The silence from which the node is to be suspected.
+    /// Returns how long the peer may be silent before it is suspected.
     mutating func threshold(now: Instant, configuration: LivenessConfiguration) -> Interval {
         advance(to: now, memory: configuration.memory)
         var micros = max(configuration.minimumSilence.nanoseconds, 4 * configuration.interval.nanoseconds) / 1_000

@@ -7,7 +7,7 @@ package import Primitives
 /// event loop does not count against the connection.
 package struct ConnectionWatchdog: Sendable {
     package static let interval = Interval.milliseconds(500)
-    /// Two seconds, which TCP needs for three retransmissions in a row.
+    /// Four ticks are two seconds of silence, which TCP needs for three retransmissions in a row.
     private static let silentTickLimit = 4
 
     private var lastReceived: UInt64 = 0

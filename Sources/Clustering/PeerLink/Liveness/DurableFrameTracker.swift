@@ -1,6 +1,6 @@
 package import Primitives
 
-/// The last frame of its node's log that a process reported as durable.
+/// The last write-ahead log frame that one process of a node has reported as durable.
 package struct ProcessFrame: Hashable, Sendable {
     package var incarnation: Incarnation
     package var frame: UInt64
@@ -17,12 +17,12 @@ package struct ProcessFrame: Hashable, Sendable {
 /// The caller must pass the heartbeats of each process in the order in which they were sent. It reads from one
 /// connection per node, and lets ``ConnectionOrder`` decide which one that is.
 package struct DurableFrameTracker: Sendable {
-    /// How many processes are remembered for each store.
+    /// How many successive processes are remembered for each data directory.
     private static let processLimit = 4
 
-    /// The highest frame of each of the last processes on a store, in ascending order of incarnation.
+    /// For each data directory, the highest durable log frame that each recent process reported, oldest first.
     private var frames: [StoreID: [ProcessFrame]] = [:]
-    /// The last process on each store whose frame has fallen.
+    /// For each data directory, the last process whose reported log position went backwards.
     private var rewound: [StoreID: Incarnation] = [:]
 
     package init() {}
@@ -41,9 +41,9 @@ package struct DurableFrameTracker: Sendable {
         frames[process.store] = known
     }
 
-    /// Returns the highest frame of each of the last processes on a store, oldest process first.
+    /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
     package func frames(of store: StoreID) -> [ProcessFrame] { frames[store] ?? [] }
 
-    /// Returns whether the process has reported a lower frame than in an earlier heartbeat.
+    /// Returns whether the process has reported a lower durable log position than in an earlier heartbeat.
     package func isRewound(_ process: PeerIdentity) -> Bool { rewound[process.store] == process.incarnation }
 }

@@ -5,7 +5,7 @@ package import Primitives
 /// Later versions append fields; a decoder ignores what follows the ones it knows.
 package struct Heartbeat: Hashable, Sendable {
     package var node: NodeID
-    /// The sender's process.
+    /// The sender's start counter, which identifies its process.
     package var incarnation: Incarnation
     /// Counts the heartbeats of the sender's process to this peer, from 1.
     package var sequence: UInt64
@@ -13,15 +13,15 @@ package struct Heartbeat: Hashable, Sendable {
     package var sentAt: Instant
     /// Age of the sender's oldest unfinished fdatasync; zero when none is under way.
     package var diskAge: Interval
-    /// How long the sender's slowest event loop has been due for a turn; zero when it turns.
+    /// How long the sender's slowest event loop has been unresponsive; zero if all loops respond.
     package var loopAge: Interval
     /// Digest of the groups that the sender leads and this peer follows, with their terms.
     package var digest: UInt64
-    /// The last frame of the sender's log that is on its disk, 0 for none; nil when the sender is of an older version.
+    /// The number of the sender's last durable log frame, or 0 if there is none; nil for an older release.
     package var frame: UInt64?
-    /// The sender's clock; nil when it is of an older version, or says no frame.
+    /// The sender's wall clock time; nil for an older release. Sent only together with `frame`.
     package var wall: WallTime?
-    /// The sender's `cluster.failure_timeout`; nil for an older release, and without `wall`.
+    /// The sender's `cluster.failure_timeout`; nil for an older release. Sent only together with `wall`.
     package var failureTimeout: Interval?
 
     package init(

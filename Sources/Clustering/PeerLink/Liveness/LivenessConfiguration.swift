@@ -1,20 +1,20 @@
 package import Primitives
 
-/// The detector's times.
+/// The timing settings of the failure detector.
 package struct LivenessConfiguration: Hashable, Sendable {
-    /// Time between two heartbeats, and between two turns of the detector.
+    /// The time between two heartbeats, and between two ticks of the failure detector.
     package var interval = Interval.milliseconds(25)
     /// The shortest silence that raises suspicion. The threshold in force adapts to what was observed.
     package var minimumSilence = Interval.milliseconds(300)
-    /// The longest that the threshold grows to.
+    /// The upper limit of the adaptive failure timeout.
     package var maximumSilence = Interval.seconds(1)
-    /// A reported age of an fdatasync that raises suspicion.
+    /// A peer is suspected if it reports an fdatasync that has been running for this long.
     package var diskStall = Interval.seconds(1)
-    /// A reported age of a loop's last turn that raises suspicion. `LoopStallThreshold` adapts it.
+    /// A peer is suspected if it reports an event loop stalled for this long. `LoopStallThreshold` adapts the value.
     package var loopStall = Interval.seconds(1)
-    /// How far past its turn the detector may come before it counts as having stood still itself.
+    /// How late the failure detector's tick may be before it concludes that this node itself was paused.
     package var ownDelay = Interval.milliseconds(50)
-    /// How long an observed gap or a false alarm raises the threshold.
+    /// How long a late heartbeat or a false suspicion keeps the failure timeout raised.
     package var memory = Interval.seconds(60)
 
     /// The default of `cluster.failure_timeout`.
@@ -23,7 +23,7 @@ package struct LivenessConfiguration: Hashable, Sendable {
     /// Frequent heartbeats and a timeout of twelve intervals.
     package init() {}
 
-    /// Derives the times from the shortest silence that raises suspicion.
+    /// Derives the settings from `timeout`, the shortest silence after which a peer is suspected.
     package init(timeout: Interval) {
         minimumSilence = timeout
         maximumSilence = max(maximumSilence, timeout)

@@ -4,47 +4,47 @@ package import Primitives
 package enum SuspicionReason: Hashable, Sendable {
     /// Nothing has been heard of the node since the detector started.
     case neverHeard
-    /// Its process closed or lost a connection without a farewell: it was killed, or something cut the connection.
+    /// A connection to the node ended without a close frame: its process was killed, or the connection was cut.
     case linkReset
-    /// A newer process of the node speaks; the one we knew is dead.
+    /// The node has restarted, so its previous process is dead.
     case newIncarnation(Incarnation)
     /// No heartbeat for this long.
     case silence(Interval)
-    /// It reports an fdatasync unfinished for this long.
+    /// The node reports an fdatasync that has been running for this long.
     case diskStall(Interval)
-    /// It reports an event loop that has not turned for this long.
+    /// The node reports an event loop that has been stalled for this long.
     case loopStall(Interval)
-    /// It said farewell: a graceful stop, leaderships already handed over.
+    /// The node announced a graceful shutdown, and has already transferred its leaderships.
     case stopping
 }
 
 extension SuspicionReason {
-    /// Whether the process is said to have ended, by itself or by its connections.
+    /// Whether the node's process appears to have exited: it announced a shutdown, or its connection was reset.
     package var isEnd: Bool { self == .linkReset || self == .stopping }
 }
 
-/// A change of what the detector believes. An up node is suspected and then up, in turn; one that is suspected for
-/// another reason is so once more when its process is said to have ended.
+/// A state change reported by the failure detector. A node alternates between up and suspected, except that a suspected
+/// node is reported again when its process appears to have exited.
 package enum LivenessVerdict: Hashable, Sendable {
     /// The node's process of this incarnation is alive.
     case up(NodeID, Incarnation)
     /// The node should lose its leaderships.
     case suspected(NodeID, SuspicionReason)
-    /// This node itself stood still for so long that others may have replaced it. Leaderships are to be dropped or
-    /// confirmed before anything is answered; no peer is suspected for the silence of that time.
+    /// This node was paused for so long that other leaders may have been elected. It must give up or confirm its
+    /// leaderships before it answers requests. No peer is suspected for being silent during the pause.
     case stalled(Interval)
 }
 
 /// What the detector believes about one node.
 package enum LivenessStatus: Hashable, Sendable {
-    /// Neither heard nor given up yet: only between the detector's start and the first silence.
+    /// The node has not been heard from since the detector started, and its first timeout has not expired.
     case unknown
     case up(Incarnation)
     case suspected(SuspicionReason)
 }
 
 extension LivenessVerdict {
-    /// The log message, with nodes called what `name` returns.
+    /// Returns the log message for this change. `name` supplies the display names of nodes.
     func message(naming name: (NodeID) -> String) -> String {
         switch self {
         case .up(let node, _): "\(name(node)) is reachable"
@@ -53,7 +53,7 @@ extension LivenessVerdict {
         }
     }
 
-    /// Whether it is something that nobody wanted.
+    /// Whether the change indicates a failure, and is therefore logged as a warning.
     var isFault: Bool {
         switch self {
         case .up, .suspected(_, .neverHeard), .suspected(_, .stopping), .suspected(_, .newIncarnation): false

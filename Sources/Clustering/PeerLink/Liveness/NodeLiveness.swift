@@ -1,25 +1,25 @@
 package import Primitives
 
-/// Which peers are alive: the one detector of a node, shared by all groups.
+/// The node's failure detector, shared by all Raft groups.
 ///
-/// Pure: evidence and the time come in as arguments, changes of belief go out as verdicts. It is to be turned (`tick`)
-/// at least once an interval; when it notices that it was not, it stood still itself and forgets the silence it
-/// believed to observe. Evidence of an older incarnation than the newest known is ignored.
+/// A pure state machine: events and the time are arguments, and state changes are returned as verdicts. Call `tick` at
+/// least once per heartbeat interval. After a late call, the detector assumes that this node was paused and restarts
+/// all timeouts. Events from a peer's earlier incarnations (processes) are ignored.
 package struct NodeLiveness: Sendable {
     struct Peer: Sendable {
         let node: NodeID
         var status = LivenessStatus.unknown
-        /// The newest that ever proved itself; nil until first heard.
+        /// The highest start counter with which the peer has authenticated; nil until the first contact.
         var incarnation: Incarnation?
-        /// Any sign of life of that incarnation; the detector's start before there was one.
+        /// When the peer's current process was last heard from; initially, when monitoring began.
         var lastHeard: Instant
-        /// When the last heartbeat came; nil when the gap to the next one says nothing.
+        /// When the last heartbeat arrived; nil if the gap to the next one would not be a valid sample.
         var lastHeartbeat: Instant?
         /// The last heartbeat of the newest incarnation.
         var report: Heartbeat?
         var resetAt = Instant.zero
         var heartbeatsSinceReset = 0
-        /// Until then gaps are what is left of an outage, and teach nothing about the next one.
+        /// Until this time, heartbeat gaps are after-effects of an outage and do not adapt the failure timeout.
         var settlesUntil = Instant.zero
         var window = ArrivalWindow()
         var loopStall = LoopStallThreshold()
@@ -48,13 +48,13 @@ package struct NodeLiveness: Sendable {
     /// The nodes watched, ascending.
     package var nodes: [NodeID] { peers.map(\.node) }
 
-    /// What is believed of `node`; `.unknown` for one that is not watched.
+    /// Returns whether `node` is up or suspected; `.unknown` if it is not monitored.
     package func status(of node: NodeID) -> LivenessStatus { peer(node)?.status ?? .unknown }
 
-    /// The newest incarnation that ever proved itself.
+    /// Returns the highest start counter with which the node has authenticated.
     package func incarnation(of node: NodeID) -> Incarnation? { peer(node)?.incarnation }
 
-    /// The last heartbeat of the newest incarnation: its digest and ages.
+    /// Returns the last heartbeat from the node's newest process.
     package func report(of node: NodeID) -> Heartbeat? { peer(node)?.report }
 
     /// Time since the last sign of life.
@@ -66,13 +66,13 @@ package struct NodeLiveness: Sendable {
         return max(now - arrival, report.loopAge) < ConnectionWatchdog.interval
     }
 
-    /// The silence from which `node` would be suspected now.
+    /// Returns how long `node` may currently be silent before it is suspected.
     package func threshold(of node: NodeID, now: Instant) -> Interval {
         guard var peer = peer(node) else { return configuration.maximumSilence }
         return peer.window.threshold(now: now, configuration: configuration)
     }
 
-    /// When `tick` is due: after an interval, or sooner when a silence becomes suspicious before that.
+    /// Returns when `tick` is due: after one heartbeat interval, or sooner if a peer's timeout expires first.
     package mutating func nextDeadline(now: Instant) -> Instant {
         var deadline = lastTurn + configuration.interval
         for index in peers.indices where peers[index].isPresumedAlive {
@@ -97,7 +97,7 @@ package struct NodeLiveness: Sendable {
         judge(heartbeat, gap: gap, at: index, now: now, into: &verdicts)
     }
 
-    /// A connection with `node` was authenticated, which proves the incarnation.
+    /// Records an authenticated connection, which proves that this process of `node` is alive.
     package mutating func connected(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
@@ -107,7 +107,7 @@ package struct NodeLiveness: Sendable {
         peers[index].lastHeard = now
     }
 
-    /// An authenticated connection ended by FIN or RST from the far side, without a farewell.
+    /// Records that the peer ended an authenticated connection by FIN or RST, without a close frame.
     package mutating func linkReset(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
@@ -119,7 +119,7 @@ package struct NodeLiveness: Sendable {
         peers[index].heartbeatsSinceReset = 0
     }
 
-    /// The node said farewell: this incarnation will not come back.
+    /// Records that the node announced its shutdown. It stays suspected until it restarts.
     package mutating func stopping(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
@@ -128,7 +128,7 @@ package struct NodeLiveness: Sendable {
         suspect(index, .stopping, into: &verdicts)
     }
 
-    /// Time has passed.
+    /// Suspects the peers that have been silent for longer than their timeouts.
     package mutating func tick(now: Instant, into verdicts: inout [LivenessVerdict]) {
         turn(now: now, into: &verdicts)
         for index in peers.indices where peers[index].isPresumedAlive {
@@ -141,7 +141,7 @@ package struct NodeLiveness: Sendable {
 
     // MARK: - Judgement
 
-    /// Every input passes here first, so that a standstill of our own is noticed before evidence is judged.
+    /// Detects a pause of this node. It runs before every event, so that peers are not blamed for the silence.
     private mutating func turn(now: Instant, into verdicts: inout [LivenessVerdict]) {
         let away = now - lastTurn
         if now > lastTurn { lastTurn = now }
@@ -153,7 +153,7 @@ package struct NodeLiveness: Sendable {
         if away >= configuration.minimumSilence { verdicts.append(.stalled(away)) }
     }
 
-    /// Whether evidence of `incarnation` counts; a newer one than known replaces what was known.
+    /// Returns false for an event from an earlier process of the peer. A newer process resets the peer's state.
     private mutating func isCurrent(
         _ incarnation: Incarnation, at index: Int, now: Instant, into verdicts: inout [LivenessVerdict]
     ) -> Bool {
@@ -193,13 +193,13 @@ package struct NodeLiveness: Sendable {
             case .stopping, .newIncarnation:
                 recovers = false
             case .linkReset:
-                // What the dead process sent on its other connection may be read only now.
+                // One heartbeat after a reset proves nothing: it may have been buffered before the process died.
                 peers[index].heartbeatsSinceReset += 1
                 recovers =
                     peers[index].heartbeatsSinceReset >= 2 && now - peers[index].resetAt >= configuration.interval * 2
             case .silence:
                 if let gap, gap > configuration.maximumSilence {
-                    // What was sent meanwhile comes late, and new connections stand when the system asks again.
+                    // After an outage, retransmissions and reconnects delay heartbeats, so stop sampling for a while.
                     peers[index].settlesUntil = now + configuration.maximumSilence * 2
                 } else if let gap, now >= peers[index].settlesUntil {
                     peers[index].window.record(gap, now: now, configuration: configuration)
@@ -228,8 +228,8 @@ package struct NodeLiveness: Sendable {
         return heartbeat.loopAge >= threshold ? .loopStall(heartbeat.loopAge) : nil
     }
 
-    /// Changes the belief, and says so unless the node was suspected already. That its process has ended is news in any
-    /// case: what waits for it to come to itself waits in vain.
+    /// Marks a peer as suspected and reports the change. An already suspected peer is reported again only if its
+    /// process has exited, so that callers stop waiting for it to recover.
     private mutating func suspect(_ index: Int, _ reason: SuspicionReason, into verdicts: inout [LivenessVerdict]) {
         let hasChanged =
             if case .suspected(let known) = peers[index].status { reason.isEnd && !known.isEnd } else { true }
@@ -243,7 +243,7 @@ package struct NodeLiveness: Sendable {
 }
 
 extension NodeLiveness.Peer {
-    /// Whether silence would be news.
+    /// Whether the peer is not suspected yet, so that its failure timeout is running.
     var isPresumedAlive: Bool {
         if case .suspected = status { return false }
         return true

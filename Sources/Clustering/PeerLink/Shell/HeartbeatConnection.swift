@@ -3,9 +3,9 @@ import Primitives
 /// One heartbeat connection, or an accepted one whose kind is not known yet. Confined to the heartbeat thread.
 final class HeartbeatConnection {
     enum Phase {
-        /// Dialled, and the system has not answered yet.
+        /// The outgoing TCP connect is in progress.
         case connecting
-        /// Accepted; the preamble's bytes that came so far.
+        /// The connection was accepted, and these bytes of its protocol preamble have arrived.
         case preamble([UInt8])
         case handshake(PeerHandshake)
         case open(AuthenticatedPeer)
@@ -13,19 +13,19 @@ final class HeartbeatConnection {
     }
 
     let descriptor: CInt
-    /// Whom we dialled; nil for an accepted connection.
+    /// The node that was dialled; nil for an accepted connection.
     let target: NodeID?
-    /// Its number in the thread's ``ConnectionOrder``; 0 until the handshake begins.
+    /// The connection's serial number from ``ConnectionOrder``; 0 until the handshake begins.
     var number: UInt64 = 0
     var phase: Phase
     /// Signs and verifies the frames of an open connection.
     var authenticator = FrameAuthenticator()
     var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
-    /// When an unfinished handshake is given up; when an open connection was opened.
+    /// When the connect or handshake began or, once the connection is open, when it opened.
     var since: Instant
     /// The last thing that went wrong, for the log.
     var lastError: String?
-    /// The far side did not answer any more, which says nothing of its process.
+    /// Whether the socket failed without a reset, as on a timeout. That does not prove that the peer has exited.
     private(set) var isUnanswered = false
 
     init(descriptor: CInt, target: NodeID?, phase: Phase, since: Instant) {
@@ -45,10 +45,9 @@ final class HeartbeatConnection {
         return false
     }
 
-    /// Sends a few bytes whole. Not all fit only when the peer has stopped reading for a long time.
+    /// Sends a few bytes without buffering. The socket is full only if the peer has long stopped reading.
     ///
-    /// - Returns: false when the connection is of no use any more; nothing was sent, and it is still usable, when
-    /// `bytes`   may be dropped.
+    /// - Returns: false if the connection is now unusable. With `mayDrop`, sending nothing at all counts as success.
     func send(_ bytes: Bytes, mayDrop: Bool = false) -> Bool {
         if bytes.isEmpty { return true }
         do throws(SocketFailure) {
@@ -88,17 +87,17 @@ final class HeartbeatConnection {
     }
 }
 
-/// The heartbeats to one peer and the ones from it.
+/// The outgoing and incoming heartbeat connections of one peer.
 struct HeartbeatPeer {
     let node: NodeID
     var endpoint: PeerEndpoint
     var backoff: Backoff
-    /// When to dial, unless `outbound` is there.
+    /// When to dial the peer next, if there is no outgoing connection.
     var dialAt: Instant
     var outbound: HeartbeatConnection?
     var inbound: HeartbeatConnection?
     /// Counts the heartbeats sent by this process.
     var sequence: UInt64 = 0
-    /// The last failure logged, so that a dead peer fills no log.
+    /// The last error that was logged, so that a dead peer does not flood the log with repeats.
     var lastLoggedError: String?
 }

@@ -1,18 +1,18 @@
 import Logging
 import Primitives
 
-/// Where the peers are, for the heartbeats' thread and the data links alike.
+/// Chooses and resolves peer addresses, for both heartbeat and data connections.
 extension HeartbeatService {
-    /// Where to dial a node; nil as long as nothing is known but a name, which is looked up meanwhile.
+    /// Returns the next address to dial. If none is known, starts resolving the node's host names and returns nil.
     func nextAddress(of node: NodeID, for kind: PeerConnectionKind) -> PeerAddress? {
         let candidate = withShared { $0.candidates[node]?.next(for: kind) }
         if candidate == nil { lookUpNames(of: node) }
         return candidate
     }
 
-    /// A dial to `place(of:for:)` failed.
+    /// Records that a dial to the address from `nextAddress(of:for:)` failed.
     ///
-    /// - Returns: nil when there is another place to dial at once; what came of all when none was left.
+    /// - Returns: nil if another address can be dialled at once, and otherwise the errors of all addresses.
     func failed(_ node: NodeID, _ kind: PeerConnectionKind, _ reason: String) -> String? {
         let lastError = withShared { $0.candidates[node]?.failed(kind, reason) }
         // The node may come back with another address.
@@ -20,7 +20,7 @@ extension HeartbeatService {
         return lastError
     }
 
-    /// A connection with an authenticated peer stands, which proves that it lives, and tells where it is.
+    /// Records an authenticated connection, which proves that the peer is alive and updates its known addresses.
     func opened(_ kind: PeerConnectionKind, _ peer: AuthenticatedPeer, _ opening: DialCandidates.Opening) {
         let now = MonotonicClock.now()
         let identity = peer.identity
@@ -28,11 +28,11 @@ extension HeartbeatService {
             shared.candidates[identity.node]?.opened(kind, opening, listen: peer.listen)
             shared.liveness.connected(identity.node, identity.incarnation, now: now, into: &shared.verdicts)
         }
-        // It may have come from another address than before, and its name stand for that.
+        // The peer may have moved to another IP address, so resolve its host names again.
         if case .accepted = opening { lookUpNames(of: identity.node) }
     }
 
-    /// Each name on a thread of its own: one whose servers are silent takes as long as they are, and keeps nobody.
+    /// Resolves each of a node's host names on its own thread, so that a slow DNS server blocks nothing else.
     private func lookUpNames(of node: NodeID) {
         let names = withShared { shared in
             (shared.candidates[node]?.names ?? []).filter { shared.lookups.insert($0).inserted }

@@ -3,16 +3,15 @@ package import NIOCore
 package import Primitives
 import Synchronization
 
-/// What heartbeats tell of this node, asked for by the heartbeat thread before each beat; must be quick and
-/// thread-safe.
+/// Supplies the values that heartbeats report. Called before each heartbeat, so each must be quick and thread-safe.
 package struct HeartbeatSources: Sendable {
     /// Age of the oldest unfinished fdatasync at the given time; zero when none is under way.
     package var diskAge: @Sendable (Instant) -> Interval
     /// Digest of the groups that this node leads and the given peer follows, with their terms.
     package var digest: @Sendable (NodeID) -> UInt64
-    /// The last frame of the log that is on the disk; 0 for none.
+    /// Returns the number of the last durable log frame, or 0 if there is none.
     package var frame: @Sendable () -> UInt64
-    /// The system's wall clock; nil for one that is not told of.
+    /// Returns the wall clock time, or nil to omit it from heartbeats.
     package var wall: @Sendable () -> WallTime?
 
     package init(
@@ -35,27 +34,27 @@ package struct HeartbeatSources: Sendable {
 /// hands the data connections over. Verdicts collect until `takeVerdicts`; `notify` is called, from any thread, when
 /// the first one is waiting.
 package final class HeartbeatService: Sendable {
-    /// What the thread and the callers share.
+    /// The state that the heartbeat thread shares with other threads, under a lock.
     struct Shared {
         var liveness: NodeLiveness
         var verdicts: [LivenessVerdict] = []
-        /// Nodes that proved who they are, and about which the owner is to be asked.
+        /// Authenticated nodes that are unknown or were refused, and whose admission the delegate must decide.
         var unknownPeers: [AuthenticatedPeer] = []
-        /// What the owner has refused, by data directory.
+        /// The processes that the delegate has refused, by data directory.
         var refusals: [StoreID: Refused] = [:]
-        /// A peer says that this process does not count any more.
+        /// A peer's refusal of this process, waiting to be passed to the delegate.
         var refusal: PeerRefusal?
-        /// Whether somebody was told of the verdicts that wait.
+        /// Whether `notify` has already been called for the pending events.
         var isNotified = false
         var cluster: ClusterID?
         var peers: [PeerEndpoint]
         /// Counts changes of `peers` and `refusals`.
         var generation = 0
-        /// Of each peer, for both kinds of connection.
+        /// The addresses to dial for each peer, for both heartbeat and data connections.
         var candidates: [NodeID: DialCandidates]
         /// Names that are being looked up.
         var lookups: Set<String> = []
-        /// Names that stood for nothing when they were looked up last.
+        /// The host names whose last DNS lookup failed.
         var unknownNames: Set<String> = []
         /// The durable frames that the peers' heartbeats have reported.
         var frameTracker = DurableFrameTracker()
@@ -65,20 +64,19 @@ package final class HeartbeatService: Sendable {
 
         var hasEvents: Bool { !verdicts.isEmpty || !unknownPeers.isEmpty || refusal != nil }
 
-        /// What the owner said against this process. Another one on the same directory is judged anew: it may have been
-        /// upgraded.
+        /// Returns the stored refusal of this process. It does not apply after a restart, which may be an upgrade.
         func refusal(of peer: PeerIdentity) -> PeerRefusal? {
             guard let refused = refusals[peer.store], refused.incarnation == peer.incarnation else { return nil }
             return refused.refusal
         }
 
-        /// Of each node the newest counts, so that there are no more than nodes with the secret.
+        /// Queues a node for an admission decision. Only its newest request is kept, which bounds the queue.
         mutating func note(stranger: AuthenticatedPeer) {
             unknownPeers.removeAll { $0.identity.node == stranger.identity.node }
             unknownPeers.append(stranger)
         }
 
-        /// Only what is said for good counts, and most of all that the data directory does not.
+        /// Stores a peer's refusal of this node, unless it is transient. One that requires action takes priority.
         mutating func note(_ reason: PeerRefusal) {
             if reason.needsAction || (reason.known != nil && refusal == nil) { refusal = reason }
         }
@@ -90,11 +88,11 @@ package final class HeartbeatService: Sendable {
     }
 
     package struct Handlers: Sendable {
-        /// Verdicts are waiting.
+        /// Called when failure detector changes or admission events are waiting to be collected.
         package var notify: @Sendable () -> Void
-        /// A data connection, its preamble read; the receiver owns the descriptor.
+        /// Receives an accepted data connection whose preamble has been read, and takes ownership of the descriptor.
         package var dataConnection: @Sendable (CInt) -> Void
-        /// The same for a worker's connection, with the worker's number.
+        /// Receives an accepted connection for a worker thread, with the worker's number.
         package var workerConnection: @Sendable (CInt, Int) -> Void = { descriptor, _ in SystemSocket.close(descriptor)
         }
 
@@ -109,7 +107,7 @@ package final class HeartbeatService: Sendable {
     let configuration: PeerLinkConfiguration
     let sources: HeartbeatSources
     let logger: Logger
-    /// The loops whose turns are watched.
+    /// The event loops that are monitored for stalls.
     let eventLoops: [any EventLoop]
     private let state: Mutex<Shared>
     private let wakeUp: WakePipe
@@ -152,8 +150,7 @@ package final class HeartbeatService: Sendable {
         return port
     }
 
-    /// Says farewell to all peers and ends the thread, which calls `completion` last. The event loops must live until
-    /// then.
+    /// Announces the shutdown to all peers and ends the thread. The event loops must run until `completion` is called.
     package func stop(_ completion: @escaping @Sendable () -> Void) {
         stopped.withLock { $0 = completion }
         withShared { $0.isStopping = true }
@@ -164,7 +161,7 @@ package final class HeartbeatService: Sendable {
 
     func finished() { stopped.withLock { $0 }?() }
 
-    // MARK: - Evidence from the data links
+    // MARK: - Events from the data connections
 
     /// A data connection with an authenticated peer opened.
     func connected(_ peer: AuthenticatedPeer, _ opening: DialCandidates.Opening) {
@@ -173,13 +170,13 @@ package final class HeartbeatService: Sendable {
         wake()
     }
 
-    /// A data connection ended without a farewell.
+    /// Records that a data connection ended without a close frame, which suggests that the peer has died.
     package func linkReset(_ node: NodeID, _ incarnation: Incarnation) {
         let now = MonotonicClock.now()
         withShared { $0.liveness.linkReset(node, incarnation, now: now, into: &$0.verdicts) }
     }
 
-    /// A peer said on a data connection that it stops.
+    /// Records that a peer announced its shutdown on a data connection.
     package func stopping(_ node: NodeID, _ incarnation: Incarnation) {
         let now = MonotonicClock.now()
         withShared { $0.liveness.stopping(node, incarnation, now: now, into: &$0.verdicts) }
@@ -187,8 +184,8 @@ package final class HeartbeatService: Sendable {
 
     // MARK: - Queries and changes, from any thread
 
-    /// What the owner says of a process that has proved who it is, peer or stranger: with a refusal its heartbeat
-    /// connections are closed, and refused from now on; nil takes that back.
+    /// Records the admission decision for an authenticated process. A refusal closes its heartbeat connections and
+    /// rejects new ones; nil lifts the refusal.
     package func judge(_ peer: PeerIdentity, _ refusal: PeerRefusal?) {
         let refused = refusal.map { Refused(incarnation: peer.incarnation, refusal: $0) }
         let hasChanged = withShared { shared in
@@ -201,7 +198,7 @@ package final class HeartbeatService: Sendable {
         if hasChanged { wake() }
     }
 
-    /// What a peer has said since the last call against this process for good.
+    /// Returns and clears the last permanent refusal of this process by a peer.
     package func takeRefusal() -> PeerRefusal? {
         withShared { shared in
             defer { shared.refusal = nil }
@@ -209,7 +206,7 @@ package final class HeartbeatService: Sendable {
         }
     }
 
-    /// The nodes that have proved who they are since the last call, and are no peers or were refused before.
+    /// Returns the unknown or previously refused nodes that have authenticated since the last call.
     package func takeUnknownPeers() -> [AuthenticatedPeer] {
         withShared { shared in
             defer { shared.unknownPeers.removeAll() }
@@ -217,7 +214,7 @@ package final class HeartbeatService: Sendable {
         }
     }
 
-    /// What changed since the last call, in order.
+    /// Returns the failure detector's state changes since the last call, in order.
     package func takeVerdicts() -> [LivenessVerdict] {
         withShared { shared in
             let verdicts = shared.verdicts
@@ -229,16 +226,16 @@ package final class HeartbeatService: Sendable {
 
     package func status(of node: NodeID) -> LivenessStatus { withShared { $0.liveness.status(of: node) } }
 
-    /// The newest incarnation of the node that proved itself.
+    /// Returns the highest start counter with which the node has authenticated.
     package func incarnation(of node: NodeID) -> Incarnation? { withShared { $0.liveness.incarnation(of: node) } }
 
-    /// The last heartbeat of the node's newest process: its digest and its reported ages.
+    /// Returns the last heartbeat from the node's newest process.
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { withShared { $0.liveness.report(of: node) } }
 
-    /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
+    /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
     package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frameTracker.frames(of: store) } }
 
-    /// Whether a process has called less of its log durable than it had before.
+    /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
     package func isRewound(_ process: PeerIdentity) -> Bool { withShared { $0.frameTracker.isRewound(process) } }
 
     func isResponsive(_ node: NodeID) -> Bool {
@@ -252,7 +249,7 @@ package final class HeartbeatService: Sendable {
         return withShared { $0.liveness.silence(of: node, now: now) }
     }
 
-    /// The cluster was founded: from now on it is checked.
+    /// Sets the cluster ID once the cluster has formed. Later handshakes check it against the peer's.
     package func setCluster(_ cluster: ClusterID?) { withShared { $0.cluster = cluster } }
 
     /// Begins to dial and to watch a peer.

@@ -9,8 +9,8 @@ extension HeartbeatThread {
         return connection.since + configuration.limits.handshakeTimeout
     }
 
-    /// Dials every peer whose time has come, and anew the ones that have been silent too long: TCP's own repetition
-    /// backs off for seconds, so that an old connection learns late that a partition has healed.
+    /// Dials the peers whose backoff has expired, and redials those that have been silent too long. TCP retransmission
+    /// backs off for seconds, so an old connection would be slow to notice that a partition has healed.
     func dialDuePeers(now: Instant) {
         for index in peers.indices {
             if let connection = peers[index].outbound, connection.peer != nil {
@@ -47,7 +47,7 @@ extension HeartbeatThread {
         service.withShared { $0.liveness.silence(of: node, now: now) }
     }
 
-    /// The peer is known to live: no reason to wait with dialling it.
+    /// Skips the dial backoff for a peer that is known to be alive.
     func dialNow(_ node: NodeID) {
         guard let index = peers.firstIndex(where: { $0.node == node }), peers[index].outbound == nil else { return }
         peers[index].backoff.reset()
@@ -78,7 +78,7 @@ extension HeartbeatThread {
                         descriptor: descriptor, target: nil, phase: .preamble([]), since: MonotonicClock.now()))
             }
         } catch {
-            // Out of descriptors or memory: the connection stays in the queue, to be taken when there are some.
+            // Out of descriptors or memory. The connection stays in the listen backlog, so try again shortly.
             listenerMutedUntil = MonotonicClock.now() + .milliseconds(100)
             service.logger.error("cannot accept peer connections: \(error)")
         }
@@ -92,7 +92,7 @@ extension HeartbeatThread {
 
     // MARK: - Events
 
-    /// The socket has something to say.
+    /// Handles a poll event on a connection's socket.
     func ready(_ connection: HeartbeatConnection) {
         switch connection.phase {
         case .connecting: finishConnect(connection)
@@ -151,7 +151,7 @@ extension HeartbeatThread {
     }
 
     private func readFrames(_ connection: HeartbeatConnection) {
-        // Bounded, so that one peer cannot keep the thread.
+        // Limit the number of reads, so that one peer cannot monopolize the thread.
         for _ in 0..<16 {
             switch SystemSocket.read(connection.descriptor, into: buffer) {
             case .wouldBlock: return
@@ -252,13 +252,13 @@ extension HeartbeatThread {
         }
     }
 
-    /// Why an authenticated connection does not count: a stranger's, or one that comes too late.
+    /// Returns why an authenticated connection is refused, such as an unknown node or a stale process; nil to accept.
     private func refusal(of peer: AuthenticatedPeer, _ connection: HeartbeatConnection) -> PeerRefusal? {
         let node = peer.identity.node
         let isPeer = peers.contains { $0.node == node }
         let judgement = service.withShared { shared in
             let refusal = shared.refusal(of: peer.identity)
-            // The owner is asked about strangers, and whether it still refuses whom it did.
+            // Ask the delegate whether to admit an unknown node, or whether an earlier refusal still applies.
             if !isPeer || refusal != nil { shared.note(stranger: peer) }
             return refusal
         }
@@ -287,7 +287,7 @@ extension HeartbeatThread {
         let now = MonotonicClock.now()
         let node = peer.identity.node
         guard let index = peers.firstIndex(where: { $0.node == node }) else { return connection.close() }
-        // The heartbeats behind a late handshake are older than those already heard, and would look like a rewound log.
+        // Drop a superseded connection: its old heartbeats would make the peer's log appear to have been rolled back.
         if connection.target == nil && !order.open(connection.number, with: node) { return connection.close() }
         if case .handshake(let handshake) = connection.phase { connection.authenticator = handshake.authenticator }
         connection.phase = .open(peer)
@@ -306,7 +306,7 @@ extension HeartbeatThread {
         }
     }
 
-    /// Closes what is open with processes that the owner has refused since. They dial anew, and are told why.
+    /// Closes the connections of processes that have since been refused. They learn the reason when they redial.
     func dropRefused() {
         for index in peers.indices {
             if isRefused(peers[index].inbound) { drop(&peers[index].inbound, .closing) }
@@ -321,7 +321,7 @@ extension HeartbeatThread {
 
     // MARK: - Closing
 
-    /// The far side ended the connection: evidence against its process if it was open, and the process has answered.
+    /// Handles a failed connection. If it was open and the peer closed or reset it, the peer is suspected.
     func lost(_ connection: HeartbeatConnection, now: Instant) {
         if let peer = connection.peer, !connection.isUnanswered {
             service.withShared {
@@ -331,7 +331,7 @@ extension HeartbeatThread {
         dropLocally(connection, connection.lastError ?? "lost")
     }
 
-    /// We end the connection, or it was ended with notice: no evidence.
+    /// Closes a connection without suspecting the peer, and schedules a redial if it was an outgoing one.
     private func dropLocally(_ connection: HeartbeatConnection, _ reason: String) {
         let wasOpen = connection.peer != nil
         connection.close()
@@ -345,7 +345,7 @@ extension HeartbeatThread {
         }
     }
 
-    /// The dial under way found nobody, or somebody else: dials the next place, or when all were tried later.
+    /// Handles a failed dial: tries the peer's next address at once, or backs off if all have failed.
     private func failed(_ index: Int, _ reason: String, now: Instant) {
         guard let lastError = service.failed(peers[index].node, .heartbeat, reason) else {
             peers[index].dialAt = now

@@ -3,14 +3,13 @@ import Logging
 import NIOCore
 import Primitives
 
-/// The heartbeat thread: polls its sockets, beats every interval, turns the detector. Everything here is confined to
-/// it.
+/// Polls the heartbeat sockets, sends heartbeats and runs the failure detector. All state is confined to one thread.
 final class HeartbeatThread {
     struct Start: Sendable {
         var service: HeartbeatService
         var handlers: HeartbeatService.Handlers
         var listener: CInt
-        /// That the listener got.
+        /// The listening port that is advertised to peers.
         var port: UInt16
         var wakeUp: WakePipe
     }
@@ -20,13 +19,13 @@ final class HeartbeatThread {
     let listener: CInt
     private let wakeUp: WakePipe
     let configuration: PeerLinkConfiguration
-    /// Where dials leave from; nil when that is up to the system.
+    /// The source address of outgoing connections; nil lets the kernel choose.
     let local: SocketAddressBytes?
     private var watches: [LoopWatch]
 
     /// Sorted by node.
     var peers: [HeartbeatPeer] = []
-    /// Accepted, and not yet open.
+    /// The accepted connections whose handshake has not finished.
     var unauthenticated: [HeartbeatConnection] = []
     var cluster: ClusterID?
     var order = ConnectionOrder()
@@ -35,7 +34,7 @@ final class HeartbeatThread {
 
     private var nextBeat: Instant
     private var generation = -1
-    /// Until when the listener is left alone, after the system refused a connection for want of resources.
+    /// The listener is not polled until this time, after `accept` failed for lack of resources.
     var listenerMutedUntil = Instant.zero
     private var polls: [pollfd] = []
     private var polled: [HeartbeatConnection] = []
@@ -43,7 +42,7 @@ final class HeartbeatThread {
     /// - Returns: 0, or the error number.
     static func spawn(_ start: Start) -> Int32 {
         SystemThread.start {
-            // On Linux this concerns the calling thread only; without the privilege it stays as it is.
+            // Raise the priority. On Linux this affects only this thread, and fails harmlessly without the privilege.
             setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, -10)
             HeartbeatThread(start).run()
         }
@@ -84,7 +83,7 @@ final class HeartbeatThread {
         end()
     }
 
-    /// Takes over what callers changed; false when it is time to stop.
+    /// Applies the changes that other threads have requested. Returns false if the thread must stop.
     private func update() -> Bool {
         let snapshot = service.withShared { shared in
             let urgentDials = shared.urgentDials
@@ -150,7 +149,7 @@ final class HeartbeatThread {
         }
     }
 
-    /// Tells of new verdicts, once until they are taken.
+    /// Signals that failure detector events are waiting, unless that was already signalled.
     private func publish() {
         let shouldNotify = service.withShared { shared in
             guard shared.hasEvents, !shared.isNotified else { return false }

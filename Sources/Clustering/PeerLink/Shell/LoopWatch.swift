@@ -2,13 +2,13 @@ import NIOCore
 import Primitives
 import Synchronization
 
-/// Notices an event loop that hangs: asks it for a turn now and then and measures how long the answer takes.
+/// Detects a stalled event loop by periodically submitting a probe task and measuring how long it waits.
 ///
-/// A loop without work gets one empty turn per period.
+/// An idle loop is woken once per period.
 struct LoopWatch {
     private static let period = Interval.milliseconds(200)
 
-    /// The number of the last question answered, written by the loop.
+    /// The number of the last probe task that ran, written by the event loop.
     private final class Answer: Sendable {
         let number = Atomic<UInt64>(0)
     }
@@ -20,7 +20,7 @@ struct LoopWatch {
 
     init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// How long the loop owes an answer; zero when it does not. Asks again when it is time.
+    /// Returns how long the current probe has been waiting, or zero if none is. Submits the next probe when it is due.
     mutating func age(now: Instant) -> Interval {
         let answered = answer.number.load(ordering: .relaxed)
         if answered != asked { return now - askedAt }

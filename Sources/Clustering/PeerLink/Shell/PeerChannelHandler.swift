@@ -12,37 +12,37 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case closed
     }
 
-    /// A buffer is given to the channel at this size, so that none grows by copying; the flush writes them together.
+    /// The size at which the output buffer is passed to the channel, to avoid the copying that growing it would need.
     private static let bufferSize = 256 << 10
-    /// Chunks encoded and not taken by the socket: what a large message costs beside itself.
+    /// The maximum number of encoded chunks waiting for the socket, which bounds a large message's extra memory.
     private static let chunkWindow = 4
 
     private unowned let owner: any PeerConnectionOwner
     private let limits: PeerLinkLimits
-    /// Its number in the owner's ``ConnectionOrder``.
+    /// The connection's serial number from ``ConnectionOrder``.
     let number: UInt64
-    /// Whom we dialled; nil for an accepted connection.
+    /// The node that was dialled; nil for an accepted connection.
     let target: NodeID?
-    /// Numeric; nil where the system did not tell.
+    /// The peer's IP address, if known.
     let remoteHost: String?
     let startedAt = MonotonicClock.now()
-    /// Reads the certificates of an encrypted connection. It is taken when the first frame arrives.
+    /// Reads the certificates of a TLS connection. Called once, when the first frame arrives.
     var certificates: (() throws -> PeerHandshake.Certificates)?
     private var phase: Phase
     private var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
     private var assembler: PeerMessageAssembler
     private var closeReason: PeerCloseReason?
     private var lastError: String?
-    /// The far side did not answer any more, which says nothing of its process.
+    /// Whether the socket failed without a reset, as on a timeout. That does not prove that the peer has exited.
     private var isUnanswered = false
-    /// Ends the handshake, and later runs the watchdog.
+    /// The timer for the handshake timeout and, once the connection is open, for pings.
     private var timeout: Scheduled<Void>?
     private var watchdog = ConnectionWatchdog()
     private var context: ChannelHandlerContext?
     private var pending = ByteBuffer()
-    /// Bytes of `pending` and of what was written since the last flush.
+    /// The number of bytes encoded since the last flush.
     private var unflushed = 0
-    /// A message too large for one frame, and what was sent behind it.
+    /// Queues a message that is too large for one frame, and the messages sent after it.
     private var backlog = PeerBacklog()
     private var chunksOut = 0
     /// The backlog was above the high-water mark, and has not fallen to half of it.
@@ -78,15 +78,15 @@ final class PeerChannelHandler: ChannelInboundHandler {
         return pending.readableBytes + backlog.byteCount + (written ?? 0)
     }
 
-    /// Whether more than the high-water mark waits.
+    /// Whether the unsent bytes exceed the high-water mark.
     var isBackedUp: Bool {
         guard let context else { return false }
         return !context.channel.isWritable || isHeldUp
             || pending.readableBytes > limits.backedUpBytes
     }
 
-    /// Gathers one message: `payload` and then `parts`, `count` bytes together. What is large leaves in chunks, as the
-    /// socket takes them, and what comes behind it waits for its turn.
+    /// Buffers one message made of `payload` and `parts`, `count` bytes in total. A large message is sent in chunks as
+    /// the socket drains, and later messages queue up behind it.
     func send(_ payload: Bytes, _ parts: [Bytes], count: Int) {
         if backlog.isEmpty && count <= PeerFrame.wholeMessage {
             encode([payload] + parts, count: count, isContinued: false, total: nil)
@@ -98,7 +98,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         feed()
     }
 
-    /// Encodes from the backlog while few chunks wait for the socket.
+    /// Encodes queued messages until the limit of chunks waiting for the socket is reached.
     private func feed() {
         while chunksOut < PeerChannelHandler.chunkWindow, !backlog.isEmpty {
             while pending.readableBytes < PeerFrame.chunkSize,
@@ -115,7 +115,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         return false
     }
 
-    /// The socket has taken a chunk.
+    /// Continues sending queued messages after a chunk has been written to the socket.
     private func chunkLeft() {
         chunksOut -= 1
         guard case .open(let peer) = phase, let context else { return }
@@ -149,7 +149,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         offset += bytes.count
     }
 
-    /// Gives the channel what was gathered, and returns it.
+    /// Writes the output buffer to the channel without flushing, and returns the buffer for reuse.
     @discardableResult
     private func writePending(isChunk: Bool = false) -> ByteBuffer {
         let gathered = pending
@@ -161,7 +161,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             chunksOut += 1
             let loop = context.eventLoop.assumeIsolated()
             let left = context.eventLoop.makePromise(of: Void.self)
-            // The socket's success is reported from within a write or flush; what follows comes after it.
+            // The promise can complete inside a write or flush, so defer the next chunk to avoid re-entrancy.
             left.futureResult.assumeIsolated().whenComplete { _ in loop.execute { self.chunkLeft() } }
             promise = left
         }
@@ -169,13 +169,13 @@ final class PeerChannelHandler: ChannelInboundHandler {
         return gathered
     }
 
-    /// Hands everything gathered to the socket with one system call.
+    /// Writes all buffered messages to the socket with one system call.
     func flush() {
         guard unflushed > 0 else { return }
         unflushed = 0
         var gathered = writePending()
         context?.flush()
-        // The memory is reused, in place if the socket has taken everything.
+        // Reuse the output buffer. This needs no allocation if the socket has accepted all of it.
         if pending.capacity == 0 && gathered.capacity <= 2 * PeerChannelHandler.bufferSize {
             gathered.clear()
             pending = gathered
@@ -209,7 +209,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     // MARK: - Closing
 
-    /// Ends the connection from this side. The owner is not called any more.
+    /// Closes the connection from this side, without any further callback.
     func close(_ closeReason: PeerCloseReason?) {
         if case .open = phase, let closeReason {
             writePending()
@@ -223,7 +223,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         context?.close(promise: nil)
     }
 
-    /// The connection is of no use: tells the owner and closes.
+    /// Closes the connection and reports a failed handshake or a lost peer link.
     private func fail(_ reason: PeerLinkDownReason, text: String) {
         let phase = phase
         close(.closing)
@@ -234,7 +234,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         }
     }
 
-    /// The channel could not be made.
+    /// Reports that the connection could not be set up.
     func connectFailed(_ reason: String) { fail(.closed, text: reason) }
 
     // MARK: - Channel events
@@ -320,7 +320,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        // It may come from inside a flush; the delegate hears of it afterwards.
+        // This event can fire inside a flush, so notify the delegate later to avoid re-entrancy.
         guard case .open = phase, context.channel.isWritable, !isHeldUp else { return }
         context.eventLoop.assumeIsolated().execute {
             if case .open(let peer) = self.phase { self.owner.peerLinkDrained(peer.identity.node) }

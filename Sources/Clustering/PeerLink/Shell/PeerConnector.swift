@@ -7,7 +7,7 @@ import Primitives
 protocol PeerConnectionOwner: AnyObject {
     var configuration: PeerLinkConfiguration { get }
     var heartbeats: HeartbeatService { get }
-    /// What the peer is told at the end of the handshake.
+    /// The application data that is sent to the peer at the end of the handshake.
     var bootstrap: Bytes { get }
 
     /// Returns why an authenticated peer is not let in; nil if it is.
@@ -22,7 +22,7 @@ protocol PeerConnectionOwner: AnyObject {
     func peerLinkDrained(_ node: NodeID)
 }
 
-/// Makes the channels of data connections. A failure reaches the handler's owner as `handshakeFailed`.
+/// Creates the NIO channels of data connections. A failure is reported to `PeerConnectionOwner.handshakeFailed`.
 struct PeerConnector {
     private static let userTimeout = NIOBSDSocket.Option(rawValue: TCP_USER_TIMEOUT)
 
@@ -55,7 +55,7 @@ struct PeerConnector {
         }
     }
 
-    /// The preamble is never encrypted, because it says who is to read the rest.
+    /// Sets up a channel's pipeline. The preamble precedes TLS, because it selects the thread that serves the socket.
     private func bootstrap(for handler: PeerChannelHandler, preamble: [UInt8]?) -> ClientBootstrap {
         let bound = NIOLoopBound(handler, eventLoop: eventLoop)
         let high = configuration.limits.backedUpBytes
@@ -75,7 +75,7 @@ struct PeerConnector {
     }
 }
 
-/// Writes the preamble before the other handlers write. It leaves with what they flush.
+/// Writes the protocol preamble ahead of all other output. It is sent with the first flush.
 private final class PreambleHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// Puts TLS below the data connections. What it verifies comes on top of the shared secret.
+/// Adds TLS to the data connections. Certificates are verified in addition to the shared secret.
 package struct PeerEncryption: Sendable {
     /// The encryption of one connection.
     package struct Session {

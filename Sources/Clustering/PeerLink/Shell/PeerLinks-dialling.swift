@@ -3,7 +3,7 @@ import NIOCore
 import Primitives
 
 extension PeerLinks {
-    /// Connects to the peer, if that is our part, and there is neither a link nor an attempt.
+    /// Dials the peer if this node has the lower ID and no connection is open or being opened.
     func dial(_ index: Int) {
         let node = peers[index].endpoint.node
         guard !isStopped, configuration.identity.node < node else { return }
@@ -40,7 +40,7 @@ extension PeerLinks {
         PeerConnector(configuration: configuration, eventLoop: eventLoop).adopt(descriptor, for: handler)
     }
 
-    /// Dials the next place, or when all were tried later.
+    /// Handles a failed dial: tries the peer's next address at once, or backs off if all have failed.
     func dialFailed(_ handler: PeerChannelHandler, _ reason: String) {
         guard let index = peers.firstIndex(where: { $0.attempt === handler }) else { return }
         peers[index].attempt = nil
@@ -65,8 +65,7 @@ extension PeerLinks {
         }
     }
 
-    /// The node is known to live: dials it at once. An attempt that is older than the news may hang on its dead
-    /// process.
+    /// Dials a node that is known to be alive. An older attempt is abandoned, as it may be stuck on a dead process.
     func dialNow(_ node: NodeID) {
         guard let index = index(of: node), peers[index].link == nil else { return }
         peers[index].backoff.reset()

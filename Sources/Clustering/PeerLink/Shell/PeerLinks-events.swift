@@ -15,7 +15,7 @@ extension PeerLinks: PeerConnectionOwner {
 
     func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal? {
         let node = peer.identity.node
-        // First: a node on another store counts its incarnations anew, and should hear the real reason.
+        // Ask the delegate first: a new data directory resets the start counter, so "stale" would be the wrong reason.
         if let refusal = judge(peer) { return refusal }
         considerUnknownPeer(peer)
         guard !isStopped, let index = index(of: node) else {
@@ -37,14 +37,14 @@ extension PeerLinks: PeerConnectionOwner {
         return nil
     }
 
-    /// Asks the owner, by whose word the heartbeats go, too.
+    /// Asks the delegate whether to admit a peer, and applies the decision to its heartbeat connections too.
     private func judge(_ peer: AuthenticatedPeer) -> PeerRefusal? {
         let refusal = delegate?.refusal(of: peer)
         heartbeats.judge(peer.identity, refusal)
         return refusal
     }
 
-    /// A node that is no peer has proved who it is: the owner may take it for one.
+    /// Adds an authenticated but unknown node as a peer, if the delegate agrees.
     private func considerUnknownPeer(_ stranger: AuthenticatedPeer) {
         guard !isStopped, index(of: stranger.identity.node) == nil, let address = stranger.listen else { return }
         if delegate?.admits(stranger, at: address) ?? false {
@@ -52,7 +52,7 @@ extension PeerLinks: PeerConnectionOwner {
         }
     }
 
-    /// A peer that has proved itself does not let this node in.
+    /// Tells the delegate that an authenticated peer has refused this node.
     func refused(_ refusal: PeerRefusal) {
         if let known = refusal.known { delegate?.outrun(by: known) }
         if refusal.needsAction { delegate?.notAdmitted(refusal) }
@@ -81,7 +81,7 @@ extension PeerLinks: PeerConnectionOwner {
                 "\(name(of: node)) has another number of shards or an older release, so one thread relays its traffic",
                 metadata: ["own": "\(max(configuration.workers, 1))", "peer": "\(max(peer.lane & 0xFF, 1))"])
         }
-        // The verdict on the new process precedes its link.
+        // Tell the delegate that the peer's process is alive before telling it that the peer link is up.
         heartbeats.connected(peer, handler.target == nil ? .accepted(from: handler.remoteHost) : .dialled)
         deliverVerdicts()
         guard let index = self.index(of: node), peers[index].link === handler else { return }
@@ -103,21 +103,20 @@ extension PeerLinks: PeerConnectionOwner {
         deliverVerdicts()
     }
 
-    /// Closes the link to a node, if it is still there, and makes another: it sent what its receiver does not
-    /// understand, or a new handshake is to tell what the last one could not. May be called from within
-    /// `PeerLinksDelegate.received`.
+    /// Closes the peer link to a node, if open, and reconnects: after an undecodable message, or to send new data in a
+    /// fresh handshake. May be called from within `PeerLinksDelegate.received`.
     package func reset(_ node: NodeID, _ reason: PeerLinkDownReason = .notUnderstood) {
         guard let index = index(of: node), peers[index].link != nil else { return }
         close(index, reason, closeReason: .closing)
         if let index = self.index(of: node) { scheduleDial(index) }
     }
 
-    /// Closes the open link, if there is one, and says so.
+    /// Closes the peer link, if it is open, and notifies the delegate.
     func close(_ index: Int, _ reason: PeerLinkDownReason, closeReason: PeerCloseReason?) {
         guard let link = peers[index].link else { return }
         let node = peers[index].endpoint.node
         peers[index].link = nil
-        // Nodes that do not understand each other take their time.
+        // Keep the backoff after a short-lived connection, so that incompatible nodes do not reconnect in a tight loop.
         if MonotonicClock.now() - peers[index].linkedAt >= .seconds(1) { peers[index].backoff.reset() }
         link.close(closeReason)
         logger.info("lost the connection to \(name(of: node)): \(reason)")
@@ -156,8 +155,7 @@ extension PeerLinks: PeerConnectionOwner {
         dialNow(node)
     }
 
-    /// Gives up the link of a suspected node that stays silent. TCP would keep it, and be slow to use it when the
-    /// silence ends.
+    /// Closes the peer link of a suspected node that stays silent, because TCP's backoff would delay its recovery.
     private func watchSilence(of node: NodeID) {
         guard let index = index(of: node) else { return }
         let limit = configuration.limits.silentLinkTimeout

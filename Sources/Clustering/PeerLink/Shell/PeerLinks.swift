@@ -2,9 +2,9 @@ package import Logging
 package import NIOCore
 package import Primitives
 
-/// The bytes of the connections to one peer.
+/// The byte counters of the connections to one peer.
 package struct PeerTraffic: Hashable, Sendable {
-    /// Waiting for the sockets.
+    /// The bytes that are waiting to be written to the sockets.
     package var buffered = 0
     package var sent: UInt64 = 0
     package var received: UInt64 = 0
@@ -20,28 +20,28 @@ package struct PeerTraffic: Hashable, Sendable {
 package struct PeerStatus: Hashable, Sendable {
     package var endpoint: PeerEndpoint
     package var liveness: LivenessStatus
-    /// Time since its last sign of life.
+    /// The time since the peer was last heard from.
     package var silence: Interval
-    /// The peer at the other end of the open link; nil without one.
+    /// The identity of the connected process; nil while the peer link is down.
     package var linked: PeerIdentity?
     package var traffic: PeerTraffic
-    /// Why the last attempt to connect failed, while there is no link.
+    /// Why the last attempt to connect failed, while the peer link is down.
     package var lastError: String?
     /// The peer's `cluster.failure_timeout`, if its heartbeats report it.
     package var failureTimeout: Interval?
 }
 
-/// The node's links to its peers: one data connection each, on one event loop, beside the heartbeats.
+/// The node's peer links: one data connection to each peer, all on one event loop, separate from the heartbeats.
 ///
-/// Everything is called on the loop. Of two nodes the lower dials; a node that has just started is noticed by its
-/// heartbeats, so that the other need not wait to dial it. Messages arrive in order and once, or not at all when the
-/// link goes down: whoever sends keeps what must not be lost.
+/// All methods must be called on that loop. The node with the lower ID dials, and skips its backoff when heartbeats
+/// show that the peer has started. Messages arrive in order and at most once. They can be lost when a peer link goes
+/// down, so the sender must keep what it may need to send again.
 package final class PeerLinks {
     struct Peer {
         var endpoint: PeerEndpoint
         /// The open connection.
         var link: PeerChannelHandler?
-        /// When the last one was opened.
+        /// When the most recent connection opened.
         var linkedAt = Instant.zero
         /// The dial under way.
         var attempt: PeerChannelHandler?
@@ -49,16 +49,16 @@ package final class PeerLinks {
         var dialled: PeerAddress?
         var backoff: Backoff
         var redial: Scheduled<Void>?
-        /// Looks from time to time, while the node is suspected, whether it has become silent.
+        /// A timer that closes the connection if the peer stays suspected and silent.
         var watch: Scheduled<Void>?
         var lastError: String?
     }
 
-    /// What the links were made with; from `start` on with the port that is listened on.
+    /// The peer link settings. `start` fills in the actual listening port.
     package private(set) var configuration: PeerLinkConfiguration
     /// The loop that everything is called on.
     package let eventLoop: any EventLoop
-    /// Told of everything; must outlive the links or be nil.
+    /// Receives the messages and events of all peer links.
     package weak var delegate: (any PeerLinksDelegate)?
     /// What each peer is told at the end of the handshake, at most 64 KiB: this node's view of the cluster.
     package var bootstrap = Bytes()
@@ -71,7 +71,7 @@ package final class PeerLinks {
     package let heartbeats: HeartbeatService
     /// Sorted by node.
     var peers: [Peer] = []
-    /// Accepted connections that have not proved who they are.
+    /// The accepted connections whose handshake has not finished.
     var unauthenticated: [PeerChannelHandler] = []
     var randomness = SystemRandomNumberGenerator()
     var order = ConnectionOrder()
@@ -80,7 +80,7 @@ package final class PeerLinks {
 
     /// - Parameters:
     ///   - eventLoop: of a `MultiThreadedEventLoopGroup`; all methods are called on it.
-    ///   - otherLoops: loops whose turns are watched as well.
+    ///   - otherLoops: further event loops to monitor for stalls.
     package init(
         configuration: PeerLinkConfiguration, eventLoop: any EventLoop, otherLoops: [any EventLoop] = [],
         sources: HeartbeatSources, logger: Logger
@@ -123,8 +123,7 @@ package final class PeerLinks {
         return port
     }
 
-    /// Says farewell to all peers, closes everything and ends the heartbeat thread; the future is done when it has
-    /// ended.
+    /// Announces the shutdown and closes all connections. The future completes when the heartbeat thread has ended.
     package func shutdown() -> EventLoopFuture<Void> {
         eventLoop.preconditionInEventLoop()
         let promise = eventLoop.makePromise(of: Void.self)
@@ -148,9 +147,9 @@ package final class PeerLinks {
 
     // MARK: - Sending
 
-    /// Gathers one message for `node`: `payload` and then `parts`, without a boundary; it leaves with the next `flush`.
+    /// Buffers one message for `node`, the concatenation of `payload` and `parts`. The next `flush` sends it.
     ///
-    /// - Returns: false when there is no link, or the message is longer than `PeerLinkLimits.messageBytes`.
+    /// - Returns: false if the peer link is down or overflows, or the message exceeds `PeerLinkLimits.messageBytes`.
     @discardableResult
     package func send(_ payload: Bytes, followedBy parts: [Bytes] = [], to node: NodeID) -> Bool {
         guard let index = index(of: node), let link = peers[index].link else { return false }
@@ -169,21 +168,21 @@ package final class PeerLinks {
         return true
     }
 
-    /// Hands everything gathered to the sockets, with one system call per peer.
+    /// Writes all buffered messages to the sockets, with one system call per peer.
     package func flush() {
         guard needsFlush else { return }
         needsFlush = false
         for index in peers.indices { peers[index].link?.flush() }
     }
 
-    /// Whether more than `PeerLinkLimits.backedUpBytes` wait for the node's socket: time to send only what is small and
-    /// urgent. `peerLinkDrained` tells when it is over.
+    /// Whether more than `PeerLinkLimits.backedUpBytes` are waiting to be sent to the node. If so, send only small,
+    /// urgent messages until `peerLinkDrained` is called.
     package func isBackedUp(_ node: NodeID) -> Bool {
         guard let index = index(of: node), let link = peers[index].link else { return false }
         return link.isBackedUp
     }
 
-    /// Resets a link of which nothing can be dropped and that cannot hold more; reported outside of the caller's call.
+    /// Resets a peer link whose send buffer is full. The reset is deferred, so that `send` never calls the delegate.
     private func overflow(_ node: NodeID, _ link: PeerChannelHandler) {
         let bound = NIOLoopBound((self, link), eventLoop: eventLoop)
         eventLoop.execute {
@@ -199,15 +198,15 @@ package final class PeerLinks {
     /// Whether messages can be sent to `node`.
     package func isLinked(_ node: NodeID) -> Bool { index(of: node).map { peers[$0].link != nil } ?? false }
 
-    /// Where a peer is looked for.
+    /// Returns the configured address of a peer.
     package func endpoint(of node: NodeID) -> PeerEndpoint? { index(of: node).map { peers[$0].endpoint } }
 
-    /// Who is at the other end of the open link to `node`.
+    /// Returns the identity of the connected process of `node`; nil while the peer link is down.
     package func linkedPeer(_ node: NodeID) -> PeerIdentity? {
         index(of: node).flatMap { peers[$0].link?.peer?.identity }
     }
 
-    /// Returns the route for the workers' connections of the open link; nil unless both nodes have the same layout.
+    /// Returns what worker threads need to connect directly to `node`; nil unless both nodes have the same workers.
     package func route(to node: NodeID) -> PeerRoute? {
         guard let index = index(of: node), let link = peers[index].link, let peer = link.peer,
             configuration.workers > 0, peer.lane == configuration.layout
@@ -216,20 +215,20 @@ package final class PeerLinks {
         return PeerRoute(peer: peer.identity, attempt: link.number, address: peers[index].dialled)
     }
 
-    /// The features that both ends of the open link to `node` announced; nil without a link.
+    /// Returns the feature bits that both this node and `node` announced; nil while the peer link is down.
     package func features(of node: NodeID) -> UInt64? { index(of: node).flatMap { peers[$0].link?.peer?.features } }
 
     package func liveness(of node: NodeID) -> LivenessStatus { heartbeats.status(of: node) }
 
     package func incarnation(of node: NodeID) -> Incarnation? { heartbeats.incarnation(of: node) }
 
-    /// The last heartbeat of the node's newest process, with its digest.
+    /// Returns the last heartbeat from the node's newest process.
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { heartbeats.lastHeartbeat(of: node) }
 
-    /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
+    /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
     package func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.frames(of: store) }
 
-    /// Whether a process has called less of its log durable than it had before.
+    /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
     package func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.isRewound(process) }
 
     /// The state of all peers, ascending by node.
@@ -254,7 +253,7 @@ package final class PeerLinks {
         if let index = index(of: endpoint.node) { dial(index) }
     }
 
-    /// Forgets a peer and closes its link.
+    /// Removes a peer and closes its connections.
     package func remove(_ node: NodeID) {
         guard let index = index(of: node) else { return }
         peers[index].redial?.cancel()

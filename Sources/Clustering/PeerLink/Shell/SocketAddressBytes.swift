@@ -28,8 +28,8 @@ struct SocketAddressBytes: Sendable {
         }
     }
 
-    /// Where the dials of a node leave from that listens at `listen`, so that one firewall rule cuts a pair of nodes;
-    /// nil where that is up to the system.
+    /// The source address for outgoing connections of a node that listens at `listen`, so that one firewall rule
+    /// separates two nodes. Returns nil for a host name or a wildcard, which leaves the choice to the kernel.
     init?(sourceOf listen: PeerAddress) {
         guard listen.isNumeric, !listen.isWildcard, let own = SocketAddressBytes(resolving: listen, numericOnly: true)
         else { return nil }
@@ -52,10 +52,10 @@ struct SocketAddressBytes: Sendable {
         withUnsafeBytes(of: storage) { UInt16(bigEndian: $0.load(fromByteOffset: 2, as: UInt16.self)) }
     }
 
-    /// The address a listening socket got.
+    /// The local address to which a socket is bound.
     init?(boundTo descriptor: CInt) { self.init(of: descriptor, getsockname) }
 
-    /// The far side of a connection.
+    /// The remote address of a connected socket.
     init?(connectedTo descriptor: CInt) { self.init(of: descriptor, getpeername) }
 
     private typealias AddressGetter = (CInt, UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> CInt
@@ -77,7 +77,7 @@ struct SocketAddressBytes: Sendable {
         }
     }
 
-    /// The host in digits. An IPv4 address is one, too, when it reached a socket for both families.
+    /// The IP address as text. An IPv4-mapped IPv6 address is returned as plain IPv4.
     var host: String? {
         var text = [CChar](repeating: 0, count: 128)
         let result = withSockaddr { getnameinfo($0, $1, &text, 128, nil, 0, NI_NUMERICHOST) }
@@ -96,7 +96,7 @@ struct SocketAddressBytes: Sendable {
         }
     }
 
-    /// The numeric addresses that a name stands for, the best first. Blocks for as long as name servers take.
+    /// Resolves a host name to its IP addresses, in order of preference. Blocks until the resolver answers.
     static func lookUp(_ name: String) -> (addresses: [String], failure: String?) {
         var hints = addrinfo()
         hints.ai_family = AF_UNSPEC

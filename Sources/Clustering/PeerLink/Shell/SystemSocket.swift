@@ -13,23 +13,22 @@ enum SystemSocket {
     enum ReadResult {
         case bytes(Int)
         case wouldBlock
-        /// FIN.
+        /// The peer has closed the connection (FIN).
         case end
         case failed(SocketFailure)
     }
 
-    /// Milliseconds that what was sent may stay without an answer: something between the nodes may drop the packets of
-    /// connections that it has forgotten, and let new ones through. Left to itself the system tries for a quarter of an
-    /// hour (tcp(7), `tcp_retries2`).
+    /// `TCP_USER_TIMEOUT` in milliseconds. A firewall may drop the packets of a connection that it has forgotten while
+    /// it lets new ones through, and by default the kernel retransmits for 15 minutes (tcp(7), `tcp_retries2`).
     static let answerTimeout: Int32 = 10_000
 
-    /// Listens where a node with this address does: there, or for a host name on all interfaces.
+    /// Listens on the given IP address or `localhost`. For any other host name, listens on all interfaces.
     static func listen(for address: PeerAddress) throws(SocketFailure) -> CInt {
         if address.bindsOnlyThisHost { return try listen(on: address) }
         do throws(SocketFailure) {
             return try listen(on: PeerAddress(host: "::", port: address.port))
         } catch {
-            // There may be no IPv6.
+            // Fall back to IPv4 if the machine has no IPv6.
             guard [EAFNOSUPPORT, EADDRNOTAVAIL].contains(error.errno) else { throw error }
             return try listen(on: PeerAddress(host: "0.0.0.0", port: address.port))
         }
@@ -41,7 +40,7 @@ enum SystemSocket {
         }
         let descriptor = try make(address.family)
         set(descriptor, SOL_SOCKET, SO_REUSEADDR)
-        // What is for all addresses is for those of IPv4 as well, whatever the system's default.
+        // Make the IPv6 wildcard accept IPv4 connections too, whatever the system's default.
         if endpoint.isWildcard && address.family == AF_INET6 {
             set(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, to: 0)
         }
@@ -76,7 +75,7 @@ enum SystemSocket {
         return descriptor
     }
 
-    /// How a connect ended.
+    /// Returns the error of a finished non-blocking connect, or nil if it succeeded.
     static func connectFailure(_ descriptor: CInt) -> SocketFailure? {
         var value: Int32 = 0
         var length = socklen_t(MemoryLayout<Int32>.size)
@@ -125,7 +124,7 @@ enum SystemSocket {
         }
     }
 
-    /// Whether the far side has ended the connection. The system gives one up for other reasons.
+    /// Whether the error means that the peer reset the connection, as opposed to a local cause such as a timeout.
     static func isReset(_ error: CInt) -> Bool { error == ECONNRESET || error == EPIPE }
 
     static func close(_ descriptor: CInt) { _ = Glibc.close(descriptor) }

@@ -1,6 +1,6 @@
 import Glibc
 
-/// Threads for what an event loop must not do: blocking, or waiting for its turn.
+/// Starts threads for work that would block an event loop, or that a busy event loop must not delay.
 enum SystemThread {
     /// Runs `body` on a thread of its own, which ends with it.
     ///

@@ -1,14 +1,14 @@
 import Glibc
 
-/// Ends another thread's poll.
+/// A pipe that wakes another thread from `poll`.
 final class WakePipe: Sendable {
-    /// To be polled for reading.
+    /// The pipe's read end, which the sleeping thread polls.
     let descriptor: CInt
     private let writing: CInt
 
     init() {
         var ends: [CInt] = [-1, -1]
-        // Without descriptors left there is nothing to poll, and changes are seen at the next beat.
+        // If the pipe cannot be created, the polling thread still sees changes when it sends its next heartbeat.
         _ = pipe(&ends)
         descriptor = ends[0]
         writing = ends[1]

@@ -13,17 +13,17 @@ package protocol WorkerConnectionsDelegate: AnyObject {
 
 /// One worker's data connections, to the worker with the same number on each peer.
 ///
-/// `PeerLinks` decides who is admitted and who is alive. A connection here belongs to one of its links, is accepted
-/// only from the process at the other end of that link, and is never reopened. Everything is called on the event loop.
+/// `PeerLinks` handles admission and failure detection. Each connection here belongs to one peer link, is accepted only
+/// from the process at its other end, and is never reopened. All methods must be called on the event loop.
 package final class WorkerConnections {
-    /// The peer refuses a connection until its worker has heard of the link, which takes a moment.
+    /// The first delay before a redial. The peer refuses connections until its worker has learned of the peer link.
     private static let redialDelay = TimeAmount.milliseconds(5)
 
     private final class Connection {
         let route: PeerRoute
         var attempt: PeerChannelHandler?
         var open: PeerChannelHandler?
-        /// What was sent before the connection opened.
+        /// The messages that are queued until the connection opens.
         var unsent: [Bytes] = []
         var unsentBytes = 0
         var timeout: Scheduled<Void>?
@@ -39,7 +39,7 @@ package final class WorkerConnections {
     private let worker: Int
     private let eventLoop: any EventLoop
     private var connections: [Connection] = []
-    /// Accepted connections that have not proved who they are.
+    /// The accepted connections whose handshake has not finished.
     private var unauthenticated: [PeerChannelHandler] = []
     private var isStopped = false
 
@@ -64,7 +64,7 @@ package final class WorkerConnections {
         dial(connection)
     }
 
-    /// Fails a connection that does not open although both nodes have the time for its handshake.
+    /// Times out a connection that does not open. Time during which either node is stalled does not count.
     private func awaitOpening(_ connection: Connection) {
         connection.timeout = eventLoop.assumeIsolated().scheduleTask(in: ConnectionWatchdog.delay) { [weak self] in
             guard let self, connection.open == nil, connections.contains(where: { $0 === connection }) else { return }
@@ -107,7 +107,7 @@ package final class WorkerConnections {
 
     private func makeHandler(dialling route: PeerRoute?) -> PeerChannelHandler {
         var randomness = SystemRandomNumberGenerator()
-        // The main connection has checked the cluster.
+        // The cluster ID is omitted, because the handshake of the peer link's main connection has checked it.
         var parameters = configuration.parameters(
             .worker, cluster: nil, attempt: route?.attempt ?? 0, using: &randomness)
         parameters.lane = UInt16(worker)
@@ -131,7 +131,7 @@ package final class WorkerConnections {
 
     // MARK: Sending
 
-    /// Gathers a payload, which leaves with the next `flush`.
+    /// Buffers a message, which the next `flush` sends.
     package func send(_ payload: Bytes, to node: NodeID) {
         guard let connection = connection(to: node) else { return }
         if isBackedUp(connection),
@@ -147,7 +147,7 @@ package final class WorkerConnections {
         handler.send(payload, [], count: payload.count)
     }
 
-    /// Hands everything gathered to the sockets, and returns the routes that have more data than they can take.
+    /// Writes all buffered messages to the sockets, and returns the routes whose connections are backed up.
     package func flush() -> [PeerRoute] {
         for connection in connections { connection.open?.flush() }
         return connections.filter(isBackedUp).map(\.route)
@@ -185,7 +185,7 @@ extension WorkerConnections: PeerConnectionOwner {
 
     func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes) {
         unauthenticated.removeAll { $0 === handler }
-        // The link may have been replaced during the handshake.
+        // Check again, because the peer link may have been replaced during the handshake.
         guard refusal(of: peer, on: handler) == nil, let connection = connection(to: peer.identity.node) else {
             return handler.close(.closing)
         }
