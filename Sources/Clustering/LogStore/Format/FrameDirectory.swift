@@ -18,7 +18,6 @@ import Primitives
 /// frame holds a copy.
 struct DirectoryItem: Sendable {
     var kind: RecordKind
-    var isRelocated: Bool
     var replacesLog: Bool
     var sequence: UInt64
     var group: GroupID
@@ -144,7 +143,6 @@ extension DirectoryItem {
         guard let kind = RecordKind(rawValue: try reader.read()) else { throw .invalid("record kind") }
         self.kind = kind
         let flags: UInt8 = try reader.read()
-        isRelocated = flags & 1 != 0
         replacesLog = flags & 2 != 0
         try reader.skip(2)
         let count = Int(try reader.read(UInt32.self))

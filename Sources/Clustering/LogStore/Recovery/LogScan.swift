@@ -99,7 +99,7 @@ struct LogScan<D: ReadableDisk> {
     /// Reads a segment's trailer and footer. Returns nil without a valid trailer, and nil `frames` for a bad footer.
     private mutating func footer(
         of index: Int
-    ) throws(LogStoreFailure) -> (place: SegmentFooter.Trailer, frames: [FrameSummary]?)? {
+    ) throws(LogStoreFailure) -> (trailer: SegmentFooter.Trailer, frames: [FrameSummary]?)? {
         let segment = segments[index]
         let trailerOffset = segment.length - SegmentFooter.trailerSize
         guard trailerOffset >= SegmentHeader.size, let trailerBytes = read(segment, at: trailerOffset, count: 64),

@@ -75,8 +75,6 @@ package struct ScrubOutcome: Sendable {
     /// The segment's record list, rebuilt because its footer is damaged. The log fills in the next segment's number.
     var contents: SegmentContents?
 
-    init(segment: UInt32) { self.segment = segment }
-
     mutating func add(_ what: String, at offset: Int? = nil) {
         problems.append(StoreProblem(what, segment: segment, offset: offset))
     }

@@ -17,8 +17,6 @@ final class SegmentPreparer<D: Disk>: Sendable {
     private let thread = JobThread<SegmentPreparation<D>>(name: "log segments")
     private let firstStep = Instant.now + SegmentPreparer.startDelay
 
-    init() {}
-
     /// Starts the thread, on which `deliver` is called.
     func start(deliver: @escaping @Sendable (Outcome) -> Void) {
         let thread = thread
