@@ -30,7 +30,8 @@ package enum DirectoryStamp {
     }
 
     private static func origin(of file: FileDisk.File) throws(DiskFailure) -> (inode: UInt64, birth: UInt64) {
-        var (inode, birth): (UInt64, UInt64) = (0, 0)
+        var inode: UInt64 = 0
+        var birth: UInt64 = 0
         try FileDisk.check(warren_file_origin(file.descriptor, &inode, &birth), "statx", file.name)
         return (inode, birth)
     }
