@@ -171,6 +171,7 @@ package struct NodeLog<D: Disk>: Sendable {
             accounts.open(active.header.segment, size: active.fileLength, firstFrame: chain.number + 1)
             return []
         }
+        precondition(header.number == chain.number + 1, "gap in the frame numbers")
         chain = FrameChain(number: header.number, checksum: done.checksum, directory: draft.directory)
         active.append(
             FrameSummary(
@@ -180,6 +181,7 @@ package struct NodeLog<D: Disk>: Sendable {
             attestation = draft.directory.isEmpty ? .notNeeded : .wanted
         }
         durableCount += UInt64(draft.completions.count)
+        precondition(durableCount <= stagedCount, "more submissions completed than staged")
         account(for: draft, in: header.segment, recordsOffset: header.offset + header.headLength)
         return draft.completions
     }
@@ -216,6 +218,7 @@ package struct NodeLog<D: Disk>: Sendable {
             staged.popFirst()
         }
         stagedBytes -= bytes
+        precondition(staged.isEmpty ? stagedBytes == 0 : stagedBytes >= 0, "staged bytes miscounted")
         // During shutdown, skip the records that compaction has queued for copying. The originals remain valid.
         let copies = attestation == .cleanStop ? nil : stagedCopies
         stagedCopies = nil
@@ -235,6 +238,8 @@ package struct NodeLog<D: Disk>: Sendable {
             previousDirectoryLength: chain.directory.count,
             previousDirectoryChecksum: CRC32C.checksum(chain.directory), recordsLength: draft.recordsLength,
             incarnation: incarnation)
+        precondition(header.offset % SegmentHeader.alignment == 0, "unaligned frame")
+        precondition(header.end <= active.fileLength, "frame ends beyond the segment file")
         var writer = ByteWriter(capacity: header.headLength)
         let checksum = header.encode(into: &writer, seed: active.header.seed)
         writer.write(chain.directory)

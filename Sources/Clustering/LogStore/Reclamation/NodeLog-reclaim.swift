@@ -132,6 +132,7 @@ extension NodeLog {
             precondition(answers.count == group.count { $0.kind == .entries }, "an answer for each entry")
             examined(group, answers: answers)
         case (.loading, .loaded(let records)):
+            precondition(stagedCopies == nil, "one batch of copies at a time")
             reclaimer.loaded()
             if !records.isEmpty {
                 stagedCopies = RelocationBatch(records: records, checkSegment: reclaimer.checkSegment)
@@ -178,6 +179,8 @@ extension NodeLog {
 
     private func retirement() -> ReclaimJob<D>? {
         guard let victim = reclaimer.victim, let range = victim.retirement else { return nil }
+        precondition(victim.segment < activeSegment, "retiring a segment that is not sealed")
+        precondition(stagedCopies == nil && !isCopyUnderWay, "retiring a segment before its copies are durable")
         var identity = identity
         identity.retired.insert(range)
         let fits = victim.length == SegmentPreparation<D>.fileSize(configuration.segmentSize)
