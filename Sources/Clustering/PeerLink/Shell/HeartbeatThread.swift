@@ -89,7 +89,7 @@ final class HeartbeatThread {
             let urgentDials = shared.urgentDials
             shared.urgentDials.removeAll()
             return (
-                cluster: shared.cluster, peers: shared.peers, generation: shared.generation, kicked: urgentDials,
+                cluster: shared.cluster, peers: shared.peers, generation: shared.generation, urgentDials: urgentDials,
                 isStopping: shared.isStopping
             )
         }
@@ -99,7 +99,7 @@ final class HeartbeatThread {
             setPeers(snapshot.peers)
             dropRefused()
         }
-        for node in snapshot.kicked { dialNow(node) }
+        for node in snapshot.urgentDials { dialNow(node) }
         return !snapshot.isStopping
     }
 

@@ -220,8 +220,6 @@ package final class PeerLinks {
 
     package func liveness(of node: NodeID) -> LivenessStatus { heartbeats.status(of: node) }
 
-    package func incarnation(of node: NodeID) -> Incarnation? { heartbeats.incarnation(of: node) }
-
     /// Returns the last heartbeat from the node's newest process.
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { heartbeats.lastHeartbeat(of: node) }
 
