@@ -69,9 +69,11 @@ import Testing
 
     @Test func aSignedFrameCountsOnceAndOnlyWhereItWasSent() throws {
         let (dialler, acceptor) = try established(try sides())
-        var (sender, receiver) = (dialler.handshake.authenticator, acceptor.handshake.authenticator)
+        var sender = dialler.handshake.authenticator
+        var receiver = acceptor.handshake.authenticator
         var elsewhere = try established(try sides(nonce: 0xc)).acceptor.handshake.authenticator
-        let (dropped, frame) = (try sign("dropped", with: &sender), try sign("beat", with: &sender))
+        let dropped = try sign("dropped", with: &sender)
+        let frame = try sign("beat", with: &sender)
         var changed = [
             PeerFrame(kind: .farewell, payload: frame.payload),
             PeerFrame(kind: .heartbeat, isContinued: true, payload: frame.payload),
@@ -106,8 +108,10 @@ import Testing
     }
 
     @Test func protocolTwoKeepsItsBytes() throws {
-        var (dialling, accepting) = (try parameters(1, nonce: 0xa), try parameters(2, nonce: 0xb))
-        (dialling.protocols, accepting.protocols) = (1...2, 1...2)
+        var dialling = try parameters(1, nonce: 0xa)
+        var accepting = try parameters(2, nonce: 0xb)
+        dialling.protocols = 1...2
+        accepting.protocols = 1...2
         var dialler = Side(PeerHandshake(dialling: NodeID(2), dialling), bootstrap: "x")
         dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes("two"))
         dialler = try established((dialler, Side(PeerHandshake(accepting: accepting)))).dialler
@@ -123,7 +127,8 @@ import Testing
         try await withGroup { group in
             let node = try await lonely(group)
             var parameters = try fake(incarnation: 1)
-            (parameters.kind, parameters.protocols) = (.heartbeat, 1...newest)
+            parameters.kind = .heartbeat
+            parameters.protocols = 1...newest
             let store = parameters.identity.store
             var connection = try await FakePeer.open(parameters, port: node.port, on: group.next())
             let genuine = connection.heartbeat(frame: 5)

@@ -12,7 +12,10 @@ import Testing
 
     @Test func aConnectionOpensOnlyIfNoLaterOneOfItsNodeHas() {
         var order = ConnectionOrder()
-        let (first, second, third, fourth) = (order.begin(), order.begin(), order.begin(), order.begin())
+        let first = order.begin()
+        let second = order.begin()
+        let third = order.begin()
+        let fourth = order.begin()
         let opened = [
             order.open(third, with: NodeID(1)), order.open(first, with: NodeID(1)),
             order.open(second, with: NodeID(2)), order.open(fourth, with: NodeID(1)),
@@ -42,7 +45,8 @@ import Testing
             var late = try await FakePeer.open(parameters, port: node.port, on: group.next(), withholdsWelcome: true)
             parameters.attempt += 1
             var newer = try await FakePeer.open(parameters, port: node.port, on: group.next())
-            let (old, new) = (late.heartbeat(frame: 40), newer.heartbeat(frame: 50))
+            let old = late.heartbeat(frame: 40)
+            let new = newer.heartbeat(frame: 50)
             await newer.send(new)
             while try await node.run({ $0.frames(of: process.store).last?.frame }) != 50 { await Task.yield() }
             await late.send(late.opening.welcome, old)

@@ -43,7 +43,8 @@ struct Node {
     {
         self.identity = identity
         self.loop = loop
-        let (recorder, log) = (recorder, log)
+        let recorder = recorder
+        let log = log
         (links, port) = try await loop.submit {
             var logger = Logger(label: "test")
             logger.logLevel = .critical

@@ -190,9 +190,11 @@ extension WorkerConnections: PeerConnectionOwner {
             return handler.close(.closing)
         }
         connection.timeout?.cancel()
-        (connection.attempt, connection.open) = (nil, handler)
+        connection.attempt = nil
+        connection.open = handler
         for payload in connection.unsent { handler.send(payload, [], count: payload.count) }
-        (connection.unsent, connection.unsentBytes) = ([], 0)
+        connection.unsent = []
+        connection.unsentBytes = 0
         handler.flush()
         if !handler.isBackedUp { delegate?.drained(connection.route) }
     }
