@@ -79,6 +79,7 @@ package struct DialCandidates: Sendable {
             search.failures.append(Failure(candidate: candidate, reason: reason, isOutdated: search.isOutdated))
         }
         let failures = search.failures
+        precondition(failures.count <= all.count, "more failures than candidates")
         let isOver = failures.count == all.count && !failures.contains { $0.isOutdated }
         if isOver { search.failures = [] }
         searches[kind] = search

@@ -50,6 +50,7 @@ package struct PeerBacklog {
         let total = announcesTotal && message.sent == 0 ? message.count : nil
         let parts = message.take(count)
         byteCount -= count
+        precondition(byteCount >= message.count - message.sent, "backlog bytes miscounted")
         let isContinued = message.sent < message.count
         if isContinued { messages.prepend(message) }
         return Piece(parts: parts, count: count, isContinued: isContinued, total: total)

@@ -207,6 +207,7 @@ final class HeartbeatThread {
     }
 
     private func serve() {
+        precondition(polls.count == polled.count + 2, "poll entries do not match the connections")
         if polls[0].revents != 0 { wakeUp.drain() }
         for (index, connection) in polled.enumerated() where !connection.isClosed {
             if polls[index + 2].revents != 0 || polls[index + 2].events == Self.peerClosed { ready(connection) }

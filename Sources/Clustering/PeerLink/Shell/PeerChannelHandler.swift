@@ -117,6 +117,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     /// Continues sending queued messages after a chunk has been written to the socket.
     private func chunkLeft() {
+        precondition(chunksOut > 0, "more chunks completed than written")
         chunksOut -= 1
         guard case .open(let peer) = phase, let context else { return }
         feed()
@@ -158,6 +159,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         bytesSent += UInt64(gathered.readableBytes)
         var promise: EventLoopPromise<Void>?
         if isChunk {
+            precondition(chunksOut < PeerChannelHandler.chunkWindow, "chunk window exceeded")
             chunksOut += 1
             let loop = context.eventLoop.assumeIsolated()
             let left = context.eventLoop.makePromise(of: Void.self)
