@@ -22,7 +22,10 @@ package struct DiscoveryRecord: Hashable, Sendable {
     package var members: [String: PeerAddress]
 
     package init(name: String, founders: [String], stage: Stage, members: [String: PeerAddress]) {
-        (self.name, self.founders, self.stage, self.members) = (name, founders, stage, members)
+        self.name = name
+        self.founders = founders
+        self.stage = stage
+        self.members = members
     }
 
     /// Returns a node's number. It depends only on names, so a node that loses its disk gets the same number again, and

@@ -10,7 +10,9 @@ package struct DiscoveryReport: Hashable, Sendable {
 
     /// The report of a node that has just started.
     package init(name: String, process: UInt64, record: DiscoveryRecord? = nil) {
-        (self.name, self.process, self.record) = (record?.name ?? name, process, record)
+        self.name = record?.name ?? name
+        self.process = process
+        self.record = record
     }
 
     /// The form in a datagram.

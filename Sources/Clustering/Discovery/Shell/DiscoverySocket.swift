@@ -55,7 +55,10 @@ final class DiscoverySocket: Sendable {
     func ask(_ addresses: Set<PeerAddress>) async -> [PeerAddress: DiscoveryReport] {
         var requests: [UInt64: PeerAddress] = [:]
         for address in addresses { requests[.random(in: .min ... .max)] = address }
-        state.withLock { ($0.requests, $0.answers) = (requests, [:]) }
+        state.withLock {
+            $0.requests = requests
+            $0.answers = [:]
+        }
         for turn in 0..<25 {
             let open = state.withLock { $0.requests }
             if open.isEmpty { break }
