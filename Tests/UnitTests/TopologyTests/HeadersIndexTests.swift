@@ -16,7 +16,8 @@ import Topology
         let vhost = try #require(topology.virtualHostRef("/"))
         let exchange = try #require(Bytes("amq.headers").withUnsafeBytes { topology.exchangeRef($0, in: vhost) })
         let message: [String: TopologyValue] = ["a-kind": .string("order"), "id": .int(777)]
-        var (buffer, lookups) = (RouteBuffer(), 0)
+        var buffer = RouteBuffer()
+        var lookups = 0
         func header(_ name: String) -> TopologyValue? {
             lookups += 1
             return message[name]

@@ -163,7 +163,9 @@ import Topology
     }
 
     @Test func aReplacedStoreNeverCountsAgain() throws {
-        let (first, second, third) = (StoreID(high: 1, low: 2), StoreID(high: 3, low: 4), StoreID(high: 5, low: 6))
+        let first = StoreID(high: 1, low: 2)
+        let second = StoreID(high: 3, low: 4)
+        let third = StoreID(high: 5, low: 6)
         let node = NodeID(2)
         var harness = Harness.bootstrapped()
         let record = NodeRecord(
@@ -197,7 +199,8 @@ import Topology
     }
 
     @Test func aStoreIsReplacedBeforeItsNodeWasRegistered() {
-        let (first, second) = (StoreID(high: 1, low: 2), StoreID(high: 3, low: 4))
+        let first = StoreID(high: 1, low: 2)
+        let second = StoreID(high: 3, low: 4)
         var harness = Harness.bootstrapped()
         #expect(harness.topology.store(of: NodeID(2)) == nil)
         #expect(harness.apply(.replaceStore(NodeID(2), first, by: second)) == .done)

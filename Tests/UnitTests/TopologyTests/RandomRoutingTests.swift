@@ -96,7 +96,8 @@ import Topology
                 harness.apply(.unbind(binding))
                 model.bindings.remove(binding)
             default:
-                let (source, key) = (exchange(), text(["a", "b", "c", ""]))
+                let source = exchange()
+                let key = text(["a", "b", "c", ""])
                 let names = harness.route(source, key) ?? []
                 #expect(Set(names) == model.route(source, key, harness), "\(source) \(key)")
                 #expect(Set(names).count == names.count)

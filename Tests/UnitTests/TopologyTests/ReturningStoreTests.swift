@@ -33,7 +33,8 @@ import Topology
 
     @Test func itIsRetiredWhenTheLastQueueHasLeftIt() throws {
         var (harness, queues) = try ReturningStoreTests.replaced()
-        let (node, old) = (ReturningStoreTests.node, ReturningStoreTests.old)
+        let node = ReturningStoreTests.node
+        let old = ReturningStoreTests.old
         #expect(harness.topology.isReplaced(old, of: node) && !harness.topology.isRetired(old, of: node))
         #expect(harness.topology.isDependedOn(old))
         #expect(harness.changes(.storeLeft(old, queues: [queues[0]])) == [])
@@ -45,7 +46,9 @@ import Topology
 
     @Test func itComesBackBefore() throws {
         var (harness, queues) = try ReturningStoreTests.replaced()
-        let (node, old, new) = (ReturningStoreTests.node, ReturningStoreTests.old, ReturningStoreTests.new)
+        let node = ReturningStoreTests.node
+        let old = ReturningStoreTests.old
+        let new = ReturningStoreTests.new
         harness.apply(.storeLeft(old, queues: [queues[0]]))
         #expect(harness.changes(.replaceStore(node, new, by: old)) == [.storeReplaced(node, by: old)])
         #expect(harness.topology.store(of: node) == old && !harness.topology.isReplaced(old, of: node))
@@ -62,7 +65,8 @@ import Topology
 
     @Test func whatAnOperatorGaveUpIsNotWelcome() throws {
         var (harness, _) = try ReturningStoreTests.replaced()
-        let (node, new) = (ReturningStoreTests.node, ReturningStoreTests.new)
+        let node = ReturningStoreTests.node
+        let new = ReturningStoreTests.new
         harness.apply(.replaceStore(node, new, by: new.awaited))
         #expect(harness.topology.isRetired(new, of: node))
         #expect(harness.topology.isRetired(ReturningStoreTests.old, of: node))
@@ -74,7 +78,8 @@ import Topology
         var pair = QueueDeclaration.quorum("pair")
         pair.placement = .quorum(members: [NodeID(1), NodeID(2)], preferredLeader: NodeID(1))
         harness.apply(.declareQueue(pair))
-        let (node, old) = (ReturningStoreTests.node, ReturningStoreTests.old)
+        let node = ReturningStoreTests.node
+        let old = ReturningStoreTests.old
         harness.apply(.replaceStore(node, old, by: ReturningStoreTests.new))
         #expect(!harness.topology.isRetired(old, of: node) && !harness.topology.isDependedOn(old))
     }

@@ -55,7 +55,10 @@ package struct QueueRebalancer: Sendable {
     /// Computes the moves; empty if no node is up.
     package mutating func moves() -> [Move] {
         guard !liveNodes.isEmpty else { return [] }
-        for node in nodes { (replicas[node], leads[node]) = (0, 0) }
+        for node in nodes {
+            replicas[node] = 0
+            leads[node] = 0
+        }
         for group in members { for node in group { replicas[node]? += 1 } }
         for index in queues.indices { replaceRemovedMembers(index) }
         while balanceReplicas() {}

@@ -21,7 +21,8 @@ final class CompiledPattern: @unchecked Sendable {
 
     /// The first release stored patterns in the syntax of Swift's Regex, where `\u00fc` and `\u{fc}` are characters.
     private static func withHexadecimalEscapes(_ text: String) -> String {
-        var (rest, result) = (text.unicodeScalars[...], "")
+        var rest = text.unicodeScalars[...]
+        var result = ""
         while let scalar = rest.popFirst() {
             result.unicodeScalars.append(scalar)
             guard scalar == "\\", let escaped = rest.popFirst() else { continue }

@@ -58,7 +58,8 @@ extension TopologyResource {
         _ names: [String], received: TopologyArguments, current: TopologyArguments
     ) -> Inequivalence? {
         for name in names {
-            let (new, old) = (received[name], current[name])
+            let new = received[name]
+            let old = current[name]
             if new == old { continue }
             switch (new, old) {
             case (let new?, let old?):

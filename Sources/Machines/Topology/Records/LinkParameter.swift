@@ -35,8 +35,14 @@ package struct LinkParameter: Hashable, Sendable {
         _ component: Component, vhost: String, name: String, value: TopologyValue, token: UInt64,
         isPaused: Bool = false, user: String = ""
     ) {
-        (self.component, self.vhost, self.name, self.value) = (component, vhost, name, value)
-        (self.token, self.isPaused, hasStarted, self.user) = (token, isPaused, !isPaused, user)
+        self.component = component
+        self.vhost = vhost
+        self.name = name
+        self.value = value
+        self.token = token
+        self.isPaused = isPaused
+        hasStarted = !isPaused
+        self.user = user
     }
 
     fileprivate init?(_ stored: GlobalParameter) {

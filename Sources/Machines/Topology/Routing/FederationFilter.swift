@@ -15,7 +15,8 @@ package final class FederationFilter: Sendable {
     /// - Parameter arguments: the arguments of an exchange of the type `x-federation-upstream`.
     package init(_ arguments: TopologyArguments) {
         maxHops = if case .int(let hops)? = arguments["x-max-hops"] { hops } else { 1 }
-        (cluster, vhost) = (arguments["x-downstream-name"], arguments["x-downstream-vhost"])
+        cluster = arguments["x-downstream-name"]
+        vhost = arguments["x-downstream-vhost"]
     }
 
     /// Whether a message has hops left and has not been at the downstream yet.

@@ -8,14 +8,13 @@ struct HeadersRule: Sendable {
 
     /// Nil when `x-match` is none of `all`, `any`, `all-with-x`, `any-with-x`.
     init?(_ arguments: TopologyArguments) {
-        let withX: Bool
-        switch arguments["x-match"] {
-        case nil, .string("all"): (needsAll, withX) = (true, false)
-        case .string("any"): (needsAll, withX) = (false, false)
-        case .string("all-with-x"): (needsAll, withX) = (true, true)
-        case .string("any-with-x"): (needsAll, withX) = (false, true)
+        let mode = arguments["x-match"]
+        switch mode {
+        case nil, .string("all"), .string("all-with-x"): needsAll = true
+        case .string("any"), .string("any-with-x"): needsAll = false
         default: return nil
         }
+        let withX = mode == .string("all-with-x") || mode == .string("any-with-x")
         fields = arguments.fields.filter { field in
             guard withX else { return !field.name.utf8.starts(with: "x-".utf8) }
             // Federation adds its argument to the bindings that it propagates, and no message has such a header.
@@ -121,7 +120,8 @@ struct HeadersTable: Sendable {
         rows[slot]?.destinations.remove(destination)
         guard let row = rows[slot], row.destinations.isEmpty else { return }
         for field in row.anchors {
-            let (name, value) = (Bytes(field.name), field.value.indexed)
+            let name = Bytes(field.name)
+            let value = field.value.indexed
             columns[name]?.slots[value]?.remove(slot)
             if columns[name]?.slots[value]?.isEmpty == true { columns[name]?.slots[value] = nil }
             if columns[name]?.slots.isEmpty == true { columns[name] = nil }

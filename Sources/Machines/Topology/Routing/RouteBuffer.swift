@@ -68,7 +68,9 @@ package struct RouteBuffer: Sendable {
         targets.removeAll(keepingCapacity: true)
         histories.removeAll(keepingCapacity: true)
         pending.removeAll(keepingCapacity: true)
-        (dependsOnHeaders, reachedBridgedExchange, dependsOnBridge) = (false, false, false)
+        dependsOnHeaders = false
+        reachedBridgedExchange = false
+        dependsOnBridge = false
         work = 0
     }
 }
