@@ -3,8 +3,8 @@ import Primitives
 import Testing
 import Topology
 
-/// The metadata's logs as releases wrote them, in `Tests/UnitTests/Golden`: a line for each entry, with the hash of the state
-/// that it led to. A log that is there is never written anew: a cluster that lives through an upgrade has such entries.
+/// Replays the metadata logs that releases wrote, in `Tests/UnitTests/Golden`. Each line has an entry and the hash of
+/// the resulting state. Existing logs are never regenerated, because upgraded clusters still hold such entries.
 @Suite struct GoldenLogTests {
     private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .appendingPathComponent("Golden")
