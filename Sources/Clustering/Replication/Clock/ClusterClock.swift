@@ -6,13 +6,13 @@ package import Primitives
 package struct ClusterClock {
     /// A peer's clock reading from a heartbeat.
     private struct Reading {
-        /// The offset from this process's monotonic clock, in milliseconds; nil if the peer sends no time.
+        /// The peer's offset from this process's monotonic clock, in milliseconds; nil if the peer sends no time.
         var lead: Int64?
         /// The heartbeat's sequence number, because the same heartbeat may be reported more than once.
         var sequence: UInt64
     }
 
-    /// The readings of the reachable peers.
+    /// The wall clock readings of the reachable peers.
     private var others: [NodeID: Reading] = [:]
     private var own: Int64 = 0
     private var middle: Int64 = 0
@@ -20,7 +20,7 @@ package struct ClusterClock {
     package var size = 1 {
         didSet { update() }
     }
-    /// Whether a majority has ever reported. Until then the local clock is used. Losing the majority keeps the median.
+    /// Whether a majority has ever reported its clocks. Until then the local clock is used instead of the median.
     package private(set) var isKnown = false
 
     /// Changes of the local clock's offset up to this many milliseconds are ignored as jitter.
@@ -34,7 +34,6 @@ package struct ClusterClock {
     /// heartbeats arrive, and expire messages early.
     package static let agreement: Int64 = 1_000
 
-    /// Creates a clock with no readings.
     package init() {}
 
     private static func lead(of wall: WallTime, at now: Instant) -> Int64 {
@@ -42,7 +41,6 @@ package struct ClusterClock {
         Int64(min(wall.milliseconds, 1 << 60)) - Int64(now.nanoseconds / 1_000_000)
     }
 
-    /// Records a reading of this node's wall clock.
     package mutating func record(_ wall: WallTime, at now: Instant) {
         let lead = ClusterClock.lead(of: wall, at: now)
         guard abs(lead - own) > ClusterClock.tolerance else { return }
@@ -62,7 +60,6 @@ package struct ClusterClock {
         if known == nil || known?.lead != lead { update() }
     }
 
-    /// Discards the reading of a peer that has become unreachable.
     package mutating func forget(_ node: NodeID) {
         if others.removeValue(forKey: node) != nil { update() }
     }

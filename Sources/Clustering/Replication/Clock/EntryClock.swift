@@ -2,7 +2,7 @@ package import Primitives
 
 /// Assigns timestamps to entries from the `ClusterClock`. A timestamp never precedes that of the group's newest entry.
 package final class EntryClock {
-    /// How long the commands of a new leader wait for the clocks of a majority.
+    /// How long a new leader holds commands back while it waits for clock readings from a majority of the nodes.
     private static let majorityTimeout = Interval.seconds(1)
 
     private unowned let shard: any ShardContext
@@ -12,12 +12,10 @@ package final class EntryClock {
 
     init(_ shard: any ShardContext) { self.shard = shard }
 
-    /// Records a reading of this node's wall clock.
     func record(_ wall: WallTime, at now: Instant) { cluster.record(wall, at: now) }
 
     func setClusterSize(_ size: Int) { cluster.size = size }
 
-    /// Discards the clock reading of a peer that has become unreachable.
     func forget(_ node: NodeID) { cluster.forget(node) }
 
     /// Records the clock reading in a peer's heartbeat. `wall` is nil if the peer runs an older release.
@@ -43,7 +41,7 @@ package final class EntryClock {
 
     private func knowsTime(_ replica: Replica, now: Instant) -> Bool {
         if cluster.isKnown || now >= waitEnd(of: replica) { return true }
-        // There is nobody to wait for: the other nodes are lost, or this node leads only node-local groups.
+        // Do not wait for peers' clocks if no peer is reachable: they are lost, or only node-local groups are led.
         return !shard.peerNodes.contains { peer in shard.peers[peer].map { $0.isLinked || $0.isUp } ?? false }
     }
 

@@ -4,8 +4,8 @@ package import Raft
 
 /// Holds back Raft messages and durability notifications until the records that they depend on are durable.
 ///
-/// A shard's records reach the node log in order, so one ticket per tick is enough. A ticket completes when the records
-/// of its tick and of all earlier ticks are durable.
+/// A shard's records reach the node log in order, so one write ticket per tick is enough. A ticket completes when the
+/// records of its tick and of all earlier ticks are durable.
 package struct DurabilityBarriers {
     /// A notification that the shard handles once the tick's records are durable.
     package enum Notice {
@@ -17,7 +17,7 @@ package struct DurabilityBarriers {
         case snapshot(GroupID)
         /// The record that completes a snapshot from the leader is durable.
         case installation(GroupID)
-        /// The live entries of the incoming snapshot at `index` are durable up to `through`.
+        /// The log entries received with the leader's snapshot at `index` are durable up to `through`.
         case snapshotPart(GroupID, index: LogIndex, through: LogIndex)
 
         fileprivate var group: GroupID? {
@@ -38,7 +38,6 @@ package struct DurabilityBarriers {
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
     }
 
-    /// The barrier of the current tick.
     private var current: Barrier
     private var waiting = Ring<Barrier>()
     /// Bytes of entries that are not durable yet.
@@ -55,7 +54,6 @@ package struct DurabilityBarriers {
 
     package mutating func add(_ notice: Notice) { current.notices.append(notice) }
 
-    /// Counts an entry of this tick's records.
     package mutating func add(entryBytes count: Int) {
         current.entryBytes += count
         entryBytes += count
@@ -67,7 +65,7 @@ package struct DurabilityBarriers {
         current.messages.append((group, node, message))
     }
 
-    /// Drops the facts and messages of a removed replica, which do not hold for a later replica of the same group.
+    /// Drops the pending notifications and messages of a removed replica, so that they cannot reach a later replica.
     package mutating func forget(_ group: GroupID) {
         func forget(in barrier: inout Barrier) -> Int {
             let count = barrier.messages.count
@@ -85,8 +83,8 @@ package struct DurabilityBarriers {
     /// How long the oldest records that are not durable have been waiting for the disk.
     func oldestAge(at now: Instant) -> Interval { waiting.first.map { now - $0.submittedAt } ?? .zero }
 
-    /// Ends the tick and returns the ticket of its records, or 0 if it has none. The messages of a tick without records
-    /// wait for the newest outstanding ticket.
+    /// Ends the tick and returns the ticket that identifies its log write, or 0 if it has no records. The messages of a
+    /// tick without records wait for the newest outstanding write.
     package mutating func close(hasRecords: Bool, now: Instant) -> UInt64 {
         if hasRecords {
             current.submittedAt = now
@@ -104,7 +102,7 @@ package struct DurabilityBarriers {
         return 0
     }
 
-    /// Removes and returns this tick's messages if the tick has no records and no ticket is outstanding.
+    /// Removes and returns this tick's messages if the tick has no records and no log write is outstanding.
     package mutating func takeUnblocked(hasRecords: Bool) -> [(group: GroupID, to: NodeID, message: RaftMessage)] {
         guard !hasRecords, isClear else { return [] }
         messageCount -= current.messages.count
@@ -112,7 +110,7 @@ package struct DurabilityBarriers {
         return current.messages
     }
 
-    /// Removes and returns everything that waited for `ticket` or an earlier one to become durable.
+    /// Removes and returns the notifications and messages that waited for the log writes up to `ticket`.
     package mutating func complete(
         through ticket: UInt64
     ) -> (facts: [Notice], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {

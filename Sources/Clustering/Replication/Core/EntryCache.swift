@@ -41,19 +41,19 @@ package struct EntryTail {
     }
 }
 
-/// Keeps the sum of all groups' tails under the node's budget by dropping the oldest entries first.
+/// Keeps the cached entries of all groups under one memory limit by evicting the oldest entries first.
 package struct EntryCacheBudget {
     /// Identifies a cached entry. The term distinguishes it from an entry that replaced it after a truncation.
     package typealias Arrival = (group: GroupID, index: LogIndex, term: Term)
 
-    /// The minimum number of items for a sweep.
+    /// The eviction queue is not searched for stale items while it is shorter than this.
     private static let fewItems = 4_096
 
-    /// Bytes that the tails of all groups may hold; entries that are not durable yet may exceed it.
+    /// The byte limit for the cached entries of all groups. Entries that are not durable yet may exceed it.
     package let limit: Int
     package private(set) var used = 0
-    /// The entries in insertion order. Truncations and snapshots leave stale items behind. These are dropped when they
-    /// reach the front, or by `sweep`.
+    /// The eviction queue, oldest entry first. Truncations and snapshots leave stale items behind. These are dropped
+    /// when they reach the front, or by `sweep`.
     private var arrivals = Ring<Arrival>()
     private var sweepsAt = fewItems
 
@@ -68,13 +68,12 @@ package struct EntryCacheBudget {
 
     package var isExceeded: Bool { used > limit }
 
-    /// The entry to drop next when the budget is exceeded, or a stale item.
+    /// The entry to evict next. A truncation or a snapshot may already have removed it from the cache.
     package var oldest: Arrival? { arrivals.first }
 
     package mutating func dropOldest() { arrivals.popFirst() }
 
-    /// Drops stale items if the number of items has doubled since the last sweep.
-    /// - Parameter isHeld: whether a group's tail holds the entry.
+    /// Removes entries that are no longer cached from the eviction queue, each time the queue has doubled in length.
     package mutating func sweep(_ isHeld: (GroupID, LogIndex) -> Bool) {
         guard arrivals.count >= sweepsAt else { return }
         var held = Ring<Arrival>()

@@ -1,13 +1,12 @@
 package import Primitives
 
-/// Defers the records of volatile groups until other records are written or a delay has passed. Nothing waits for these
-/// records, and a sync costs as much as writing a thousand of them.
+/// Defers the records of volatile (non-durable) groups until other records are written or a delay has passed. Nothing
+/// waits for these records, and a sync costs as much as writing a thousand of them.
 package struct HeldRecords {
     /// Deferred records are written once their entries reach this size.
     private static let bytesLimit = 1 << 20
 
     private var deferrable = 0
-    /// The deadline for writing the deferred records.
     package private(set) var until = Instant.distantFuture
 
     package init() {}

@@ -2,7 +2,7 @@ import Primitives
 
 /// A map keyed by node. It uses linear search, which is faster than hashing for the few nodes of a cluster.
 struct NodeMap<Value> {
-    /// In insertion order. Removing a value leaves an empty slot.
+    /// The values in insertion order. Removing a value leaves an empty slot.
     private var slots: [(node: NodeID, value: Value?)] = []
 
     private func slot(of node: NodeID) -> Int? {

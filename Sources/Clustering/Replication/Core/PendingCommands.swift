@@ -36,7 +36,7 @@ package struct PendingCommands {
         for batch in others.batches { append(batch) }
     }
 
-    /// Takes as many batches as one entry may hold, at least one.
+    /// Removes as many command batches as fit into one log entry, at least one, and concatenates them.
     package mutating func takeEntry() -> (headers: Bytes, bodies: Bytes)? {
         guard let first = batches.popFirst() else { return nil }
         var commands = first.commandCount

@@ -1,6 +1,5 @@
 import Primitives
 
-/// The groups for which a shard has pending work.
 struct PendingWork {
     /// Groups with commands to propose or entries to apply in this tick.
     var queued = Ring<GroupID>()
@@ -12,7 +11,7 @@ struct PendingWork {
     var postponedAppends: [(group: GroupID, to: NodeID)] = []
     /// Groups whose commands or incoming snapshot wait for the disk backlog to shrink.
     var awaitingDisk: Set<GroupID> = []
-    /// Active groups, which the next sweep visits.
+    /// Recently active groups, which the next periodic sweep checks for retransmissions and snapshots.
     var sweep = GroupBatchTimer()
     /// Groups that this node leads and that have deferred appends; see `ThriftyReplication`.
     var spares = GroupBatchTimer()

@@ -1,11 +1,11 @@
 import Primitives
 import Raft
 
-// A leader's appends: attaching their entries, and holding them back while the link or the follower is busy.
+// A leader's appends: attaching their entries, and holding them back while the peer link or the follower is busy.
 extension Shard {
     /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
     func send(_ order: OutgoingAppend, of replica: Replica) {
-        // A node on the wrong data directory is not a member, so sending it the log would be wasted.
+        // Do not send the log to a node that runs on another data directory than the group's configuration names.
         guard follows(order.to, replica) else { return }
         guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
             replica.leadership?.waitingAppends[order.to]?.append(order)
@@ -70,7 +70,7 @@ extension Shard {
         peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= configuration.tickBytesLimit
     }
 
-    /// Queues an append that could not be sent: for a read of its entries, or for a later tick if the link is full.
+    /// Queues an unsent append for a disk read of its entries, or for a later tick if the peer link is congested.
     private func postpone(with rest: OutgoingAppend, of replica: Replica) {
         guard isFull(rest.to) else { return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next) }
         pendingWork.postponedAppends.append((replica.group, rest.to))
@@ -96,7 +96,7 @@ extension Shard {
         for peer in peerNodes {
             guard let state = peers[peer], !state.isBackedUp else { continue }
             let isNext = !state.isAppendsTurn && pendingWork.postponedAppends.contains { $0.to == peer }
-            // The flag rarely changes, and a write costs more than a read.
+            // Assign only on a change, because writing the peer's state costs more than reading it.
             if isNext != state.isAppendsTurn { peers[peer]?.isAppendsTurn = isNext }
         }
     }

@@ -7,7 +7,7 @@ extension Shard {
 
     /// Turns pending commands into entries while the in-flight limits allow it. Busier groups thus get larger entries.
     func propose(_ replica: Replica) {
-        // The nodes' data directories must be registered before any queue is declared in this term.
+        // A new metadata leader must register the nodes' data directories before it proposes any queue declaration.
         guard replica.group != .topology || replica.isServing else { return }
         guard replica.hasPending, !clock.awaitsTime(replica, now: now) else { return }
         while let leadership = replica.leadership, !leadership.pending.isEmpty, mayProposeEntry(replica) {
@@ -15,7 +15,6 @@ extension Shard {
         }
     }
 
-    /// Whether a leader may propose another entry.
     private func mayProposeEntry(_ replica: Replica) -> Bool {
         // Entries stay in memory until this node's disk has them, even if the followers have committed them.
         guard barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology else {
@@ -34,15 +33,15 @@ extension Shard {
         return bytes < configuration.bytesInFlightLimit
     }
 
-    /// A busy queue uses half of the backlog, which leaves room for the groups that this node follows. A queue with
-    /// nothing waiting for the disk may always add one entry below the full limit, so that others cannot starve it.
+    /// Returns the unsynced bytes at which a leader stops proposing. A busy queue stops at half of the limit, leaving
+    /// the rest to followers. A queue with no unsynced entries gets the full limit, so that others cannot starve it.
     private func proposalBacklogLimit(of replica: Replica) -> Int {
         if replica.isVolatile { return configuration.backlogLimit / 4 * 3 }
         let isWritten = replica.raft.durableIndex >= replica.raft.lastIndex
         return isWritten ? configuration.backlogLimit : configuration.backlogLimit / 2
     }
 
-    /// Has the replica wait until the backlog of the disk has shrunk.
+    /// Makes the replica wait until fewer bytes are queued for the disk.
     func awaitDisk(_ replica: Replica) { pendingWork.awaitingDisk.insert(replica.group) }
 
     /// Lets the groups continue that were waiting for the disk, in random order so that none is always last.
@@ -128,7 +127,7 @@ extension Shard {
         replica.machine?.apply(entry, now: now)
         awaitTimeout(replica)
         if entry.index == replica.leadership?.noop {
-            // All followers may have replied while the log was being read, so no further Raft step may follow.
+            // Update the readiness now: if all followers replied while the log was being read, no Raft step follows.
             readiness.noteProgress(replica)
             membership.review(replica)
             replica.machine?.startServing()

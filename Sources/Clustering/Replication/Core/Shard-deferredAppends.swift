@@ -1,9 +1,9 @@
 import Primitives
 import Raft
 
-// Thrifty replication. Followers that the quorum does not need (spares) receive entries later and in batches, which
-// saves most of their syncs and wake-ups. If the quorum is slow, a spare is sent the entries early and replaces the
-// slow follower. While it stays slow because all nodes are busy, nothing is deferred, which takes fewer messages.
+// Thrifty replication. Followers that the quorum does not need receive entries later and in batches, which saves most
+// of their syncs and wake-ups. If the quorum is slow, such a follower is sent the entries early and replaces the slow
+// one. While the quorum stays slow because all nodes are busy, nothing is deferred, which takes fewer messages.
 extension Shard {
     /// Returns the followers that are sent the next entry immediately. Deferring large entries would save little.
     func recipients(_ replica: Replica) -> RaftCore.Recipients {
@@ -12,7 +12,7 @@ extension Shard {
         return replica.thrifty.recipients(at: now)
     }
 
-    /// Accounts for an entry that the spares were not sent, and sends their backlog at `spareBytesLimit`.
+    /// Counts an entry that some followers were not sent yet, and sends all deferred entries at `spareBytesLimit`.
     func deferAppend(_ replica: Replica, _ entry: Entry) {
         guard inPlace(&replica.raft, { $0.hasDeferredAppends }) else { return }
         if replica.thrifty.heldSince == nil { scheduleDeferred(of: replica) }
@@ -51,11 +51,10 @@ extension Shard {
         pendingWork.spares.add(replica.group, by: now + configuration.slowQuorumDelay)
     }
 
-    /// Sends the deferred appends to the spares.
     func flushDeferred(_ replica: Replica) {
         replica.thrifty.release()
         step(replica) { $0.sendDeferredAppends(into: &$1) }
-        // The sweep retransmits the appends if they are lost.
+        // The periodic sweep retransmits the appends if they are lost.
         activate(replica)
     }
 }

@@ -3,8 +3,8 @@ import Primitives
 
 // Evicts entries from the cache when they are no longer needed or the cache exceeds its limit.
 extension Shard {
-    /// Evicts entries that the snapshot covers, up to the first live one. If the state machine refers to no entry,
-    /// evicts all that are applied and durable. A leader keeps the entries that a follower lacks.
+    /// Evicts entries that the snapshot covers, up to the first one still in use. If the state machine refers to no
+    /// entry, evicts all that are applied and durable. A leader keeps the entries that a follower lacks.
     func dropUnneeded(_ replica: Replica) {
         guard !replica.tail.isEmpty else { return }
         let base = replica.locations.base
@@ -15,7 +15,6 @@ extension Shard {
         while replica.tail.first < end, !replica.tail.isEmpty { cache.freed(replica.tail.dropFirst()) }
     }
 
-    /// Frees all cached entries of a replica.
     func dropCachedEntries(of replica: Replica) {
         while !replica.tail.isEmpty { cache.freed(replica.tail.dropFirst()) }
     }

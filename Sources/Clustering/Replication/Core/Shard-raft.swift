@@ -96,7 +96,7 @@ extension Shard {
         if replica.isVolatile { treatAsDurable(replica, hardState, persisted) }
     }
 
-    /// A volatile group does not wait for the disk, because it does not have to survive its node.
+    /// Reports records to Raft as durable at once, for a volatile group, which does not have to survive its node.
     private func treatAsDurable(_ replica: Replica, _ hardState: HardState?, _ entries: ClosedRange<LogIndex>?) {
         guard hardState != nil || entries != nil else { return }
         step(replica) { core, ready in
@@ -185,7 +185,7 @@ extension Shard {
         } else {
             if leader != node { replica.election.lastLeader = nil }
             balancer.leaderElected(replica)
-            // Campaigns against a suspected leader that still answers keep backing off.
+            // Keep the election backoff if the leader still answers although the failure detector suspects it.
             if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.election.attempts = 0 }
         }
         output.leaderChanges.append((replica.group, leader, replica.raft.term))
@@ -284,9 +284,9 @@ extension Shard {
                 return
             }
             if !entries.isEmpty {
-                // The metadata group has extra room, so that busy queues cannot block its replication.
+                // The metadata group has a higher limit, so that busy queues cannot block its replication.
                 let limit = configuration.backlogLimit + (replica.group == .topology ? configuration.catchUpLimit : 0)
-                // Accept duplicates: they need no space, and the leader does not resend this append's commit index.
+                // Accept a duplicate append even over the limit: it needs no space, and its commit index is not resent.
                 guard barriers.entryBytes <= limit || replica.term(at: append.lastIndex) == append.entriesTerm else {
                     return
                 }
@@ -341,7 +341,7 @@ extension Shard {
 }
 
 extension RaftMessage {
-    /// Whether the message is a reply, which counts only if it comes from the member's data directory.
+    /// Whether the message is a reply. A reply counts only if its sender runs on the data directory of a group member.
     fileprivate var isAnswer: Bool {
         switch self {
         case .preVoteReply, .voteReply, .appendReply: true

@@ -1,19 +1,20 @@
 import Primitives
 import Raft
 
-/// The timeouts of one sweep. When thousands of groups are active, answers are late because the nodes are busy.
-/// Retransmissions and elections would add to that load, so the timeouts grow with the number of groups.
+/// The timeouts of one periodic check of the active groups. When thousands of groups are active, answers are late
+/// because the nodes are busy. Retransmissions and elections would add to that load, so the timeouts grow with the
+/// number of groups.
 private struct SweepTimeouts {
-    /// See `ShardConfiguration.stallLimit`.
+    /// How long a leader waits for a quorum without progress before it steps down.
     let stall: Interval
-    /// For an append that a commit or a read is waiting for.
+    /// The retransmission timeout for an append that a commit or a read is waiting for.
     let quorumRetransmission: Interval
-    /// For an append that the quorum does not need.
+    /// The retransmission timeout for an append that the quorum does not need.
     let spareRetransmission: Interval
-    /// Unanswered retransmissions double their timeout up to this. At a fixed rate, those of many groups could arrive
-    /// faster than a slow follower handles them.
+    /// The limit of the exponential retransmission backoff. At a fixed rate, the retransmissions of many groups could
+    /// arrive faster than a slow follower handles them.
     let longestBackoff: Interval
-    /// The addition to the time until the next sweep.
+    /// The extra delay before the next periodic sweep when many groups are active.
     let pause: Interval
 
     init(activeGroups: Int, _ configuration: ShardConfiguration) {
@@ -26,9 +27,9 @@ private struct SweepTimeouts {
     }
 }
 
-// One timer serves all groups with recent activity. Idle groups cost nothing.
+// The sweep: one timer checks all recently active groups for retransmissions and snapshots. Idle groups cost nothing.
 extension Shard {
-    /// Includes the replica in the next sweep.
+    /// Includes the replica in the next periodic sweep.
     func stayActive(_ replica: Replica) {
         guard !replica.listed.isActive else { return }
         replica.listed.isActive = true
@@ -80,7 +81,7 @@ extension Shard {
                 continue
             }
             stayActive(replica)
-            // While the link is backed up, the append may not have left yet.
+            // While the peer link is backed up, the append may not have left yet.
             guard let heard = replica.followers.heard[peer], !(peers[peer]?.isBackedUp ?? false) else {
                 replica.followers.heard[peer] = now
                 replica.followers.backoff[peer] = nil

@@ -16,9 +16,9 @@ package final class Shard {
     let identity: PeerIdentity
     let configuration: ShardConfiguration
     package let layout: ShardLayout
-    /// Zero for the main shard.
+    /// The shard's number: zero for the main shard, and from 1 for worker shards.
     package let number: Int
-    /// The time of the current input.
+    /// The monotonic time of the event that the shard is handling.
     package internal(set) var now = Instant.zero
     var random: SeededRandom
 
@@ -29,7 +29,6 @@ package final class Shard {
     var groups: [GroupID] = []
     var peers = Peers()
 
-    // A tick's work.
     var pendingWork = PendingWork()
     var ready = RaftReady()
     var output = ShardOutput()
@@ -38,16 +37,14 @@ package final class Shard {
     var mainState = MainShardState()
     var requests: [WorkerRequest] = []
 
-    // The entry cache, and the records that are not durable yet.
     var cache: EntryCacheBudget
     var barriers: DurabilityBarriers
     var heldRecords = HeldRecords()
 
-    /// Set once, by the initializer, because the components refer to the shard.
+    /// The initializer sets the components last, because they refer to the shard.
     private(set) var components: ShardComponents!
-    /// The members of the metadata group have changed since `followMembers` last ran.
+    /// Whether the members of the metadata group have changed since the list of peers was last updated.
     var areMembersNew = false
-    /// See `nextRequestID`.
     private var lastRequestID: UInt64
     /// The registered kinds of state machines. Set once, by the initializer.
     private(set) var services: [(kind: GroupKind, service: any MachineService)] = []
@@ -60,11 +57,11 @@ package final class Shard {
     package var incarnation: Incarnation { identity.incarnation }
     /// The identity of this node's data directory.
     package var store: StoreID { identity.store }
-    /// Index of the last topology entry applied here.
+    /// Index of the last metadata entry applied here.
     package var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
     var isMain: Bool { number == 0 }
 
-    /// Creates the main shard. If the configuration asks for workers, `WorkerShards.start` has to follow.
+    /// Creates the main shard. If the configuration asks for worker shards, `WorkerShards.start` has to follow.
     ///
     /// - Parameters:
     ///   - peers: all other configured nodes.
@@ -84,7 +81,7 @@ package final class Shard {
         finishRestoring()
     }
 
-    /// Creates a worker. `finishRestoring` has to follow.
+    /// Creates a worker shard. The caller must call `finishRestoring` next.
     convenience init(worker number: Int, of main: Shard, recovered: RecoveredStore) {
         self.init(
             number, node: main.node, recovered, main.configuration, services: main.services.map { type(of: $1) },
@@ -115,7 +112,7 @@ package final class Shard {
     }
 
     func finishRestoring() {
-        // The queues that the metadata's snapshot covers already exist, unless their creation record is damaged.
+        // Create any replica that the metadata snapshot lists but recovery missed, because its records are damaged.
         hostQueuesOfMetadata()
         stores.metadataRestored()
         readiness.replicasRestored()
@@ -127,17 +124,17 @@ package final class Shard {
         lifecycle.hostAllQueues()
     }
 
-    /// Whether this shard hosts a group, if the node has a replica of it.
+    /// Whether a group is assigned to this shard, regardless of whether the node has a replica of it.
     func hosts(_ group: GroupID) -> Bool { layout.shard(of: group) == number }
 
-    /// Whether the local metadata has caught up with this start of the node. Until then it is being replayed, and may
-    /// show what was revoked long ago.
+    /// Whether the local metadata has applied the entry that registers this process. Until then old entries are being
+    /// replayed, and the metadata may show what was revoked long ago.
     package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// The members that founded the cluster; empty before that.
     package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? mainState.founders }
 
-    /// Returns a number that no other request of this process has, whether to the disk, to followers or to a machine.
+    /// Returns a request ID that is unique in this process, for disk reads, follower requests and state machines alike.
     func nextRequestID() -> UInt64 {
         lastRequestID += UInt64(layout.workers + 1)
         return lastRequestID
@@ -175,7 +172,7 @@ package final class Shard {
         self.now = now
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
         lifecycle.create(.topology, GroupDescriptor(members: members, preferredLeader: first))
-        // The metadata may already be here, if only its creation record was damaged.
+        // The metadata may already list queues, if only the metadata group's creation record was lost to damage.
         hostQueuesOfMetadata()
     }
 
@@ -206,7 +203,7 @@ package final class Shard {
         pendingWork.queued.append(replica.group)
     }
 
-    /// Records activity of the replica, and includes it in the next sweep.
+    /// Records activity of the replica, and includes it in the next periodic sweep.
     func activate(_ replica: Replica) {
         replica.election.lastActivity = now
         stayActive(replica)
@@ -214,7 +211,7 @@ package final class Shard {
 
     // MARK: The end of a tick
 
-    /// Ends the tick: applies, proposes, and returns all work.
+    /// Ends the tick: applies committed entries, proposes pending commands, and returns the I/O to perform.
     package func flush(now: Instant, wall: WallTime) -> ShardOutput {
         self.now = now
         clock.record(wall, at: now)
@@ -264,7 +261,6 @@ package final class Shard {
         return output
     }
 
-    /// Adds a record to this tick's output.
     func write(_ record: LogRecord, of replica: Replica) {
         output.records.append(record)
         if replica.isVolatile { heldRecords.addDeferrable() }

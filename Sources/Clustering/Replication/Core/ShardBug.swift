@@ -5,11 +5,11 @@
 
 /// A rule of the shard that the simulator breaks on purpose.
 package enum ShardBug: Sendable {
-    /// Any data directory of a node is accepted as that node's member of a group.
+    /// A node counts as a group member even if it runs on another data directory than the configuration names.
     case acceptsAnyStore
     /// After the loss of a majority, survivors that have not reported yet count as having empty logs.
     case skipsSurvivorReports
-    /// Nodes link without comparing the histories of the data directories.
+    /// Nodes connect without comparing their start histories, so a restored data directory can go unnoticed.
     case mergesHistories
     /// A former leader with a damaged entry campaigns without waiting for the other replicas.
     case campaignsWhileDamaged
@@ -17,7 +17,7 @@ package enum ShardBug: Sendable {
 
 #if TEST_HOOKS
     extension Shard {
-        /// Activates a bug in every existing replica.
+        /// Injects a deliberate Raft bug into every existing replica, for the simulator.
         package func plant(_ bug: RaftBug) {
             for group in groups { replicas[group]?.raft.planted.activeBug = bug }
         }

@@ -21,7 +21,7 @@ package struct ShardConfiguration: Sendable {
     package var applyLimit = 2_048
     /// Staggers the campaigns after a leader is lost: the successor of rank k waits k steps.
     package var rankStep = Interval.milliseconds(15)
-    /// The base delay before a failed campaign is retried, without jitter. The first three normally use `rankStep`.
+    /// The base delay before a failed campaign is retried. The first three retries normally wait only `rankStep`.
     package var campaignRetry = Interval.milliseconds(50)
     /// The most concurrent campaigns on a node.
     package var campaignLimit = 512
@@ -41,7 +41,7 @@ package struct ShardConfiguration: Sendable {
     package var slowQuorumDelay = Interval.milliseconds(2)
     /// The longest time for which a repeatedly slow quorum suspends thrifty replication.
     static let thriftyPauseLimit = Interval.seconds(1)
-    /// Interval of the sweep over active groups; followers learn the last commit index from it.
+    /// The interval at which active groups are checked for retransmissions, and the commit index is broadcast.
     package var sweepInterval = Interval.milliseconds(20)
     /// A silent node's sessions are closed, and its node-local queues deleted, after this time
     /// (`consumer_disconnected_timeout`).
@@ -49,7 +49,7 @@ package struct ShardConfiguration: Sendable {
     /// A silent node's MQTT clients count as disconnected after this time. So does a process that has closed its
     /// connections, if no other node can confirm that it has ended.
     package var lossDelay = Interval.seconds(3)
-    /// How long a node must be silent before other clients can take over what its clients use exclusively.
+    /// How long a node must be silent before other clients can take over its clients' exclusive resources.
     package static let takeoverDelay = Interval.seconds(5)
     /// The timeout of a leadership transfer, after which the old leader continues.
     package var transferLimit = Interval.milliseconds(500)
@@ -58,14 +58,14 @@ package struct ShardConfiguration: Sendable {
     package var leaderReturnDelay = Interval.seconds(10)
     /// The interval between batches of transfers to preferred leaders.
     package var leaderReturnInterval = Interval.milliseconds(100)
-    /// The longest time for which the records of volatile groups are deferred; see `HeldRecords`.
+    /// The longest time for which the records of volatile (non-durable) groups are deferred; see `HeldRecords`.
     package var volatileDelay = Interval.milliseconds(100)
     /// Bytes that a snapshot should free. Each replica picks a random threshold between this and twice this.
     package var snapshotThreshold = 4 << 20
     /// Bytes of obsolete entries that the groups of all shards may keep together; see `LogBudget`.
     package var obsoleteLogLimit = 64 << 20
-    /// States up to this size are encoded and decoded on the event loop, which takes less than a millisecond and saves
-    /// thousands of small groups a thread switch. Larger states use another thread.
+    /// Snapshot states up to this size are encoded and decoded on the event loop, which takes less than a millisecond
+    /// and saves thousands of small groups a thread switch. Larger states use another thread.
     package var inlineStateLimit = 64 << 10
     /// Bytes read back from disk at once.
     package var readAhead = 1 << 20
@@ -75,17 +75,17 @@ package struct ShardConfiguration: Sendable {
     package init() {}
 
     /// Bytes of stored data in flight to one peer that is catching up. The peer may catch up from several leaders at
-    /// once, and its disk backlog also needs room for new entries.
+    /// once, and its disk backlog also needs space for new entries.
     package var catchUpLimit: Int { shardShare(of: backlogLimit / 4) }
 
-    /// One shard's share of `campaignLimit`.
+    /// The most concurrent election campaigns on one shard, which is its share of the node's limit.
     var shardCampaignLimit: Int { max(campaignLimit / shards, min(campaignLimit, 64)) }
 
     /// Raises `stallLimit` so that leaders survive a fault too short for the failure detector. TCP backs off
     /// exponentially, so a connection can stay silent for twice as long as the network was down.
     package mutating func fit(failureTimeout: Interval) { stallLimit = max(stallLimit, failureTimeout * 2) }
 
-    /// Divides a bound on the traffic to one peer among the shards, as long as each can still fill a fast network.
+    /// Divides a limit on the traffic to one peer among the shards, leaving each enough to saturate a fast network.
     private func shardShare(of bytes: Int) -> Int { max(bytes / shards, min(bytes, 2 << 20)) }
 
     /// Lowers the bounds to their shares of a node's memory limit. Entries that wait for the disk are part of the

@@ -8,7 +8,7 @@ import Topology
 protocol ShardContext: AnyObject {
     var node: NodeID { get }
     var configuration: ShardConfiguration { get }
-    /// The time of the current input. A component sets it at the start of each input that comes from outside the shard.
+    /// The time of the event being handled. A component sets it whenever it is called from outside the shard.
     var now: Instant { get set }
     var topology: Topology { get }
     var replicas: [GroupID: Replica] { get }
@@ -18,17 +18,15 @@ protocol ShardContext: AnyObject {
     var output: ShardOutput { get set }
     var isMain: Bool { get }
     var workers: WorkerShards { get }
-    /// What a worker asks of the main shard at the end of the tick.
+    /// What a worker shard asks of the main shard at the end of the tick.
     var requests: [WorkerRequest] { get set }
 
     func hosts(_ group: GroupID) -> Bool
     func isUp(_ other: NodeID) -> Bool
     func isLinked(_ other: NodeID) -> Bool
-    /// Has the replica propose and apply at the end of the tick.
+    /// Schedules the replica to propose its commands and apply its committed entries at the end of the tick.
     func enqueue(_ replica: Replica)
-    /// Records activity of the replica, and includes it in the next sweep.
     func activate(_ replica: Replica)
-    /// Includes the replica in the next sweep.
     func stayActive(_ replica: Replica)
 }
 

@@ -3,11 +3,8 @@ package import Primitives
 package import Raft
 package import Topology
 
-/// Entries to read back from the node log.
 package struct ReadRequest: Sendable {
-    /// Identifies the request in `EntryLoader.readCompleted`.
     package let id: UInt64
-    /// The locations of the entries in the node log.
     package let locations: [EntryLocation]
 
     /// Returns the entries before the first failure, or that failure if there are none.
@@ -25,11 +22,11 @@ package struct ReadRequest: Sendable {
     }
 }
 
-/// The work that a shard returns at the end of a tick, for its owner to perform.
+/// The work that a shard returns at the end of a tick, for the caller to perform.
 package struct ShardOutput: Sendable {
     /// Records to append to the node log, in order.
     package var records: [LogRecord] = []
-    /// Identifies `records` in their completion; 0 if there are none.
+    /// The ID with which the node log reports that `records` are durable; 0 if there are none.
     package var ticket: UInt64 = 0
     /// Payloads for peers; those of one peer are in order.
     package var payloads: [(to: NodeID, payload: Bytes)] = []
@@ -37,27 +34,26 @@ package struct ShardOutput: Sendable {
     package var leaderChanges: [(group: GroupID, leader: NodeID?, term: Term)] = []
     /// The results of the metadata commands that the local replica applied.
     package var topologyApplied: [TopologyApplied] = []
-    /// The applied metadata entries and snapshots, for those that keep their own copy of the topology.
+    /// The applied metadata entries and snapshots, for the event loops, which keep their own copy of the topology.
     package var topologySteps: [TopologyStep] = []
-    /// The counters of this node's metadata requests that timed out.
+    /// The sequence numbers of this node's metadata requests that timed out.
     package var topologyExpired: [UInt64] = []
-    /// The results of requests to `MetadataQueries`. `isSo` is true if confirmed, and false after a timeout.
+    /// The results of checks that the metadata is up to date. `isConfirmed` is false after a timeout.
     package var metadataAnswers: [(requestID: UInt64, isConfirmed: Bool)] = []
-    /// Peers' requests whose metadata has been applied here. Each is answered with `MetadataQueries.answer`.
+    /// Peers' requests that waited for a metadata index that is now applied. Answer each with `MetadataQueries.answer`.
     package var metadataSyncRequests: [MetadataSyncRequest] = []
     /// Messages from other nodes to a gateway of this node.
     package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
     /// Entries to read back; each is answered by `EntryLoader.readCompleted`.
     package var reads: [ReadRequest] = []
-    /// States to encode or decode; each is answered by `SnapshotJobs.finished`.
+    /// Snapshot states to encode or decode; each is answered by `SnapshotJobs.finished`.
     package var snapshotWork: [SnapshotWork] = []
     /// Space in the node log's segments whose entries are no longer needed.
     package var releases: [SegmentRelease] = []
-    /// Events to log.
     package var events: [ShardEvent] = []
-    /// In a worker's report, the worker's number.
+    /// The number of the worker shard that produced this output; zero for the main shard.
     package var shard = 0
-    /// In a worker's report, the results of `MachineService.takeWorkerOutput`.
+    /// What the state machines of a worker shard produced for the main loop; see `MachineService.takeWorkerOutput`.
     package var serviceOutputs: [any Sendable] = []
 
     package init() {}
@@ -70,18 +66,18 @@ package struct ShardOutput: Sendable {
     }
 }
 
-/// An update that advances a copy of the topology.
+/// An update that advances a copy of the cluster's metadata.
 package enum TopologyStep: Sendable {
-    /// A committed entry of the topology group.
+    /// A committed entry of the metadata group.
     case entry(Entry)
-    /// A snapshot replaced the state.
+    /// A snapshot replaced the whole metadata.
     case replaced(by: Topology)
 }
 
 /// The previous leader of a group.
 package struct LostLeader: Hashable, Sendable {
     package let node: NodeID
-    /// Whether the node is still up, which means that it stepped down.
+    /// Whether the previous leader is still up, which means that it stepped down.
     package let isUp: Bool
     /// How long the group had no leader.
     package let gap: Interval
@@ -93,9 +89,8 @@ package struct LostLeader: Hashable, Sendable {
     }
 }
 
-/// An event of interest to operators.
 package enum ShardEvent: Equatable, Sendable {
-    /// `after` is the previous leader, if this node knew one.
+    /// This node became the group's leader. `after` is the previous leader, if this node knew one.
     case becameLeader(GroupID, Term, after: LostLeader?)
     case steppedDown(GroupID, Term)
     case malformedMessage(from: NodeID, String)
@@ -107,13 +102,13 @@ package enum ShardEvent: Equatable, Sendable {
     case wentBack(node: NodeID, store: StoreID)
     /// All nodes have confirmed that this node's copied data directory is up to date.
     case copyVerified
-    /// This node and a peer have appended entries on different branches of a restored data directory.
+    /// The logs of this node and a peer have diverged after a data directory was restored from an older copy.
     case historiesDiverged(from: NodeID)
-    /// The peer's branch has a majority, so this node has to set its data aside.
+    /// This node has diverged from a peer that has a majority, so it must set its data aside and replicate it again.
     case historyAbandoned(for: NodeID)
     /// The metadata group rejects this process's requests, because it knows a later incarnation of the node.
     case outrun(by: Incarnation)
-    /// Groups that lost their majority wait until these nodes report or are declared lost.
+    /// Groups that lost their majority wait until these nodes report their last log entries or are declared lost.
     case awaitsSurvivors([NodeID])
     /// The group's membership changed with the entry at this index.
     case membersChanged(GroupID, LogIndex)
@@ -130,7 +125,7 @@ package enum ShardEvent: Equatable, Sendable {
     /// A record other than an entry is corrupt on this node's disk, and is rewritten.
     case recordDamaged(DamagedRecord)
     case entryRepaired(GroupID, LogIndex)
-    /// See `MachineHost.report`.
+    /// A state machine's message for the server log.
     case machineReport(GroupID, String, isFault: Bool)
     case snapshotTaken(GroupID, LogIndex)
     case snapshotInstalled(GroupID, LogIndex, from: NodeID)

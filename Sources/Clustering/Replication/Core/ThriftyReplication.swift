@@ -9,9 +9,9 @@ package struct ThriftyReplication {
     package private(set) var heldBytes = 0
     /// Selects the followers that form the quorum. It advances whenever the quorum is slow.
     private var turn: UInt64 = 0
-    /// No entries are deferred before this time.
+    /// The end of the pause after a slow quorum. Until then, all followers are sent entries immediately.
     private var pausedUntil = Instant.zero
-    /// The length of the last pause. It doubles with each consecutive slow quorum.
+    /// How long deferring was last suspended. The time doubles with each consecutive slow quorum.
     private var pause = Interval.zero
 
     package init() {}
@@ -23,7 +23,6 @@ package struct ThriftyReplication {
         if heldSince == nil { heldSince = now }
     }
 
-    /// Records that all deferred entries have been sent.
     package mutating func release() { (heldSince, heldBytes) = (nil, 0) }
 
     package mutating func quorumWasQuick() { pause = .zero }

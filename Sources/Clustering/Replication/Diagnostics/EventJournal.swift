@@ -15,7 +15,6 @@ package enum JournalEvent: Hashable, Sendable {
     case elected(GroupID, Term, after: LostLeader?)
     /// This node committed its first entry as leader in this term, so publishes can be confirmed again.
     case committed(GroupID, Term)
-    /// This node does not lead the group any more.
     case steppedDown(GroupID, Term)
     /// Every leaderless group has a leader again or was removed. Gives the number of groups affected and the time since
     /// the first of them lost its leader.
@@ -24,14 +23,12 @@ package enum JournalEvent: Hashable, Sendable {
     case membersChanged(GroupID, [NodeID])
     /// A node joined the cluster. Only the metadata leader records this event and `nodeLeft`.
     case nodeJoined(NodeID)
-    /// A node was removed from the cluster.
     case nodeLeft(NodeID)
     /// This node raised a resource alarm, which blocks publishers.
     case alarmRaised(NodeAlarm)
     case alarmCleared(NodeAlarm)
 }
 
-/// The resource that a node is short of.
 package enum NodeAlarm: String, Hashable, Sendable {
     case memory
     case disk
@@ -40,9 +37,8 @@ package enum NodeAlarm: String, Hashable, Sendable {
 /// A bounded history of a node's peer and leadership events. When it is full, the oldest event is dropped. An election
 /// adds two or three events; message traffic adds none.
 package struct EventJournal: Sendable {
-    /// An event with its time.
     package struct Record: Hashable, Sendable {
-        /// Counts from 1 since the node's start.
+        /// The event's sequence number, which counts from 1 since the node's start.
         package let sequence: UInt64
         /// The time of the tick in which the node observed the event.
         package let at: Instant
@@ -61,7 +57,6 @@ package struct EventJournal: Sendable {
     /// The sequence number of the oldest retained event; `next` if the journal is empty.
     package var first: UInt64 { next - UInt64(records.count) }
 
-    /// Adds an event.
     package mutating func note(_ event: JournalEvent, at now: Instant) {
         if records.count == EventJournal.capacity { records.popFirst() }
         records.append(Record(sequence: next, at: now, event: event))
@@ -79,7 +74,7 @@ package struct EventJournal: Sendable {
 /// Counts this node's groups that have lost their leader and do not know a new one yet.
 struct LeaderlessGroups {
     private(set) var count = 0
-    /// The number of leader losses since `count` was last zero.
+    /// The number of leader losses since all groups last had a leader.
     private var total = 0
     private var since = Instant.zero
 
@@ -92,7 +87,7 @@ struct LeaderlessGroups {
         total += 1
     }
 
-    /// - Returns: the event to record if this was the last leaderless group.
+    /// Counts a group that has a leader again, and returns the event to record if it was the last leaderless one.
     mutating func remove(at now: Instant) -> JournalEvent? {
         count -= 1
         return count == 0 ? .allLed(groups: total, after: now - since) : nil

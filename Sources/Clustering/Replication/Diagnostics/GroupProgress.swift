@@ -14,12 +14,11 @@ package struct GroupProgress: Hashable, Sendable {
     package var durable: LogIndex
     /// The last index that the newest snapshot covers.
     package var snapshot: LogIndex
-    /// How long the last timed entry took to commit; zero on followers.
+    /// The commit latency of the last sampled entry; zero on followers.
     package var commitTime: Interval
 }
 
 extension Shard {
-    /// Returns nil if the group has no replica on this node.
     package func progress(of group: GroupID) -> GroupProgress? {
         guard let replica = replicas[group] else { return nil }
         return GroupProgress(

@@ -3,7 +3,7 @@ package import Primitives
 /// Aggregates the leadership changes of queues into a few log lines. One fault can move thousands of leaders, and a
 /// line for each would hide the lines that explain the cause.
 package struct LeadershipSummary: Sendable {
-    /// What the changes of one line have in common.
+    /// The cause by which leadership changes are grouped into log lines.
     package enum Reason: Hashable, Sendable {
         /// No leader was known before: the queue is new, or the node has just started.
         case elected
@@ -15,7 +15,7 @@ package struct LeadershipSummary: Sendable {
     /// Changes that have the same reason and occurred close together in time.
     package struct Line: Sendable {
         package let reason: Reason
-        /// The group of the first change. A line that covers only one queue names it.
+        /// The group of the first leadership change. A log line that covers only one queue names it.
         package let group: GroupID
         package let term: Term
         package let began: Instant
@@ -29,12 +29,12 @@ package struct LeadershipSummary: Sendable {
         package var medianGap: Interval? { gaps.isEmpty ? nil : gaps.sorted()[gaps.count / 2] }
     }
 
-    /// A line is due after this long without another change.
+    /// A summary line is logged after this long without another leadership change.
     private static let quiet = Interval.milliseconds(500)
-    /// A line is due at the latest this long after its first change.
+    /// A summary line is logged at the latest this long after its first leadership change.
     private static let maximumDelay = Interval.seconds(5)
 
-    /// The open lines, oldest first. There is at most one for each `Reason`: two for each node, plus two.
+    /// The summary lines not logged yet, oldest first. There is at most one per cause: two for each node, plus two.
     private var lines: [Line] = []
 
     package init() {}

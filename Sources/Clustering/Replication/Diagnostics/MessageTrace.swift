@@ -28,7 +28,6 @@ package enum TraceStep: String, CaseIterable, Sendable {
     case deadLettered = "dead_lettered"
 }
 
-/// A step of a traced message.
 package struct TraceRecord: Hashable, Sendable {
     /// The maximum length of a trace name in bytes. Longer names are truncated.
     package static let nameLimit = 64
@@ -39,7 +38,7 @@ package struct TraceRecord: Hashable, Sendable {
     package let at: Instant
     package let step: TraceStep
     package let vhost: String
-    /// Empty if the step involves no queue.
+    /// The queue's name; empty if the step involves no queue.
     package let queue: String
     /// The index of the Raft entry that contains the message.
     package var index: LogIndex?
@@ -66,12 +65,11 @@ package struct TraceJournal: Sendable {
 
     package init() {}
 
-    /// Adds a record.
     package mutating func note(_ record: TraceRecord) {
         if ring.count == TraceJournal.capacity { ring.popFirst() }
         ring.append(record)
     }
 
-    /// Oldest first.
+    /// The trace records, oldest first.
     package var records: [TraceRecord] { (0..<ring.count).map { ring[$0] } }
 }

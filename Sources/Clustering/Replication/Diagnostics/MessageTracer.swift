@@ -5,18 +5,18 @@ import Topology
 /// The replication progress of an entry that contains a traced message.
 struct TracedEntry {
     fileprivate let trace: String
-    /// The batches that wait to become entries, up to and including the one with the message.
+    /// The number of command batches still to be appended, up to and including the one with the traced message.
     fileprivate var waiting: Int
-    /// Zero until the entry is made.
+    /// The index of the entry with the traced message; zero until it is appended.
     fileprivate var index = LogIndex.zero
     fileprivate var isCommitted = false
-    /// The members that have stored it.
+    /// The members that have stored the traced entry.
     fileprivate var stored: [NodeID] = []
 }
 
 /// Records when the entry of a traced message is appended, stored and committed in a queue that this node leads.
 package final class MessageTracer {
-    /// The most entries of a queue that are followed at once. Further ones displace the oldest.
+    /// The most entries of a queue that are traced at once. Further ones displace the oldest.
     private static let tracedLimit = 64
 
     private unowned let shard: any ShardContext
@@ -31,13 +31,13 @@ package final class MessageTracer {
         guard let replica = shard.replicas[group], let leadership = replica.leadership else { return }
         if leadership.traced.count == Self.tracedLimit { leadership.traced.removeFirst() }
         leadership.traced.append(TracedEntry(trace: trace, waiting: leadership.pending.batchCount))
-        // Commands from another node are already in the log.
+        // If no command is pending, the traced message came from another node and is already in the log.
         guard leadership.pending.isEmpty else { return }
         entryAppended(replica, in: replica.raft.lastIndex, batches: 0)
         follow(replica)
     }
 
-    /// The leader has made an entry from this many batches.
+    /// Records that the leader has appended an entry made of the next `batches` command batches.
     func entryAppended(_ replica: Replica, in index: LogIndex, batches: Int) {
         guard let leadership = replica.leadership else { return }
         for position in leadership.traced.indices where leadership.traced[position].index == .zero {
@@ -48,7 +48,6 @@ package final class MessageTracer {
         }
     }
 
-    /// Records the progress of the traced entries.
     func follow(_ replica: Replica) {
         guard let leadership = replica.leadership, !leadership.traced.isEmpty else { return }
         let members = [shard.node] + replica.peers

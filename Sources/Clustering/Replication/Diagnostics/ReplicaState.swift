@@ -15,13 +15,13 @@ package struct ReplicaState: Hashable, Sendable {
     package var isServing: Bool
     /// The index of the entry that introduced the current configuration.
     package var configurationIndex: LogIndex
-    /// Whether the replica is a voter in that configuration.
+    /// Whether the replica is a voter in the current configuration.
     package var isVoter: Bool
     /// The last index that is durable on this node.
     package var durable: LogIndex
     /// Whether the replica may vote, which requires that none of its records is lost or unverified.
     package var mayVote: Bool
-    /// False while the log may contain unverified entries from a snapshot transfer that a crash interrupted.
+    /// Whether the log is verified. After a crash during a snapshot transfer, or a loss of entries, it is not at first.
     package var isJoined: Bool
     /// Whether the replica is lost when the node's process exits.
     package var isVolatile: Bool
@@ -39,13 +39,13 @@ package struct ReplicaState: Hashable, Sendable {
 
 /// Bytes of entries that a shard holds in memory.
 package struct ShardMemoryUse: Hashable, Sendable {
-    /// Recent entries, including those that wait for the disk.
+    /// The bytes of recent entries, including those that wait for the disk.
     package var cached = 0
-    /// Entries that wait for the disk.
+    /// The bytes of entries that are not durable yet.
     package var undurable: Int
-    /// Entries that are being read back.
+    /// The bytes of entries that are being read from disk.
     package var reading: Int
-    /// Entries that were read back.
+    /// The bytes of entries that were read from disk and are still buffered.
     package var readBuffers = 0
 }
 
@@ -71,7 +71,7 @@ extension Shard {
 }
 
 extension Replica {
-    /// The highest index that may be applied: the commit index, unless the bug `appliesUncommitted` is planted.
+    /// The highest index that may be applied: the commit index, unless the simulator has injected a bug.
     var applicableIndex: LogIndex {
         raft.planted(.appliesUncommitted) && isLeader ? raft.lastIndex : raft.commit
     }

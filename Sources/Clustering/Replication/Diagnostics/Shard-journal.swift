@@ -27,7 +27,6 @@ extension Shard {
         if isMain { reports.journal.note(event, at: now) } else { requests.append(.note(event, at: now)) }
     }
 
-    /// Records that this node raised or cleared an alarm.
     package func note(_ alarm: NodeAlarm, isRaised: Bool) {
         note(isRaised ? .alarmRaised(alarm) : .alarmCleared(alarm))
     }

@@ -8,7 +8,7 @@ package struct ShardInspector {
 
     init(_ shard: Shard) { self.shard = shard }
 
-    /// Returns the configurations of the group's log, ascending. The first applies at its base, and the last now.
+    /// Returns the group's Raft configurations in log order, from the one at the snapshot index to the current one.
     package func configurations(of group: GroupID) -> [GroupConfiguration] {
         shard.replicas[group]?.configurations ?? []
     }
@@ -30,7 +30,6 @@ package struct ShardInspector {
         return replica.locations.byteCount(in: machine.liveIndices)
     }
 
-    /// Returns the approximate size of a snapshot of the group's state.
     package func stateSize(of group: GroupID) -> Int {
         shard.replicas[group]?.machine?.state.approximateSnapshotSize ?? 0
     }
@@ -52,19 +51,16 @@ package struct ShardInspector {
         shard.replicas[group]?.entry(at: index, for: .apply)
     }
 
-    /// Returns the locations of all entries of the group.
     package func locations(of group: GroupID) -> [EntryLocation] {
         var found: [EntryLocation] = []
         shard.replicas[group]?.locations.forEach { found.append($0) }
         return found
     }
 
-    /// Returns the location of a durable entry.
     package func location(of group: GroupID, at index: LogIndex) -> EntryLocation? {
         shard.replicas[group]?.locations[index]
     }
 
-    /// Whether the replica may still have to read the entry.
     package func mayBeRead(_ location: EntryLocation) -> Bool {
         shard.replicas[location.group]?.mayBeRead(location.index) ?? false
     }
@@ -85,7 +81,7 @@ package struct ShardInspector {
         return use
     }
 
-    // MARK: Provoking
+    // MARK: Forcing rare operations
 
     /// Makes the leader remove a member, if the group can safely lose it, and add it again immediately.
     package func dismiss(_ member: NodeID, from group: GroupID) {

@@ -4,17 +4,16 @@ import Raft
 
 /// The local state of a group that has permanently lost members, and what the group needs to recover.
 ///
-/// Survivors that are not a majority cannot elect a leader. Their replica notes (`ReplicaMetadata.losses`) then demote just
-/// enough lost voters to make the survivors a majority. The first election therefore needs every survivor, and Raft's
-/// election restriction selects the most up-to-date log. No log entry is changed.
+/// Survivors that are not a majority cannot elect a leader. A record on each (`ReplicaMetadata.losses`) then demotes
+/// just enough lost voters to make the survivors a majority. The first election therefore needs every survivor, and
+/// Raft's election restriction selects the most up-to-date log. No log entry is changed.
 package struct GroupLosses: Sendable {
-    /// Whether the group can elect a leader.
     package enum QuorumState: Hashable, Sendable {
         /// The survivors are a majority, and hold elections as usual.
         case goesOn
         /// The survivors become a majority once ``GroupLosses/record`` has been written on each of them.
         case needsRecovery
-        /// The local log is damaged or in doubt, so this member cannot take a full part in elections. The other
+        /// The local log is damaged or unverified, so this member cannot take a full part in elections. The other
         /// survivors are not a majority without it.
         case isDamaged
     }
@@ -24,14 +23,13 @@ package struct GroupLosses: Sendable {
     package let members: [NodeID]
     /// The voters that are not lost, sorted. They include this node.
     package let survivors: [NodeID]
-    /// The term of the last local entry.
     package let lastTerm: Term
     /// The index of the last local entry; zero if there is none.
     package let lastIndex: LogIndex
     /// The snapshot index, up to which the log is known to be committed. Later entries may be committed too.
     package let committed: LogIndex
     package let quorumState: QuorumState
-    /// The replica note that declares the losses, to be written while the node is stopped; nil if none is needed.
+    /// The log record that declares the losses, to be written while the node is stopped; nil if none is needed.
     package let record: LogRecord?
 
     /// - Parameters:
@@ -49,7 +47,7 @@ package struct GroupLosses: Sendable {
         var metadata = (known ?? ReplicaMetadata(.none)) ?? ReplicaMetadata(.everything)
         let configurations = metadata.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
         let descriptor = (configurations.last?.descriptor ?? founding).after(metadata.losses)
-        // Discard the losses of a completed recovery, because those nodes may have returned on new directories.
+        // Discard the losses of a completed recovery, because those nodes may have returned on new data directories.
         let inForce = configurations.isEmpty ? [founding] : configurations.suffix(2).map(\.descriptor)
         let named = Set(inForce.flatMap(\.members).map(\.store))
         if !metadata.losses.contains(where: { named.contains($0.store) }) { metadata.losses = [] }
@@ -70,7 +68,7 @@ package struct GroupLosses: Sendable {
             record = nil
             return
         }
-        // Keep an earlier loss only if the current configuration names its directory, or if it covers a whole node.
+        // Keep an earlier loss only if that data directory is still a member, or if the whole node was declared lost.
         metadata.losses.removeAll { loss in
             loss.store != .anyStore(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
         }
@@ -102,7 +100,7 @@ extension GroupDescriptor {
         return gone
     }
 
-    /// Returns the configuration with the demotions in `losses` applied.
+    /// Returns the configuration with the lost voters that `losses` lists as learners demoted.
     package func after(_ losses: [Member]) -> GroupDescriptor {
         guard !losses.isEmpty else { return self }
         var next = self

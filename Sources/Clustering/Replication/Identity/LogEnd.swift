@@ -4,13 +4,12 @@ package import Primitives
 package struct LogEnd: Hashable, Comparable {
     var term: Term
     var index: LogIndex
-    /// The node could lead the group with this log.
+    /// Whether the node could lead the group with this log.
     var mayLead: Bool
 
     /// Orders logs by Raft's "more up-to-date" rule.
     package static func < (a: LogEnd, b: LogEnd) -> Bool { (a.term, a.index) < (b.term, b.index) }
 
-    /// Decodes a `PeerMessageKind.logEnds` message.
     package static func decode(_ content: Bytes) throws(DecodingFailure) -> [GroupID: LogEnd] {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

@@ -2,7 +2,6 @@ import Primitives
 import Raft
 import Topology
 
-/// What `LossRecovery` needs of its shard.
 protocol LossRecoveryHost: ShardContext {
     var isMetadataCurrent: Bool { get }
     var clusterMembers: [NodeID] { get }
@@ -19,20 +18,19 @@ protocol LossRecoveryHost: ShardContext {
 /// another survivor has. A replica therefore campaigns only after all survivors have reported where their logs end.
 package final class LossRecovery {
     private unowned let shard: any LossRecoveryHost
-    /// The permanently lost data directories and their nodes, according to the notes of the local replicas.
+    /// The permanently lost data directories and their nodes, according to the local replicas' stored metadata.
     private var lostStores: [StoreID: NodeID] = [:]
-    /// Where the logs of linked nodes end. They are requested only after a loss.
+    /// The last index and term of each peer's logs. They are requested only after data directories were lost.
     private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
-    /// The nodes in the last `awaitsSurvivors` event.
+    /// The surviving nodes that were last logged as awaited, so that the message is not repeated.
     private var awaited: [NodeID] = []
-    /// See `startsOnAcceptedCopy`.
     private var isOnAcceptedCopy = false
 
     init(_ shard: any LossRecoveryHost) { self.shard = shard }
 
     // MARK: Lost directories
 
-    /// Records the lost directories listed in the replica's note.
+    /// Records the lost data directories that the replica's stored metadata lists.
     func replicaAdded(_ replica: Replica) {
         let isOver = !hasOpenLosses(replica)
         for member in replica.losses where !isOver || member.store != .anyStore(of: member.node) {
@@ -49,7 +47,7 @@ package final class LossRecovery {
 
     /// Whether a node's data directory is permanently lost. A node with a later directory may hold newer entries.
     private func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
-        // A queue waits for the metadata, which knows each node's directory. The metadata group uses its own members.
+        // A queue looks up a node's data directory in the metadata. The metadata group uses its own configuration.
         guard replica.group == .topology else {
             if lostStores[.anyStore(of: peer)] == peer { return true }
             guard let store = shard.clusterStore(of: peer), !store.isAwaited else {
@@ -74,7 +72,7 @@ package final class LossRecovery {
         Set(lostStores.filter { shard.clusterStore(of: $0.value) == $0.key }.map(\.value)).sorted()
     }
 
-    /// Proposes to record the losses once the local metadata is current. Its leader may not have been told of them.
+    /// Proposes to record lost data directories in the metadata, once it is current. Its leader may not know of them.
     func reportLosses() {
         guard shard.isMain, !lostStores.isEmpty, shard.isMetadataCurrent else { return }
         for node in unreportedLosses {
@@ -83,7 +81,7 @@ package final class LossRecovery {
         }
     }
 
-    /// Records that an operator accepted an older copy of this node's directory, so nodes with newer data should lead.
+    /// Records that an operator accepted an older copy of this data directory, so nodes with newer data should lead.
     package func startsOnAcceptedCopy() {
         isOnAcceptedCopy = true
         shard.workers.enqueue(.acceptedCopy)
@@ -91,15 +89,16 @@ package final class LossRecovery {
         shard.readiness.markAllLate()
     }
 
-    /// Whether a replica is still as old as the accepted copy. Once it has caught up, it campaigns like any other.
+    /// Whether a replica comes from an older copy that an operator has accepted, and has not caught up yet.
     private func isAsAccepted(_ replica: Replica) -> Bool {
         isOnAcceptedCopy && shard.readiness.isLate(replica.group)
     }
 
     // MARK: Campaigns
 
-    /// Whether a replica may campaign. After a loss, all survivors must have reported. A queue also waits for current
-    /// metadata that shows the losses, because the metadata may have removed this node from the queue.
+    /// Whether a replica may campaign. After nodes were lost, all survivors must have reported their logs. A queue also
+    /// waits for current metadata that shows the losses, because the metadata may have removed this node from the
+    /// queue.
     func allowsCampaign(_ replica: Replica) -> Bool {
         guard !replica.losses.isEmpty || isAsAccepted(replica) else { return true }
         guard knowsAllSurvivors(replica) else { return false }
@@ -127,7 +126,7 @@ package final class LossRecovery {
         let others = Set(shard.peerNodes + shard.clusterMembers + replica.descriptor.members.map(\.node))
         return others.filter { peer in
             guard peer != shard.node, !isLost(peer, for: replica) else { return false }
-            // An older release cannot report its log ends, so it only has to be connected.
+            // An older release cannot report where its logs end, so it only has to be connected.
             if let level = shard.peers[peer]?.featureLevel, level < ClusterFeature.returningStores.level {
                 return !(shard.peers[peer]?.isLinked ?? false)
             }
@@ -137,7 +136,7 @@ package final class LossRecovery {
 
     // MARK: Messages
 
-    /// Asks a newly linked peer where its logs end, if this node is recovering from a loss.
+    /// Asks a newly connected peer where its logs end, if this node is recovering from a loss.
     func peerLinkUp(_ peer: NodeID) {
         guard !lostStores.isEmpty || isOnAcceptedCopy,
             shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
@@ -171,7 +170,6 @@ package final class LossRecovery {
     }
 
     #if TEST_HOOKS
-        /// See `ShardBug.skipsSurvivorReports`.
         func assumeEmptyLogs() {
             for peer in shard.peerNodes { logEnds[peer] = [:] }
         }

@@ -3,7 +3,6 @@ package import Primitives
 import Raft
 package import Topology
 
-/// What `RollbackDetector` needs of its shard.
 protocol RollbackDetectorHost: ShardContext {
     var membership: MembershipReconciler { get }
     var readiness: ReplicaReadiness { get }
@@ -19,15 +18,15 @@ protocol RollbackDetectorHost: ShardContext {
 /// The result of checking a connecting node's data directory for a rollback.
 package enum StoreVerdict: Hashable, Sendable {
     case welcome
-    /// The directory was rolled back, and every group has a majority without it. The node can set its data aside and
-    /// replicate it again from its peers.
+    /// The data directory was rolled back, and every group has a majority without it. The node can set its data aside
+    /// and replicate it again from its peers.
     case isReplaceable
-    /// The directory was rolled back, and some group has no majority without it. The node must not vote.
+    /// The data directory was rolled back, and some group has no majority without it. The node must not vote.
     case isOlder
-    /// The directory appears rolled back, but a majority may have committed entries with it since. The node is admitted
-    /// only to compare `StartHistories`, and its other messages are ignored until then.
+    /// The data directory appears rolled back, but a majority may have committed entries with it since. The node may
+    /// connect only to compare start histories, and its other messages are ignored until then.
     case awaitsHistory
-    /// A higher incarnation has used the directory, so the node's own cannot show whether it has that process's writes.
+    /// A process with a higher incarnation has used the data directory, so the check cannot tell if its writes survive.
     case isOutrun(by: Incarnation)
 }
 
@@ -35,13 +34,13 @@ package enum StoreVerdict: Hashable, Sendable {
 package final class RollbackDetector {
     /// The metadata's leader records the nodes' log positions at this interval.
     private static let reportInterval = Interval.seconds(60)
-    /// The delay before the positions are recorded after an operator has accepted a directory.
+    /// How soon the nodes' log positions are recorded after an operator has accepted a rolled-back data directory.
     private static let acceptanceDelay = Interval.seconds(1)
 
     private unowned let shard: any RollbackDetectorHost
     private var marks = StoreHighWaterMarks()
     private var nextReport: Instant
-    /// This node's own directory was rolled back; see `suspendVoting(now:)`.
+    /// Whether this node has stopped voting because its own data directory was rolled back.
     package private(set) var isVotingSuspended = false
 
     init(_ shard: any RollbackDetectorHost) {
@@ -53,24 +52,24 @@ package final class RollbackDetector {
 
     // MARK: Log positions
 
-    /// Whether the cluster tracks data directories. After a start, the local metadata may not show that yet.
+    /// Whether rollback detection is enabled in the cluster. After a start, the local metadata may not show that yet.
     private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || marks.isRestored }
 
-    /// Records the last durable frame from a peer's heartbeat.
+    /// Records the last durable log frame from a peer's heartbeat.
     package func heard(_ identity: PeerIdentity, frame: UInt64) {
         marks.heard(identity, frame: frame)
         shard.histories.noteFrame(frame, of: identity)
     }
 
-    /// Returns the last durable frame of a directory, and the process that reported it.
+    /// Returns the last durable log frame of a data directory, and the process that reported it.
     func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
         marks.highWaterMark(of: store)
     }
 
-    /// The other directories' log positions, to be saved across a restart. Empty until the cluster tracks directories.
+    /// The peers' durable log positions, to be saved across a restart. Empty until rollback detection is enabled.
     package var knownStores: [StoreID: ProcessFrame] { isEnabled ? marks.known : [:] }
 
-    /// Restores the `knownStores` that an earlier process of this node saved.
+    /// Restores the peers' log positions that an earlier process of this node saved.
     package func restore(_ known: [StoreID: ProcessFrame]) {
         marks.restore(known)
         shard.histories.remember(known)
@@ -78,7 +77,7 @@ package final class RollbackDetector {
 
     /// Handles a peer's announcement that an operator accepted its data directory in its current state.
     package func accepted(_ identity: PeerIdentity) {
-        // The metadata must learn this before the node starts again.
+        // Record the accepted log position in the metadata soon, or the peer's next start would look like a rollback.
         shard.histories.clearSuspicion(of: identity.store)
         if marks.accept(identity) {
             nextReport = min(nextReport, shard.now + Self.acceptanceDelay)
@@ -91,7 +90,7 @@ package final class RollbackDetector {
         nextReport = shard.now + Self.reportInterval
         guard shard.topology.isEnabled(.returningStores), shard.replicas[.topology]?.isServing ?? false else { return }
         let reports = shard.peerNodes.compactMap { peer -> StoreHighWaterMark? in
-            // Skip a process that was not admitted: its position does not show what its directory held before.
+            // Skip a process that is refused or suspected of a rollback: its log position may be below an earlier one.
             guard let store = shard.topology.store(of: peer), let (incarnation, frame) = marks.highWaterMark(of: store),
                 shard.peers[peer]?.process == incarnation, !shard.histories.hasSuspect(on: store),
                 !marks.isMarkedRolledBack(PeerIdentity(node: peer, store: store, incarnation: incarnation))
@@ -107,7 +106,7 @@ package final class RollbackDetector {
 
     // MARK: Other nodes
 
-    /// Decides whether a node may be linked.
+    /// Decides whether a node may be connected.
     ///
     /// - Parameters:
     ///   - found: what the node found in its data directory when it started; nil for an older release.
@@ -130,13 +129,13 @@ package final class RollbackDetector {
         return canReplace(identity.node) ? .isReplaceable : .isOlder
     }
 
-    /// Whether this node would notice that a process found less in its directory than earlier ones had written.
+    /// Whether this node would detect a rollback if a peer's process started with its log ending at `mark`.
     package func wouldNotice(_ identity: PeerIdentity, finding mark: StoreMark) -> Bool {
         shard.topology.isEnabled(.returningStores)
             && (marks.hasRolledBack(identity, found: mark) || isBehindRecord(identity, mark))
     }
 
-    /// Whether a process started with less in its directory than the metadata records for an earlier process.
+    /// Whether a process started with a shorter log than the metadata records for an earlier process of its node.
     private func isBehindRecord(_ identity: PeerIdentity, _ found: StoreMark?) -> Bool {
         guard let found, let known = shard.topology.highWaterMark(of: identity.node), known.store == identity.store,
             known.incarnation < identity.incarnation
@@ -144,7 +143,7 @@ package final class RollbackDetector {
         return found.frame < known.frame || found.incarnation < known.incarnation
     }
 
-    /// A peer lacks entries that an earlier process on its directory acknowledged to this leader.
+    /// A peer lacks entries that an earlier process on its data directory acknowledged to this leader.
     func lostAcknowledged(_ peer: NodeID) {
         guard let store = shard.peers[peer]?.store, let process = shard.peers[peer]?.process else { return }
         lostWrites(PeerIdentity(node: peer, store: store, incarnation: process))
@@ -156,7 +155,7 @@ package final class RollbackDetector {
         shard.output.events.append(.wentBack(node: process.node, store: process.store))
     }
 
-    /// Handles a process whose durable position has decreased, because its machine was restored with its memory.
+    /// Handles a running process whose durable log position has decreased, as after a virtual machine is restored.
     package func rewound(_ process: PeerIdentity) {
         guard isEnabled else { return }
         marks.markRolledBack(process)
@@ -167,7 +166,7 @@ package final class RollbackDetector {
         shard.output.events.append(.wentBack(node: process.node, store: process.store))
     }
 
-    /// Whether the metadata has a leader and a majority that this node reaches without a peer.
+    /// Whether this node reaches a leader and a majority of the metadata group without counting `peer`.
     func hasMetadataMajority(without peer: NodeID) -> Bool {
         shard.replicas[.topology].map { hasMajority(in: $0, without: peer) } ?? false
     }
@@ -197,8 +196,8 @@ package final class RollbackDetector {
 
     // MARK: This node
 
-    /// Stops this node from voting until the process ends, because its directory was rolled back and the other nodes
-    /// are not known to be a majority.
+    /// Stops this node from voting until the process ends, because its data directory was rolled back and the other
+    /// nodes are not known to be a majority.
     package func suspendVoting(now: Instant) {
         shard.now = now
         isVotingSuspended = true

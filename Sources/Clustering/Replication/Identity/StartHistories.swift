@@ -4,16 +4,16 @@ package import Primitives
 /// One start of a node on a data directory.
 package struct StoreStart: Hashable, Sendable {
     package var incarnation: Incarnation
-    /// A random number that distinguishes starts, because a restored directory can reuse an incarnation.
+    /// A random number that distinguishes starts, because a restored data directory can reuse an incarnation.
     package var nonce: UInt32
-    /// The directory's state at startup: the previous incarnation and the last frame of the log.
+    /// The data directory's state at startup: the previous incarnation and the last frame of the log.
     package var found: StoreMark
-    /// The highest frame that this process is known to have made durable.
+    /// The highest log frame that this process is known to have made durable.
     package var frame: UInt64
-    /// Some node has appended entries while it worked with this process. Until then the start is *pending*: if it turns
-    /// out to be a rollback, only its own node is affected.
+    /// Whether some node has appended entries while working with this process. Until then the start is *pending*: if it
+    /// turns out to be a rollback, only its own node is affected.
     package var isFollowed = false
-    /// An operator has accepted the directory as this start found it.
+    /// Whether an operator has accepted the data directory at this start, although it may be an older copy.
     package var isAccepted = false
 
     package init(incarnation: Incarnation, nonce: UInt32, found: StoreMark) {
@@ -23,7 +23,7 @@ package struct StoreStart: Hashable, Sendable {
         frame = found.frame
     }
 
-    /// Whether this start found everything that an earlier process is known to have written.
+    /// Whether the log at this start contained everything that an earlier process is known to have written.
     fileprivate func continues(_ earlier: StoreStart) -> Bool {
         found.incarnation >= earlier.incarnation && found.frame >= earlier.frame
     }
@@ -35,12 +35,12 @@ package struct StoreStart: Hashable, Sendable {
 /// cannot be merged into chains have worked with different branches of a directory, which was restored in between.
 ///
 /// Encoding: a varint count of directories; for each its identity and a varint count of starts; for each start the u32
-/// incarnation, u32 nonce, u32 previous incarnation, varint found frame, varint highest frame and u8 flags.
+/// incarnation, u32 nonce, u32 previous incarnation, varint found log frame, varint highest frame and u8 flags.
 package struct StartHistories: Hashable, Sendable {
     package static let startLimit = 32
     private static let storeLimit = 24
 
-    /// Ascending by incarnation, and never empty.
+    /// The starts on each data directory, ascending by incarnation. No list is empty.
     private var starts: [StoreID: [StoreStart]] = [:]
 
     package init() {}
@@ -49,20 +49,19 @@ package struct StartHistories: Hashable, Sendable {
 
     package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
 
-    /// Whether both histories list the same starts. Frame numbers and flags are ignored.
+    /// Whether both start histories list the same starts. Log positions and flags are ignored.
     func hasSameStarts(as other: StartHistories) -> Bool {
         starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
     }
 
-    /// The histories without the pending starts.
     package var followed: StartHistories { filter { _, start in start.isFollowed } }
 
-    /// Each directory's latest pending start that an operator has accepted. It invalidates all earlier starts.
+    /// By data directory, the latest operator-accepted start that no entry depends on yet. It voids all earlier starts.
     package var acceptances: [StoreID: Incarnation] {
         starts.compactMapValues { $0.last { $0.isAccepted && !$0.isFollowed }?.incarnation }
     }
 
-    /// Returns the histories without the starts that precede the given incarnations.
+    /// Returns the start histories without the starts that precede the given incarnations.
     package func dropping(before acceptances: [StoreID: Incarnation]) -> StartHistories {
         filter { store, start in acceptances[store].map { start.incarnation >= $0 } ?? true }
     }
@@ -76,7 +75,6 @@ package struct StartHistories: Hashable, Sendable {
         return result
     }
 
-    /// Adds this node's own start.
     package mutating func add(_ start: StoreStart, on store: StoreID) {
         let earlier = self[store].filter { $0.incarnation < start.incarnation }
         starts[store] = Array((earlier + [start]).suffix(StartHistories.startLimit))
@@ -92,9 +90,7 @@ package struct StartHistories: Hashable, Sendable {
         }
     }
 
-    /// Raises the highest frame of a known start.
-    ///
-    /// - Returns: whether the frame number increased.
+    /// Raises the last durable log frame that is known for a process, and returns whether the number increased.
     package mutating func raise(frame: UInt64, of process: PeerIdentity) -> Bool {
         raise(frame: frame, of: process.incarnation, on: process.store)
     }
@@ -107,14 +103,14 @@ package struct StartHistories: Hashable, Sendable {
         return true
     }
 
-    /// Returns the union of both histories, or nil if they contradict each other.
+    /// Returns the union of both start histories, or nil if they contradict each other.
     package func merged(with other: StartHistories) -> StartHistories? {
         var result = self
         for (store, theirs) in other.starts {
             guard let chain = StartHistories.chain(of: self[store] + theirs) else { return nil }
             result.starts[store] = Array(chain.suffix(StartHistories.startLimit))
         }
-        // Directories that were replaced long ago are forgotten first.
+        // When too many data directories are tracked, drop those whose last start is oldest.
         let byAge = result.starts.map { ($0.value[$0.value.count - 1].incarnation, $0.key) }.sorted { $0 < $1 }
         for (_, store) in byAge.dropLast(StartHistories.storeLimit) { result.starts[store] = nil }
         return result
@@ -152,7 +148,7 @@ package struct StartHistories: Hashable, Sendable {
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let count = try reader.readVarint()
-        // The limit may be exceeded by one, for the node's own directory.
+        // The number of data directories may exceed the limit by one, for the node's own.
         guard count <= StartHistories.storeLimit + 1 else { throw .invalid("directory count") }
         for _ in 0..<count {
             let store = try reader.readStore()
@@ -181,14 +177,14 @@ package struct StartHistories: Hashable, Sendable {
     }
 }
 
-/// The first message on a link, repeated when it changes: u8 flags and the sender's `StartHistories`.
+/// The first message on a peer link, repeated when it changes: u8 flags and the sender's `StartHistories`.
 package struct StartHistoryMessage: Hashable, Sendable {
     package var histories: StartHistories
-    /// The sender's directory is a copy that not all nodes have verified. Its start must not be followed.
+    /// Whether the sender's data directory is a copy that not all nodes have verified, so no entry may depend on it.
     package var isUnverified = false
-    /// The sender has other evidence that the receiver's directory was rolled back.
+    /// Whether the sender's handshake check suggests that the receiver's data directory was rolled back.
     package var suspectsReceiver = false
-    /// The histories diverged and the sender's side can serve without the receiver, which must set its data aside.
+    /// Whether the nodes diverged and the sender has a majority without the receiver, which must set its data aside.
     package var replacesReceiver = false
 
     package init(_ histories: StartHistories) { self.histories = histories }

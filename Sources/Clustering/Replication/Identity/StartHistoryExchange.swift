@@ -3,7 +3,6 @@ package import PeerLink
 package import Primitives
 import Topology
 
-/// What `StartHistoryExchange` needs of its shard.
 protocol StartHistoryExchangeHost: ShardContext {
     var identity: PeerIdentity { get }
     var incarnation: Incarnation { get }
@@ -20,32 +19,32 @@ protocol StartHistoryExchangeHost: ShardContext {
     func writeReplicaMetadata(_ replica: Replica)
 }
 
-/// Compares the histories of the data directories on every link, so that two branches of a restored directory never
-/// merge. See the page "Lost disks".
+/// Compares start histories, the recent node starts on each data directory, on every peer link. This keeps logs that
+/// diverged after a restore from merging; see the page "Lost disks".
 ///
-/// Only the main shard holds the histories. A worker requests history writes and messages through `StartHistoryNeeds`.
+/// Only the main shard holds the histories. A worker shard requests writes and messages through `StartHistoryNeeds`.
 package final class StartHistoryExchange {
-    /// The interval at which new frame numbers are sent to peers.
+    /// The interval at which changes of the nodes' durable log positions are sent to peers.
     private static let messageInterval = Interval.seconds(1)
-    /// The minimum interval between writes of new frame numbers. They are written only together with entries.
+    /// The minimum interval between writes of the nodes' durable log positions, which only accompany entries.
     private static let recordInterval = Interval.milliseconds(100)
 
     private unowned let shard: any StartHistoryExchangeHost
-    /// The followed starts of all directories, and this directory's pending ones; see `StoreStart.isFollowed`.
+    /// The starts of all nodes that log entries may depend on, and this node's own newer starts.
     private var known = StartHistories()
-    /// The histories of linked peers that include pending starts. The next entry marks those starts as followed.
+    /// Peers' start histories with starts that no entry depends on yet. They are merged before the next entry.
     private var offered: [NodeID: StartHistories] = [:]
-    /// Processes that the handshake found suspicious and admitted only for the comparison.
+    /// Processes that appeared rolled back in the handshake, and may connect only to compare start histories.
     private var suspectedProcesses: Set<PeerIdentity> = []
-    /// The metadata group's replica note already contains histories, so all nodes can read that format.
+    /// Whether start histories were found on disk, which implies that all nodes can read that format.
     private(set) var isRecorded = false
-    /// `known` has changed since it was written, or a start is pending.
+    /// Whether the start histories have changed since they were written, or have a start that no entry depends on yet.
     private(set) var needsRecord = true
     private var nextRecord = Instant.zero
     private var nextMessage = Instant.distantFuture
-    /// While this directory is an unverified copy: the nodes that have accepted it so far.
+    /// The nodes that have confirmed that this copied data directory is up to date; nil if it needs no verification.
     private var verifiers: Set<NodeID>?
-    /// A peer knows that this directory was rolled back.
+    /// Whether a peer knows that this data directory was rolled back.
     private var isContradicted = false
     private var hasNewStarts = false
     private var needs = StartHistoryNeeds()
@@ -53,12 +52,12 @@ package final class StartHistoryExchange {
     init(_ shard: any StartHistoryExchangeHost) { self.shard = shard }
 
     var nextDeadline: Instant { nextMessage }
-    /// Whether this node must stay out of every group that has other members.
+    /// Whether this node must stay out of all replicated groups, because its data directory may be outdated.
     var isIsolated: Bool { verifiers != nil || isContradicted || shard.mainState.isIsolated }
-    /// Whether the next entry has to wait for a record of the histories, however recent the last one is.
+    /// Whether new node starts must be written before the next entry, regardless of the minimum write interval.
     var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !offered.isEmpty) }
 
-    /// Why the history of this node's directory keeps it from serving; nil if it does not.
+    /// Why a rolled-back, copied or diverged data directory keeps this node from serving; nil if none does.
     package var obstacle: ServiceObstacle? {
         if shard.rollbacks.isVotingSuspended || isContradicted { return .olderCopy }
         if verifiers != nil { return .unverifiedCopy(missingVerifiers) }
@@ -68,7 +67,7 @@ package final class StartHistoryExchange {
 
     // MARK: This node's start
 
-    /// Loads the histories. Must be called before anything can write the metadata group's replica note.
+    /// Loads the start histories. Must be called before the metadata group's `ReplicaMetadata` can be overwritten.
     func restore(_ recovered: RecoveredStore) {
         let storedMetadata = recovered.groups.first { $0.group == .topology }?.configuration
         if let recorded = storedMetadata.flatMap({ try? ReplicaMetadata(decoding: $0) })?.histories {
@@ -79,7 +78,7 @@ package final class StartHistoryExchange {
         known.add(StoreStart(incarnation: shard.incarnation, nonce: nonce, found: found), on: shard.store)
     }
 
-    /// Forgets all earlier starts, because an operator has accepted this directory as an older copy.
+    /// Forgets all earlier starts, because an operator has accepted this data directory as an older copy.
     func acceptOwnStart() {
         guard var start = known[shard.store].last else { return }
         start.isAccepted = true
@@ -88,17 +87,16 @@ package final class StartHistoryExchange {
         write()
     }
 
-    /// Isolates the node, whose directory is a file-level copy that may be out of date, until all others have accepted
-    /// it. `ShardEvent.copyVerified` reports that.
+    /// Isolates the node, whose data directory is a file-level copy that may be out of date, until all others have
+    /// accepted it. `ShardEvent.copyVerified` reports that.
     package func startsOnUnverifiedCopy() {
         verifiers = []
         verifyCopy(by: shard.node)
     }
 
-    /// Whether this node's directory is a copy that is not known to be up to date.
     package var isOnUnverifiedCopy: Bool { verifiers != nil }
 
-    /// The nodes that have yet to accept this node's copied directory.
+    /// The nodes that have yet to accept this node's copied data directory.
     package var missingVerifiers: [NodeID] {
         guard let verifiers, let metadata = shard.replicas[.topology] else { return [] }
         return metadata.peers.filter { !verifiers.contains($0) }
@@ -115,26 +113,25 @@ package final class StartHistoryExchange {
         for replica in shard.allReplicas where replica.knownLeader == nil { shard.campaigns.scheduleFirst(replica) }
     }
 
-    // MARK: Frames
+    // MARK: Durable log positions
 
     /// Records that this node's log is durable up to `frame`.
     package func noteDurable(frame: UInt64) { noteFrame(frame, of: shard.identity) }
 
-    /// Records that the log of `process` is durable up to `frame`.
     func noteFrame(_ frame: UInt64, of process: PeerIdentity) {
         guard known.raise(frame: frame, of: process) else { return }
         needsRecord = true
         nextMessage = min(nextMessage, shard.now + Self.messageInterval)
     }
 
-    /// Merges the frame numbers saved before this node restarted. They may be newer than the recorded histories.
+    /// Merges the log positions saved before this node restarted, which may be newer than the stored start histories.
     func remember(_ frames: [StoreID: ProcessFrame]) {
         for (store, last) in frames { _ = known.raise(frame: last.frame, of: last.incarnation, on: store) }
     }
 
-    // MARK: Suspects
+    // MARK: Suspected rollbacks
 
-    /// Admits a process only for the comparison of histories.
+    /// Marks a process as possibly rolled back, so that it may connect only to compare start histories.
     func suspect(_ process: PeerIdentity) {
         suspectedProcesses = suspectedProcesses.filter { $0.node != process.node }.union([process])
     }
@@ -143,26 +140,23 @@ package final class StartHistoryExchange {
 
     func hasSuspect(on store: StoreID) -> Bool { suspectedProcesses.contains { $0.store == store } }
 
-    /// Whether a process was admitted only for the comparison of histories.
     package func suspects(_ process: PeerIdentity) -> Bool { suspectedProcesses.contains(process) }
 
     // MARK: Recording
 
-    /// The histories for the metadata group's replica note; nil while an older release might have to read the note.
+    /// The start histories to store on disk; nil while an older release might have to read the record.
     var recordable: StartHistories? {
         isRecorded || shard.topology.isEnabled(.storeHistories) ? known : nil
     }
 
-    /// Writes the metadata group's replica note with the current histories.
     func write() {
         guard recordable != nil, let metadata = shard.replicas[.topology] else { return }
         shard.writeReplicaMetadata(metadata)
     }
 
-    /// Called before entries of a shared group are written. The log keeps its order, so it never holds an entry without
-    /// the starts that the entry may depend on.
-    ///
-    /// - Parameter isNewTerm: the entry depends on votes, whose frames must be recorded at once.
+    /// Writes the start histories ahead of a replicated group's entries, so that the log never holds an entry without
+    /// the node starts that it may depend on.
+    /// - Parameter isNewTerm: the entry depends on votes, so the voters' log positions must be written at once.
     func recordBeforeEntries(isNewTerm: Bool) {
         guard shard.isMain else { return askForRecord(isNewTerm: isNewTerm) }
         guard isNewTerm || shard.now >= nextRecord, !isIsolated else { return }
@@ -180,13 +174,13 @@ package final class StartHistoryExchange {
         needs.isNewTerm = needs.isNewTerm || isNewTerm
     }
 
-    /// On a worker, returns the history writes and messages that must precede the tick's output; nil if there are none.
+    /// On a worker shard, returns how the start histories must be written or sent before the tick's output, if at all.
     func takeNeeds() -> StartHistoryNeeds? {
         defer { needs = StartHistoryNeeds() }
         return needs == StartHistoryNeeds() ? nil : needs
     }
 
-    /// Writes and sends the histories for a worker.
+    /// Writes and sends the start histories for a worker shard.
     func meet(_ needs: StartHistoryNeeds) {
         if needs.hasEntries && needsRecord { recordBeforeEntries(isNewTerm: needs.isNewTerm || hasUnrecordedStarts) }
         for peer in needs.voters { send(beforeVoteTo: peer) }
@@ -212,18 +206,18 @@ package final class StartHistoryExchange {
 
     // MARK: Messages
 
-    /// Returns the process at the other end of the newest link to a peer.
+    /// Returns the process at the other end of the newest peer link to a node.
     package func process(on peer: NodeID) -> PeerIdentity? {
         guard let store = shard.peers[peer]?.store, let incarnation = shard.peers[peer]?.process else { return nil }
         return PeerIdentity(node: peer, store: store, incarnation: incarnation)
     }
 
-    /// Whether a peer's link has passed the comparison, or needs none.
+    /// Whether a peer is connected and has passed the comparison of start histories, or needs none.
     func hasAdmitted(_ peer: NodeID) -> Bool {
         shard.peers[peer].map { $0.isLinked && !$0.isDistrusted && $0.historyCheck.admitsMessages } ?? false
     }
 
-    /// Starts the comparison on a new link. A peer of an older release has only the handshake's check.
+    /// Begins to compare start histories on a new peer link. An older release gets only the handshake's rollback check.
     func peerLinkUp(_ peer: NodeID) {
         guard shard.linkedPeer(peer, knows: .storeHistories), !shard.planted(.mergesHistories) else {
             return verifyCopy(by: peer)
@@ -235,11 +229,11 @@ package final class StartHistoryExchange {
     func peerLinkDown(_ peer: NodeID) {
         shard.peers[peer]?.historyCheck = .unchecked
         offered[peer] = nil
-        // The peer's process may have ended. All nodes should know its last frame before another process takes over.
+        // The peer's process may have ended. All nodes should learn its last log position before it restarts.
         nextMessage = shard.now
     }
 
-    /// Sends the number of the frame that stores a vote before the vote itself, so the winner can detect its rollback.
+    /// Sends this node's durable log position ahead of a vote, so the winner can detect a rollback that loses the vote.
     func send(beforeVoteTo peer: NodeID) {
         guard shard.isMain else { return needs.voters.contains(peer) ? () : needs.voters.append(peer) }
         guard shard.peers[peer]?.historyCheck == .compatible, shard.peers[peer]?.reportedFrame != ownFrame else {
@@ -273,7 +267,7 @@ package final class StartHistoryExchange {
         if nextMessage <= shard.now { sendToAll() }
     }
 
-    /// Compares a peer's histories with the local ones, and admits or refuses the peer accordingly.
+    /// Compares a peer's start histories with the local ones, and admits or refuses the peer accordingly.
     func receive(histories content: Bytes, from peer: NodeID) throws(DecodingFailure) {
         let message = try StartHistoryMessage(decoding: content)
         guard let process = process(on: peer), shard.peers[peer]?.historyCheck != .unchecked else { return }
@@ -303,7 +297,7 @@ package final class StartHistoryExchange {
             needsRecord = true
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
-        // New starts are passed on and written without delay; only frames can wait.
+        // New node starts are sent to peers and written without delay. Only changes of log positions can wait.
         if !merged.hasSameStarts(as: previous) {
             (nextMessage, nextRecord, hasNewStarts) = (shard.now, shard.now, true)
         }
@@ -316,18 +310,18 @@ package final class StartHistoryExchange {
         }
     }
 
-    /// Refuses a peer whose directory was rolled back, when no entry depends on its new start yet. The peer receives
-    /// its `StoreVerdict` in the next handshake.
+    /// Refuses a peer whose data directory was rolled back before any entry depended on its new process. The next
+    /// handshake tells the peer whether to discard its data or stop voting.
     private func refuseRollback(of peer: NodeID) {
-        // The peer must learn the reason before the link is reset, or it could go on with other nodes.
+        // The peer must learn of its rollback before it is disconnected, or it could continue with other nodes.
         send(to: peer)
         offered[peer] = nil
         shard.distrust(peer)
         shard.rollbacks.lostAcknowledged(peer)
     }
 
-    /// This node and a peer have appended entries on different branches. They exchange only histories from now on,
-    /// until the side with a majority tells the other one to set its data aside.
+    /// Handles a peer whose logs diverged from this node's after a restore. The two exchange only start histories from
+    /// now on, until the side with a majority tells the other one to set its data aside.
     private func diverge(from peer: NodeID, isReplaced: Bool) {
         if shard.peers[peer]?.historyCheck != .diverged {
             shard.peerLinkDown(peer, now: shard.now)

@@ -9,33 +9,33 @@ package import Primitives
 package struct StoreHighWaterMarks {
     private struct DurableMark {
         var incarnation: Incarnation
-        /// The highest durable frame reported by `incarnation`.
+        /// The highest durable log frame reported by the newest known process.
         var frame: UInt64
-        /// The highest durable frame reported by earlier incarnations.
+        /// The highest durable log frame reported by earlier incarnations.
         var earlier: UInt64 = 0
     }
 
     private var marks: [StoreID: DurableMark] = [:]
-    /// For each directory that has lost acknowledged writes, the process that was last found to lack them.
+    /// For each data directory that has lost acknowledged writes, the process that was last found to lack them.
     private var rolledBack: [StoreID: Incarnation] = [:]
 
-    /// Saved positions were restored at startup, which implies that the cluster tracks data directories.
+    /// Whether saved log positions were restored at startup, which implies that rollback detection is enabled.
     package private(set) var isRestored = false
 
     package init() {}
 
-    /// Restores the positions that earlier processes of this node saved.
+    /// Restores the peers' log positions that earlier processes of this node saved.
     package mutating func restore(_ stores: [StoreID: ProcessFrame]) {
         isRestored = !stores.isEmpty
         for (store, last) in stores { marks[store] = DurableMark(incarnation: last.incarnation, frame: last.frame) }
     }
 
-    /// The positions to save for this node's next start.
+    /// The peers' log positions to save for this node's next start.
     package var known: [StoreID: ProcessFrame] {
         marks.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
     }
 
-    /// Discards a directory's earlier positions, because an operator has accepted it as the process found it.
+    /// Discards a data directory's earlier log positions, because an operator has accepted its rollback.
     /// - Returns: whether there was anything to discard.
     package mutating func accept(_ identity: PeerIdentity) -> Bool {
         guard let known = marks[identity.store],
@@ -60,20 +60,19 @@ package struct StoreHighWaterMarks {
         marks[identity.store] = known
     }
 
-    /// Records that a process lacks writes that were acknowledged from its directory.
+    /// Records that a process lacks writes that were acknowledged from its data directory.
     package mutating func markRolledBack(_ identity: PeerIdentity) { rolledBack[identity.store] = identity.incarnation }
 
-    /// Whether `markRolledBack` was called for this process.
     package func isMarkedRolledBack(_ identity: PeerIdentity) -> Bool {
         rolledBack[identity.store] == identity.incarnation
     }
 
-    /// Returns a directory's last durable frame and the process that reported it; nil if there was no report.
+    /// Returns a data directory's last durable log frame and the process that reported it; nil if there was no report.
     package func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
         marks[store].map { ($0.incarnation, $0.frame) }
     }
 
-    /// Whether a process lacks writes that were reported as durable in its directory.
+    /// Whether a process lacks writes that were reported as durable in its data directory.
     /// - Parameter found: the directory's state when the process started; nil if its release does not report it.
     package func hasRolledBack(_ identity: PeerIdentity, found: StoreMark?) -> Bool {
         if isMarkedRolledBack(identity) { return true }

@@ -2,7 +2,6 @@ package import Primitives
 import Raft
 import Topology
 
-/// What `StoreRegistry` needs of its shard.
 protocol StoreRegistryHost: ShardContext {
     var store: StoreID { get }
     var founders: [GroupDescriptor.Member] { get }
@@ -18,13 +17,13 @@ protocol StoreRegistryHost: ShardContext {
 /// Keeps the metadata's record of each node's data directory up to date when directories are lost, replaced or return.
 package final class StoreRegistry {
     private static let reviewInterval = Interval.seconds(1)
-    /// How long a link is distrusted after its node's directory was replaced; longer than a failure takes to detect.
+    /// How long a peer's announced data directory is distrusted after a replacement; longer than failure detection.
     private static let distrustPeriod = Interval.seconds(2)
-    /// The most queues that one command names.
+    /// The most queues that one metadata command reports as no longer needing a replaced data directory.
     private static let batchLimit = 4_096
 
     private unowned let shard: any StoreRegistryHost
-    /// When to check which queues no longer need a replaced directory; never while there is none.
+    /// When to check which queues no longer need a replaced data directory; never while there is none.
     private var nextReview = Instant.distantFuture
 
     init(_ shard: any StoreRegistryHost) { self.shard = shard }
@@ -71,7 +70,7 @@ package final class StoreRegistry {
         return state.store
     }
 
-    /// Marks a linked peer as foreign if its data directory is retired.
+    /// Ignores a connected peer's messages from now on if its data directory is permanently excluded from the cluster.
     func checkForeign(_ peer: NodeID) {
         guard shard.isMain, let state = shard.peers[peer], state.isLinked, let store = state.store else { return }
         let isForeign = isRetired(store, of: peer)
@@ -85,14 +84,14 @@ package final class StoreRegistry {
     func checkStore(of peer: NodeID) {
         guard let replica = shard.replicas[.topology], replica.isServing, let store = presentStore(of: peer),
             let known = shard.clusterStore(of: peer), known != store,
-            // A directory that was started with another node's ID is a misconfiguration, not a replaced disk.
+            // A data directory that was started with another node's ID is a misconfiguration, not a replaced disk.
             shard.topology.owner(of: store) ?? peer == peer,
             !shard.founders.contains(where: { $0.store == store && $0.node != peer })
         else { return }
         _ = shard.propose(.replaceStore(peer, known, by: store), now: shard.now)
     }
 
-    /// Checks the directories of all nodes, and reports those that are permanently lost.
+    /// Checks the data directories of all nodes, and reports those that are permanently lost.
     func checkAllStores() {
         for peer in shard.peerNodes + [shard.node] { checkStore(of: peer) }
         shard.lossRecovery.reportLosses()
@@ -100,7 +99,7 @@ package final class StoreRegistry {
 
     /// The metadata has recorded another data directory for a node.
     func storeReplaced(of peer: NodeID, by store: StoreID) {
-        // Changes that are replayed at startup are not reported.
+        // Do not log replacements of data directories that are only being replayed at startup.
         if shard.isMain && !(shard.replicas[.topology]?.isCatchingUp ?? false) {
             shard.output.events.append(.storeReplaced(node: peer, by: store))
         }
@@ -110,26 +109,26 @@ package final class StoreRegistry {
             shard.retransmit(metadata, to: peer)
         }
         if nextReview == .distantFuture { nextReview = shard.now + Self.reviewInterval }
-        // The node may be on a third directory by now, which could not be recorded during this change. It is also
-        // possible that the change is newer than the link, which will then fail.
+        // Check the peer's data directory again after a delay. It may have changed once more in the meantime, or the
+        // peer link may belong to a process that has ended.
         shard.peers[peer]?.storeDistrustedUntil = shard.now + Self.distrustPeriod
         checkStore(of: peer)
     }
 
     // MARK: Directories that may return
 
-    /// Schedules a review if a newly linked peer uses a replaced directory.
+    /// Schedules a check of the replaced data directories if a newly connected peer runs on one.
     func peerLinkUp(_ peer: NodeID, on store: StoreID) {
         if isReplaced(store, of: peer) { nextReview = min(nextReview, shard.now + Self.reviewInterval) }
     }
 
-    /// Schedules a review if the metadata, just restored from a snapshot, has directories that may return.
+    /// Schedules a check of the replaced data directories if the restored metadata lists any that may still return.
     func metadataRestored() {
         if !shard.topology.returningStores.isEmpty { nextReview = min(nextReview, shard.now) }
     }
 
-    /// While replaced directories may return, tells the metadata which queues no longer need them, and notices when a
-    /// linked one has been retired.
+    /// While replaced data directories may return, tells the metadata which queues no longer need them, and notices
+    /// when a connected one has been retired.
     func runTimers() {
         guard nextReview <= shard.now else { return }
         let returning = shard.topology.returningStores
@@ -150,7 +149,7 @@ package final class StoreRegistry {
         if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
     }
 
-    /// Whether some linked node uses a replaced data directory.
+    /// Whether some connected node uses a replaced data directory.
     private var isAnyBack: Bool {
         shard.peerNodes.contains { peer in
             guard let state = shard.peers[peer], state.isLinked, !state.isForeign, let store = state.store else {
@@ -160,7 +159,7 @@ package final class StoreRegistry {
         }
     }
 
-    /// Whether a group that this node leads no longer includes a directory, and the directory's successor votes.
+    /// Whether a group that this node leads no longer includes a data directory, and the directory's successor votes.
     private func hasLeft(_ store: StoreID, _ group: GroupID) -> Bool {
         guard let replica = shard.replicas[group], replica.isServing, !replica.isReconciling,
             replica.raft.configurationIndex <= replica.raft.commit

@@ -11,7 +11,7 @@ struct ActiveCampaigns {
 
     func contains(_ group: GroupID) -> Bool { open[group] != nil }
 
-    /// Returns when there may next be fewer than `limit` elections, unless one ends earlier.
+    /// Returns when another election may start: at once below `limit`, or else when the next one times out.
     func nextFreeSlot(below limit: Int) -> Instant { count < limit ? .zero : ends.next }
 
     mutating func begin(_ group: GroupID, until end: Instant) {

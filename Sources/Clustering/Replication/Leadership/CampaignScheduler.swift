@@ -1,7 +1,6 @@
 package import Primitives
 import Raft
 
-/// What `CampaignScheduler` needs of its shard.
 protocol CampaignSchedulerHost: ShardContext {
     var random: SeededRandom { get set }
     var reports: Reports { get set }
@@ -20,23 +19,24 @@ protocol CampaignSchedulerHost: ShardContext {
 /// Decides when the replicas without a leader ask for votes.
 ///
 /// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Groups with clients then
-/// go first, idle groups use only a part of the window, and no request is repeated while it is waiting for its answer.
+/// go first, idle groups use only some of the election slots, and no request is repeated while it is waiting for its
+/// answer.
 package final class CampaignScheduler {
     /// How long the other nodes get for an election before a draining node or a damaged former leader takes part.
     private static let yieldDelay = Interval.seconds(1)
     private static let jitterLimit = Interval.milliseconds(5)
-    /// A request for a vote counts as lost after this time plus `loadDelay`.
+    /// A vote request counts as lost after this time, plus an allowance for the current load.
     private static let answerTimeout = Interval.seconds(1)
-    /// Groups on standby campaign when the other nodes have won no election for this long.
+    /// Idle groups that another node should lead campaign here once other nodes have won no election for this long.
     private static let standbyDelay = Interval.milliseconds(250)
-    /// No group stays on standby for longer than this.
+    /// The longest time for which an idle group waits for another node to win its election.
     private static let standbyLimit = Interval.seconds(15)
 
     private unowned let shard: any CampaignSchedulerHost
     private let limit: Int
     private var idleLimit: IdleElectionLimit
     private var deadlines = DeadlineQueue<GroupID>()
-    // Due campaigns that wait for room in the window, by priority. Those that are no longer due are skipped.
+    // Due campaigns that wait for an election slot, by priority. Those that are no longer due are skipped.
     private var urgent = Ring<GroupID>()
     private var idle = Ring<GroupID>()
     /// Idle groups that another node should lead.
@@ -72,21 +72,21 @@ package final class CampaignScheduler {
         )
     }
 
-    /// Schedules the campaign of a replica that has lost its leader. The successor of rank k waits for k steps.
+    /// Schedules the campaign of a replica that has lost its leader. The delay grows with its successor rank.
     func scheduleAfterLeaderLoss(_ replica: Replica) {
         guard replica.election.attempts == 0 else {
             schedule(replica, campaignAfter: retryDelay(replica))
             return
         }
-        // This leader may have stalled on an entry that it cannot read. Its longer log would win every election.
+        // A former leader with an unreadable entry waits: its longer log would win every election and stall again.
         if !replica.damaged.isEmpty, !replica.isAlone, replica.election.lastLeader?.node == shard.node,
             !shard.planted(.campaignsWhileDamaged)
         {
             return schedule(replica, campaignAfter: Self.yieldDelay)
         }
         let rank = min(UInt64(replica.raft.successorRank), UInt64(replica.descriptor.members.count))
-        // A replica that has much to apply before it can serve lets the others go first. The target of a transfer has
-        // just asked for votes.
+        // A replica that is still replaying its log lets the others campaign first. The target of a leadership transfer
+        // also waits, because it has just asked for votes.
         let isWaiting = replica.isCatchingUp || replica.raft.role == .candidate
         let courtesy = isWaiting ? shard.configuration.rankStep * 4 + loadDelay : .zero
         schedule(
@@ -130,7 +130,7 @@ package final class CampaignScheduler {
         while active.count < limit, let group = urgent.popFirst() {
             if let replica = dueReplica(group) { run(replica) }
         }
-        // The retries of idle groups must not keep these waiting for ever.
+        // Groups that have waited too long for another node go first, so that retries cannot starve them.
         runStandby { $0 + Self.standbyLimit <= shard.now }
         while active.count < idleLimit.value, let group = idle.popFirst() {
             guard let replica = dueReplica(group) else { continue }
@@ -156,7 +156,7 @@ package final class CampaignScheduler {
     }
 
     private func enqueue(_ replica: Replica) {
-        // The metadata group does not wait for room, because everything else depends on it.
+        // The metadata group does not wait for an election slot, because everything else depends on it.
         guard replica.group != .topology else { return run(replica) }
         if isMassElection, active.contains(replica.group), awaitsAnswer(replica) {
             return schedule(replica, campaignAfter: retryDelay(replica))
@@ -187,7 +187,7 @@ package final class CampaignScheduler {
         guard replica.knownLeader == nil, replica.raft.canCampaign, !replica.reception.isInstalling else {
             return
         }
-        // The campaign is scheduled again when the directory has been verified.
+        // A node whose data directory may be outdated does not campaign until its peers have verified it.
         guard !shard.histories.isIsolated || replica.peers.isEmpty else { return }
         guard shard.lossRecovery.allowsCampaign(replica) else {
             return schedule(replica, campaignAfter: shard.configuration.campaignRetry)
@@ -232,19 +232,19 @@ package final class CampaignScheduler {
         if dueReplica(group) != nil { urgent.append(group) }
     }
 
-    /// Follows the election of a group without a leader, after its core has handled a message.
+    /// Adjusts the campaign schedule of a leaderless group after Raft has handled an election message.
     func received(_ message: RaftMessage, from node: NodeID, _ replica: Replica) {
         switch message {
         case .preVote(let request):
-            // The sender cannot win without this replica's entries, and may have clients.
+            // Campaign sooner if the candidate's log is behind: it cannot get this vote, and may have clients waiting.
             if (request.lastTerm, request.lastIndex) < (replica.raft.lastTerm, replica.raft.lastIndex) {
                 expedite(replica.group)
             }
         case .vote(let request) where request.term == replica.raft.term && replica.raft.vote == node:
-            // The candidate gets time to win.
+            // After granting a vote, postpone this replica's own campaign so that the candidate has time to win.
             replica.election.roundBegan = shard.now
             var delay = shard.configuration.rankStep * 4 + loadDelay + jitter()
-            // The target of a transfer may be taking over many groups, and an idle one can wait for it.
+            // The target of a leadership transfer may be taking over many groups, so an idle group waits longer.
             if request.isTransfer, replica.group != .topology, !isUrgent(replica) {
                 delay = delay + shard.configuration.transferLimit
             }
@@ -271,7 +271,7 @@ package final class CampaignScheduler {
         countGroup(isLeaderless: true)
     }
 
-    /// The group knows its leader, or was removed.
+    /// Ends a group's election, because its leader is known or the group was removed.
     func noteLed(_ replica: Replica) {
         active.end(replica.group)
         replica.election.campaignAt = nil
@@ -290,7 +290,7 @@ package final class CampaignScheduler {
         countGroup(isLeaderless: false)
     }
 
-    /// Counts a group that has lost or found its leader. The main shard counts those of its workers too.
+    /// Counts a group that has lost or found its leader. The main shard counts those of its worker shards too.
     func countGroup(isLeaderless: Bool) {
         if !shard.isMain { shard.requests.append(.leaderless(isLeaderless)) }
         if isLeaderless { return leaderless.add(at: shard.now) }

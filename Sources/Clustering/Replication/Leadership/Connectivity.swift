@@ -2,11 +2,11 @@ package import Primitives
 
 /// Which nodes this node and each of its peers can reach.
 ///
-/// Clients' commands go directly to a queue's leader. When only one link is cut, the leader keeps its majority, but
-/// the clients of the node behind that link are not served. A leader therefore hands over to a voter that has reached
-/// more nodes for some time.
+/// Clients' commands go directly to a queue's leader. When only one peer link is cut, the leader keeps its majority,
+/// but the clients of the node behind that link are not served. A leader therefore hands over to a voter that has
+/// reached more nodes for some time.
 package struct Connectivity {
-    /// A difference must last this long. Nodes notice a failure or a start at slightly different times.
+    /// How long a peer must reach more nodes before leaderships move to it. Nodes notice failures at different times.
     static let settlingTime = Interval.seconds(2)
 
     private(set) var own: Set<NodeID> = []
@@ -30,9 +30,8 @@ package struct Connectivity {
 
     mutating func forget(_ peer: NodeID) { (reports[peer], differences[peer]) = (nil, nil) }
 
-    /// Compares the reports with what this node reaches now.
-    ///
-    /// - Returns: the peers that have recovered from a lasting disadvantage, and may get their leaderships back.
+    /// Compares the nodes that each peer reaches with those that this node reaches now.
+    /// - Returns: the peers that reached fewer nodes for some time, have recovered, and may get their leaderships back.
     mutating func update(own nodes: Set<NodeID>, now: Instant) -> [NodeID] {
         own = nodes
         var recovered: [NodeID] = []
@@ -49,7 +48,6 @@ package struct Connectivity {
         return recovered
     }
 
-    /// Decodes a `PeerMessageKind.reachableNodes` message.
     package static func decode(_ content: Bytes) throws(DecodingFailure) -> Set<NodeID> {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

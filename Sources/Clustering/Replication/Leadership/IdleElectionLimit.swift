@@ -1,9 +1,9 @@
 import Primitives
 
-/// How many idle groups may campaign at once. Clients' messages wait behind theirs, so a slow node runs fewer.
+/// How many idle groups may campaign at once. Vote requests delay clients' messages, so a slow node allows fewer.
 struct IdleElectionLimit {
-    /// How much longer than the fastest election another may take. The fastest one shows what the network and the disks
-    /// need, which a smaller limit would not shorten.
+    /// The limit shrinks when an election takes this much longer than the fastest one. The fastest election shows the
+    /// latency of the network and the disks, which a smaller limit would not reduce.
     private static let queueingAllowance = Interval.milliseconds(200)
 
     let maximum: Int
@@ -13,7 +13,7 @@ struct IdleElectionLimit {
 
     init(maximum: Int) {
         self.maximum = maximum
-        // The metadata group may occupy one slot of the campaign window.
+        // Allow at least two concurrent elections, because the metadata group may occupy one slot.
         minimum = min(max(maximum / 4, 2), maximum)
         value = minimum
     }

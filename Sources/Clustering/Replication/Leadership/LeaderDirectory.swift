@@ -2,7 +2,6 @@ package import Primitives
 import Raft
 import Topology
 
-/// What `LeaderDirectory` needs of its shard.
 protocol LeaderDirectoryHost: ShardContext {
     var balancer: LeadershipBalancer { get }
 
@@ -17,14 +16,14 @@ protocol LeaderDirectoryHost: ShardContext {
 /// Heartbeats carry a digest of the leaderships that two nodes share, which reveals one that has ended unnoticed. Nodes
 /// without a replica of a queue are sent announcements, because they forward their clients' commands to its leader.
 package final class LeaderDirectory {
-    /// How long two digests may differ before the groups are compared. A leadership may just be changing.
+    /// How long two nodes' leadership digests may differ, as during an election, before their groups are compared.
     private static let mismatchTimeout = Interval.milliseconds(250)
 
     private unowned let shard: any LeaderDirectoryHost
     /// The announced leaders of queues.
     private var announced: [GroupID: (node: NodeID, term: Term)] = [:]
     private var haveDigestsChanged = true
-    /// By peer, the digests that each worker has reported.
+    /// The leadership digests that each worker shard has reported, by peer.
     private var workerDigests: [NodeID: [Int: LeadershipDigests]] = [:]
 
     init(_ shard: any LeaderDirectoryHost) { self.shard = shard }
@@ -51,13 +50,13 @@ package final class LeaderDirectory {
     }
 
     private func notify(_ peer: NodeID, of led: [Replica]) {
-        // An older release does not accept the message. The local metadata cannot tell, as it may still be behind.
+        // Older releases reject announcements. Go by the peer's handshake, because the local metadata may be behind.
         guard !led.isEmpty, shard.linkedPeer(peer, knows: .membership) else { return }
         send(.leaderAnnouncement, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
     }
 
     func receive(announcement content: Bytes, from node: NodeID) throws(DecodingFailure) {
-        // An empty announcement asks for the sender's preferred leaderships.
+        // An empty announcement asks this node to hand back the groups whose preferred leader is the sender.
         if content.isEmpty { shard.balancer.scheduleReturn(of: node) }
         for (group, term) in try Self.decodeLeaderships(content)
         where shard.hosts(group) && !shard.topology.isDeleted(group) {
@@ -69,7 +68,7 @@ package final class LeaderDirectory {
 
     // MARK: Digests
 
-    /// Returns whether a digest has changed since the last call.
+    /// Returns whether a leadership digest has changed since the last call.
     func takeDigestChange() -> Bool {
         defer { haveDigestsChanged = false }
         return haveDigestsChanged
@@ -91,12 +90,12 @@ package final class LeaderDirectory {
         }
     }
 
-    /// Compares the digest in a peer's heartbeat with the groups that the peer is believed to lead. After a lasting
-    /// difference, the groups are compared one by one.
+    /// Compares the leadership digest in a peer's heartbeat with the groups that the peer is believed to lead. After a
+    /// lasting difference, the groups are compared one by one.
     package func receive(digest: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard let peer = shard.peers[node], !peer.isForeign else { return }
-        // A comparison visits every replica on both nodes, so it is rarer when there are many.
+        // Comparing leaders group by group visits every replica on both nodes, so wait longer when there are many.
         let size = UInt64(1 + (shard.replicas.count + shard.workers.leaders.replicaCount) / 5_000)
         let timeout = Self.mismatchTimeout * max(size, peer.isLinked ? 1 : 8)
         let difference = digest ^ nodeDigests(for: node).believed
@@ -108,7 +107,7 @@ package final class LeaderDirectory {
     func compareGroups(with node: NodeID) {
         shard.workers.enqueue(.digestsDiffer(node))
         if shard.isLinked(node) { return verifyLeaderships(of: node) }
-        // The peer is up but cannot be asked. Without the link, it may have stepped down unnoticed.
+        // The peer link is down, so the peer cannot be asked what it leads. Assume that it has stepped down.
         for replica in shard.allReplicas where replica.knownLeader == node { shard.leaderSuspected(replica) }
     }
 
@@ -117,7 +116,7 @@ package final class LeaderDirectory {
         return mix.next()
     }
 
-    /// Records the leader of a replica and updates the digests.
+    /// Records the leader of a replica and updates the leadership digests.
     func setLeader(of replica: Replica, from old: NodeID?, to new: NodeID?) {
         if let old { toggleDigest(replica, leader: old, term: replica.election.term) }
         replica.election.leader = new
@@ -135,13 +134,13 @@ package final class LeaderDirectory {
         }
     }
 
-    /// Adds or removes a follower of a group that this node leads.
+    /// Adds a group that this node leads to the leadership digest for one follower, or removes it.
     func toggleFollower(_ replica: Replica, _ peer: NodeID) {
         haveDigestsChanged = true
         shard.peers[peer]?.digests.led ^= Self.digest(replica.group, replica.election.term)
     }
 
-    /// Adds a group to the digests of a new peer, which leads or follows it.
+    /// Adds a group to the leadership digests of a new peer, which leads or follows it.
     func toggleDigest(of replica: Replica, for peer: NodeID) {
         guard replica.knownLeader == peer else { return toggleFollower(replica, peer) }
         haveDigestsChanged = true
@@ -169,7 +168,7 @@ package final class LeaderDirectory {
         if !denied.isEmpty { send(.leadershipDenial, leaderships: denied, to: node) }
         for replica in shard.allReplicas where replica.isLeader && shard.follows(node, replica) {
             guard !named.contains(replica.group) else { continue }
-            // A busy peer keeps asking until it has worked through the appends. The sweep repeats those with a backoff.
+            // If an append is already unanswered, leave it to the retransmission timer, so a busy peer is not flooded.
             if replica.raft.awaitsReply(from: node) {
                 shard.stayActive(replica)
             } else {
@@ -197,7 +196,7 @@ package final class LeaderDirectory {
         }
     }
 
-    /// Decodes the groups and terms of an inquiry, a denial or an announcement.
+    /// Decodes the groups and terms of a leadership request, denial or announcement.
     package static func decodeLeaderships(_ content: Bytes) throws(DecodingFailure) -> [(GroupID, Term)] {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

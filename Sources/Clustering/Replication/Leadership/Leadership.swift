@@ -3,12 +3,11 @@ import Raft
 
 /// The state that a replica has only while it leads.
 ///
-/// A reference, so that followers do not pay for its size, and so that a part of it can be changed in place while
+/// This is a class, so that followers do not pay for its size, and so that a part of it can be changed in place while
 /// another is read.
 final class Leadership {
-    /// When the replica was elected.
     let since: Instant
-    /// Index of the term's no-op; the machine is up to date once it is applied.
+    /// Index of the term's no-op; the state machine is up to date once it is applied.
     var noop = LogIndex.zero
     /// Whether no entry of this term is committed yet.
     var awaitsCommit = true
@@ -17,7 +16,7 @@ final class Leadership {
     /// While the leadership is being transferred: when the transfer is aborted.
     var transferEndsAt: Instant?
 
-    /// The node is being drained, and no follower could take over yet.
+    /// Whether the node is being drained, and no follower could take over yet.
     var awaitsSuccessor = false
     /// Commands to propose: those of this tick, and earlier ones that the in-flight limits held back.
     var pending = PendingCommands()
@@ -29,7 +28,6 @@ final class Leadership {
     var traced: [TracedEntry] = []
     /// Appends that wait for a disk read, the peer link or the next tick, in order for each follower.
     var waitingAppends = NodeMap<Ring<OutgoingAppend>>()
-    /// The snapshot that followers are being sent.
     var transmission = SnapshotTransmission()
     var reconciliation = Reconciliation()
 

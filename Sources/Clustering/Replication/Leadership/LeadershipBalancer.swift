@@ -2,7 +2,6 @@ package import Primitives
 import Raft
 import Topology
 
-/// What `LeadershipBalancer` needs of its shard.
 protocol LeadershipBalancerHost: ShardContext {
     var barriers: DurabilityBarriers { get set }
     var membership: MembershipReconciler { get }
@@ -19,7 +18,7 @@ protocol LeadershipBalancerHost: ShardContext {
 /// and to voters with better connectivity or a faster disk.
 package final class LeadershipBalancer {
     private static let returnRetry = Interval.seconds(1)
-    /// The most entries that a preferred leader may lack. It receives them during the transfer.
+    /// A preferred leader may lag by this many entries and still take over. It receives them during the transfer.
     private static let lagLimit: UInt64 = 64
     private static let reviewInterval = Interval.milliseconds(500)
     /// A node is not ready once a partial partition has cut it off from a queue's leader for this long.
@@ -33,7 +32,7 @@ package final class LeadershipBalancer {
     private var undrained = Ring<GroupID>()
     /// The transfers whose elections are under way.
     private var transfers = ActiveCampaigns()
-    /// The node hands its leaderships over, and takes new ones only if no other node does.
+    /// Whether the node is being drained: it hands its leaderships over, and leads only if no other node can.
     package private(set) var isDraining = false
 
     init(_ shard: any LeadershipBalancerHost) { self.shard = shard }
@@ -56,7 +55,7 @@ package final class LeadershipBalancer {
             let wanted = shard.allReplicas.filter { isPreferred(peer, by: $0) }
             let due = wanted.filter { isDue($0, for: peer) }
             returns.add(due.map(\.group), now: shard.now)
-            // The node may still be replaying or catching up.
+            // Retry later for the groups in which the preferred leader is still replaying or catching up.
             if due.count < wanted.count { returns.retry(peer, at: shard.now + Self.returnRetry) }
         }
         reviewConnectivity()
@@ -68,14 +67,14 @@ package final class LeadershipBalancer {
             } else {
                 returnLeadership(of: replica)
             }
-            // The election can outlast the transfer if the target is busy.
+            // Count the transfer as running beyond its timeout, because a busy target's election can take longer.
             if let end = replica.leadership?.transferEndsAt { transfers.begin(group, until: end + Self.returnRetry) }
         }
     }
 
     // MARK: Transfers
 
-    /// Whether a follower has said that it could serve at once: it has a vote, no damage and nothing to replay.
+    /// Whether a follower has reported that it could lead at once: it may vote, and has nothing to repair or replay.
     private func mayLead(_ follower: NodeID, _ replica: Replica) -> Bool {
         replica.raft.progress(of: follower)?.mayLead ?? false
     }
@@ -181,8 +180,8 @@ package final class LeadershipBalancer {
         requestLeaderships(from: shard.peerNodes)
     }
 
-    /// A replica has learned of a new leader. Only the preferred leader knows whether it is being drained, so it is the
-    /// one that asks for a return.
+    /// Handles a new leader. If this node is the preferred leader, it asks for the leadership back, because only it
+    /// knows whether it is being drained.
     func leaderElected(_ replica: Replica) {
         transfers.end(replica.group)
         if isMisplaced(replica) { claims.add(replica.group, now: shard.now) }
@@ -192,7 +191,7 @@ package final class LeadershipBalancer {
     private func isMisplaced(_ replica: Replica) -> Bool {
         guard !replica.isLeader, replica.group != .topology else { return false }
         return shard.topology.queue(group: replica.group)?.preferredLeader == shard.node
-            // The metadata may still be replaying.
+            // Check the group's own configuration too, because the metadata may still be replaying.
             || replica.descriptor.preferredLeader == shard.node
     }
 
@@ -205,7 +204,7 @@ package final class LeadershipBalancer {
             leaders.insert(leader)
             return true
         }
-        // A node whose disk lags would hand the groups over again.
+        // Do not ask for leaderships while the disk lags, because this node would hand them over again.
         guard !claims.isSuspended, shard.barriers.oldestAge(at: shard.now) < shard.configuration.transferLimit else {
             return
         }
@@ -213,19 +212,19 @@ package final class LeadershipBalancer {
     }
 
     private func requestLeaderships(from peers: [NodeID]) {
-        // The request is an empty announcement, which older releases ignore.
+        // Leaderships are requested with an empty leader announcement, which older releases ignore.
         guard shard.topology.isEnabled(.membership) else { return }
         for peer in peers where shard.isLinked(peer) {
             shard.peers.outboxes[peer]?.outbox.append(.leaderAnnouncement, group: .topology) { _ in }
         }
     }
 
-    /// Schedules the return of the leaderships that a node should have, after it has had time to settle.
+    /// Schedules the transfer of leaderships back to their preferred leader, after a delay for that node to settle.
     func scheduleReturn(of peer: NodeID) {
         returns.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
     }
 
-    /// Returns the leaderships that a node should have without the usual delay, at an operator's request.
+    /// Transfers leaderships back to their preferred leader without the usual delay, at an operator's request.
     package func returnLeaderships(to peer: NodeID, now: Instant) {
         shard.now = now
         shard.workers.enqueue(.task { $0.balancer.returnLeaderships(to: peer, now: $0.now) })

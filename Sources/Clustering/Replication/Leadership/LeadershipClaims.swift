@@ -3,13 +3,13 @@ import Primitives
 /// The queues whose preferred leader is this node and that another node leads. The node asks for them until it leads
 /// them.
 struct LeadershipClaims {
-    /// One request covers the elections of this period.
+    /// The delay before asking for leaderships back, so that one request covers many elections.
     private static let firstDelay = Interval.seconds(1)
 
     private var groups: Set<GroupID> = []
-    /// When the next request is due.
+    /// When this node next asks for its preferred leaderships.
     private(set) var next = Instant.distantFuture
-    /// An operator has moved the node's leaderships away.
+    /// Whether the node has stopped asking for leaderships, because an operator has moved them away.
     var isSuspended = false
 
     mutating func add(_ group: GroupID, now: Instant) {
@@ -17,7 +17,7 @@ struct LeadershipClaims {
         groups.insert(group)
     }
 
-    /// Keeps the groups that are still misplaced, in no particular order, and sets the time of the next request.
+    /// Keeps the groups that another node still leads, in no particular order, and sets the time of the next request.
     mutating func renew(until time: Instant, keeping isMisplaced: (GroupID) -> Bool) {
         groups = groups.filter(isMisplaced)
         next = groups.isEmpty ? .distantFuture : time

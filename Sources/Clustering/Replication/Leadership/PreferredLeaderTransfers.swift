@@ -30,7 +30,7 @@ package struct PreferredLeaderTransfers {
     }
 
     var hasGroups: Bool { !groups.isEmpty }
-    /// Whether more than one round of groups is waiting. A search for further groups would find these again.
+    /// Whether more than one batch of transfers is queued. Searching for further groups would then queue duplicates.
     var isBusy: Bool { groups.count > PreferredLeaderTransfers.atOnce }
 
     package mutating func add(_ due: [GroupID], now: Instant) {
@@ -40,7 +40,7 @@ package struct PreferredLeaderTransfers {
 
     /// Returns the groups to hand over now. The next ones come after `pause`.
     ///
-    /// - Parameter underWay: the unfinished transfers. They shorten the round, so that a slow target sets the pace.
+    /// - Parameter underWay: the unfinished transfers. They shrink the batch, so that a slow target sets the pace.
     package mutating func takeGroups(due now: Instant, pause: Interval, underWay: Int = 0) -> [GroupID] {
         guard nextGroups <= now else { return [] }
         let due = (0..<max(0, PreferredLeaderTransfers.atOnce - underWay)).compactMap { _ in groups.popFirst() }

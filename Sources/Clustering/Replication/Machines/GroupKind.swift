@@ -8,9 +8,9 @@ package struct GroupKind: Hashable, Sendable {
 
     /// The cluster's metadata. Only `GroupID.topology` has this kind.
     package static let metadata = GroupKind(0)
-    /// A group that a queue record of the metadata creates.
+    /// A queue. Its group is created when the queue is added to the metadata.
     package static let queue = GroupKind(1)
-    /// The MQTT sessions and retained messages of a virtual host. It has a queue record too.
+    /// The MQTT sessions and retained messages of a virtual host. The metadata lists the group like a queue.
     package static let mqttStore = GroupKind(2)
 }
 

@@ -19,7 +19,6 @@ package protocol GroupState: Sendable {
     mutating func apply(_ entry: Entry, into effects: inout [Effect])
     func encodeSnapshot(into writer: inout ByteWriter)
 
-    /// The last entry applied.
     var appliedIndex: LogIndex { get }
     /// About how many bytes `encodeSnapshot` writes.
     var approximateSnapshotSize: Int { get }
@@ -27,9 +26,9 @@ package protocol GroupState: Sendable {
     var liveIndices: [ClosedRange<LogIndex>] { get }
     /// The timestamp of the last entry; zero if the state does not track time.
     var time: WallTime { get }
-    /// When the state next has time-based work. The leader proposes `tick` then, unless another entry triggers it.
+    /// When the state next has time-based work. The leader proposes a no-op then, unless another entry comes first.
     var nextTimeout: WallTime? { get }
-    /// False after applying data that only a newer release understands. A snapshot would lose that data.
+    /// Whether this release understands all applied data. If not, a snapshot would lose data of a newer release.
     var isUnderstood: Bool { get }
 }
 

@@ -10,9 +10,8 @@ package protocol HostedMachine: AnyObject {
 
     /// A copy of the state. Copying is too slow for the message path.
     var state: any GroupState { get }
-    /// Whether the state needs none of the applied entries.
+    /// Whether the state refers to no applied log entry, so that all of them can leave the cache.
     var refersToNothing: Bool { get }
-    /// See `GroupState.nextTimeout`.
     var nextTimeout: WallTime? { get }
     /// Whether clients wait for their local replica, so that all followers need entries and commits without delay.
     var isUrgent: Bool { get }
@@ -21,14 +20,13 @@ package protocol HostedMachine: AnyObject {
     /// Whether clients may be using the group. When many groups need a new leader, such groups go first.
     var hasClients: Bool { get }
 
-    /// Applies the next committed entry.
     func apply(_ entry: Entry, now: Instant)
-    /// Replaces the state by that of a snapshot, which has the type that the machine's service registered.
+    /// Replaces the state by that of a snapshot, which has the type that the state machine's service registered.
     func restore(_ state: any GroupState, at index: LogIndex)
-    /// Returns whether the log must not be compacted now, because the machine is reading old entries.
+    /// Returns whether the log must not be compacted now, because the state machine is reading old entries.
     func pinsLog() -> Bool
-    /// Calls `done`, possibly at once, when the machine's own files durably hold everything that it has applied so far.
-    /// A snapshot waits for that, because it releases the entries. There is one such call at a time.
+    /// Calls `done`, possibly at once, when the state machine's own files durably hold everything that it has applied
+    /// so far. A snapshot waits for that, because it releases the entries. There is one such call at a time.
     func persist(then done: @escaping () -> Void)
     /// The replica is about to be removed from this node. Its handle must not be used afterwards.
     func willBeRemoved()
@@ -39,10 +37,9 @@ package protocol HostedMachine: AnyObject {
     func didBecomeLeader()
     /// The leader has applied every entry that was committed before its term.
     func startServing()
-    /// The replica no longer leads.
     func didStepDown()
-    /// Whether the members removed in `revision` may delete their replicas, whose files cannot be rebuilt from the log.
-    /// If the machine returns false, it calls `ReplicaHandle.reviewMembers` once they may.
+    /// Whether the members that a membership change removed may delete their replicas, whose files cannot be rebuilt
+    /// from the log. If not, the state machine calls `ReplicaHandle.reviewMembers` once they may.
     func canReleaseLeavingMembers(revision: UInt64) -> Bool
     /// The state of another node has changed. Called on the leader only.
     func peerChanged(_ peer: NodeID, _ change: PeerChange)
@@ -57,15 +54,13 @@ package protocol HostedMachine: AnyObject {
     func checkIn(now: Instant) -> Instant
     /// The leader's timer has fired. The shard reads `nextTimeout` next.
     func timerFired()
-    /// The followers have answered `ReplicaHandle.beginRead` or `confirmLeadership`.
-    ///
-    /// - Parameter index: the commit index that they confirmed; nil if the request has failed.
+    /// Reports whether a quorum has confirmed the leadership for a read (Raft's ReadIndex).
+    /// - Parameter index: the confirmed commit index; nil if the request has failed.
     func readIndexAnswered(_ id: UInt64, index: LogIndex?)
-    /// The state now reflects everything that preceded a `ReplicaHandle.beginRead`.
-    ///
+    /// Answers a linearizable read, now that all earlier commands are applied.
     /// - Returns: false to be called again in the replica's next tick.
     func answerRead(_ id: UInt64) -> Bool
-    /// Delivers the result of `ReplicaHandle.read`.
+    /// Delivers the log entries that the state machine requested from disk with `ReplicaHandle.read`.
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>)
 }
 
@@ -81,7 +76,7 @@ package enum PeerChange: Sendable {
     case ended
 }
 
-// The defaults suit a machine that keeps no sessions of its own.
+// The defaults suit a state machine that keeps no sessions of its own.
 extension HostedMachine {
     package var refersToNothing: Bool { state.liveIndices.isEmpty }
     package var nextTimeout: WallTime? { state.nextTimeout }

@@ -13,13 +13,13 @@ package final class MachineHost {
     }
 
     package var configuration: ShardConfiguration { shard.configuration }
-    /// The time of the current input. A service sets it at the start of each input that does not come from the shard.
+    /// The time of the event being handled. A service sets it whenever it is called from outside the shard.
     package var now: Instant {
         get { shard.now }
         set { shard.now = newValue }
     }
 
-    /// Returns a number that no other request of this process has.
+    /// Returns a request ID that is unique in this process.
     package func nextRequestID() -> UInt64 { shard.nextRequestID() }
 
     package var workers: WorkerShards { shard.workers }
@@ -27,7 +27,6 @@ package final class MachineHost {
     // MARK: Metadata
 
     package var topology: Topology { shard.topology }
-    /// See `Shard.isMetadataCurrent`.
     package var isMetadataCurrent: Bool { shard.isMetadataCurrent }
 
     /// Proposes a change of the metadata. The proposal may be lost.
@@ -53,29 +52,26 @@ package final class MachineHost {
         return (distant?.node, distant?.term ?? .zero)
     }
 
-    /// See `CampaignScheduler.expedite`.
     package func expediteElection(of group: GroupID) { shard.campaigns.expedite(group) }
 
-    /// See `Shard.progress(of:)`.
     package func progress(of group: GroupID) -> GroupProgress? { shard.progress(of: group) }
 
     /// The other members of a group; empty if this shard has no replica of it.
     package func peers(in group: GroupID) -> [NodeID] { shard.replicas[group]?.peers ?? [] }
 
-    /// Writes a line about a group to the node's log.
+    /// Writes a line about a group to the server log.
     package func report(_ text: String, about group: GroupID, isFault: Bool) {
         shard.output.events.append(.machineReport(group, text, isFault: isFault))
     }
 
     // MARK: Peers
 
-    /// The other nodes of the cluster, ascending.
     package var peerNodes: [NodeID] { shard.peerNodes }
 
     /// Whether the failure detector considers a node up; true for this node.
     package func isUp(_ other: NodeID) -> Bool { shard.isUp(other) }
 
-    /// Whether the link to a peer has more data than it can take.
+    /// Whether a peer link has more data than it can take.
     package func isBackedUp(_ peer: NodeID) -> Bool { shard.peers[peer]?.isBackedUp ?? false }
 
     /// The last known incarnation of a node.
@@ -89,13 +85,13 @@ package final class MachineHost {
     /// Whether the process of a peer has certainly ended.
     package func hasEnded(_ peer: NodeID) -> Bool { shard.hasEnded(peer) }
 
-    /// Sends a payload to the gateway of an event loop, on this node or another. It is lost if the link fails.
+    /// Sends a payload to the gateway of an event loop, on this node or another. It is lost if the peer link fails.
     package func sendToGateway(of receiver: NodeID, loop: UInt16, _ payload: Bytes) {
         guard receiver == node else { return shard.sendToGateway(of: receiver, loop: loop, payload) }
         shard.output.gatewayMessages.append((node, loop, payload))
     }
 
-    /// Sends a message to the same service on a peer. The message is lost if the link fails.
+    /// Sends a message to the same service on a peer. The message is lost if the peer link fails.
     package func send(
         _ kind: PeerMessageKind, group: GroupID, to peer: NodeID, sizeHint: Int, _ content: (inout ByteWriter) -> Void
     ) {

@@ -3,7 +3,7 @@ package import Topology
 
 /// Runs all state machines of one `GroupKind` on a shard, and holds what they share.
 ///
-/// The owner of a shard registers the types of its services in `Shard.init`. The shard creates one instance of each.
+/// The types of the services are passed to `Shard.init`. The shard creates one instance of each.
 package protocol MachineService: AnyObject {
     static var kind: GroupKind { get }
     static var stateType: any GroupState.Type { get }
@@ -11,7 +11,7 @@ package protocol MachineService: AnyObject {
     /// Called before the shard restores its replicas.
     init(host: MachineHost)
 
-    /// Creates the machine of a replica. It starts with the initial state; the shard calls `restore` next.
+    /// Creates the state machine of a replica. It starts with the initial state; the shard calls `restore` next.
     func makeMachine(for replica: ReplicaHandle) -> any HostedMachine
     /// Handles a peer message whose `PeerMessageKind.groupKind` is this service's kind. The group may have no replica
     /// on this node.
@@ -21,19 +21,17 @@ package protocol MachineService: AnyObject {
     ///
     /// - Parameter done: may be called at once. With false, the transfer is abandoned, and the leader offers another.
     func prepareToInstall(_ state: any GroupState, in group: GroupID, then done: @escaping (Bool) -> Void)
-    /// The shard has removed its replica of a group.
     func replicaRemoved(_ group: GroupID)
     /// The local metadata has applied a change, and the shard has created or removed replicas accordingly.
     func metadataChanged(_ change: TopologyChange)
 
-    /// On a worker, returns what the tick has produced for the shard's owner, and its size; nil if there is nothing.
+    /// On a worker shard, returns the tick's output for the main loop and its size; nil if there is none.
     func takeWorkerOutput() -> (output: any Sendable, bytes: Int)?
 
-    /// The next time at which the service has work to do.
     var nextDeadline: Instant { get }
-    /// Runs the timers that have to precede the machines' own timeouts.
+    /// Runs the service's timers that must fire before the timeouts of its state machines in a tick.
     func runTimers()
-    /// Runs the timers that have to follow the machines' own timeouts.
+    /// Runs the service's timers that must fire after the timeouts of its state machines in a tick.
     func runLateTimers()
 }
 

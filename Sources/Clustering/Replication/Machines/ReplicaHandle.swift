@@ -7,7 +7,6 @@ package final class ReplicaHandle {
     private unowned let shard: Shard
     private unowned let replica: Replica
     package let group: GroupID
-    /// See `GroupDescriptor.isVolatile`.
     package let isVolatile: Bool
 
     init(_ replica: Replica, in shard: Shard) {
@@ -28,7 +27,6 @@ package final class ReplicaHandle {
     package var isServing: Bool { replica.isServing }
     /// Whether the replica is still applying the entries that it found on disk at start.
     package var isReplaying: Bool { replica.isCatchingUp }
-    /// The last applied entry.
     package var applied: LogIndex { replica.applied }
     /// Whether commands have been proposed or appended that are not applied yet.
     package var hasUnapplied: Bool { replica.hasPending || replica.applied < replica.raft.lastIndex }
@@ -54,7 +52,7 @@ package final class ReplicaHandle {
     /// Tells the nodes without a replica that this node leads the group.
     package func announceLeadership() { shard.leaders.announce(replica) }
 
-    /// Resumes a membership change that was waiting for the machine.
+    /// Resumes a membership change that was waiting for the state machine.
     package func reviewMembers() { shard.membership.review(replica) }
 
     /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
@@ -69,7 +67,6 @@ package final class ReplicaHandle {
     /// The size of the log on disk.
     package var logByteCount: Int { replica.locations.byteCount }
 
-    /// The size of the entries in these ranges.
     package func byteCount(in ranges: [ClosedRange<LogIndex>]) -> Int { replica.locations.byteCount(in: ranges) }
 
     /// Returns an entry that is recent or has been prefetched.
@@ -78,7 +75,7 @@ package final class ReplicaHandle {
     /// Returns an entry that is recent enough to be in the cache.
     package func cachedEntry(at index: LogIndex) -> Entry? { replica.tail[index] }
 
-    /// Reads entries from `index` on for `entry(at:)`. The machine is flushed when they are in memory.
+    /// Starts to load entries from `index` on from disk. The state machine's `flush` is called when they are in memory.
     package func prefetch(from index: LogIndex) { shard.entryLoader.read(replica, from: index, for: .delivery) }
 
     /// Whether an entry has left the log, and the state does not refer to it.
@@ -86,7 +83,6 @@ package final class ReplicaHandle {
         replica.tail[index] == nil && replica.locations[index] == nil && !replica.refersTo(index)
     }
 
-    /// Where a durable entry is stored.
     package func location(of index: LogIndex) -> EntryLocation? { replica.locations[index] }
 
     /// Starts reading entries from disk, and returns the request ID that `entriesRead` will be called with.

@@ -3,7 +3,6 @@ import Topology
 
 // Connects replicas to the state machines of their kind.
 extension Shard {
-    /// Returns the registered service of a kind.
     package func service(for kind: GroupKind) -> (any MachineService)? {
         for registered in services where registered.kind == kind { return registered.service }
         return nil
@@ -27,7 +26,7 @@ extension Shard {
     }
 
     /// Creates this node's replica of a group that the metadata does not manage, unless it exists. Every member has to
-    /// do so with the same `founding`.
+    /// do so with the same initial configuration.
     package func create(_ group: GroupID, _ founding: GroupDescriptor, now: Instant) throws(UnknownGroupKind) {
         self.now = now
         guard service(for: founding.kind) != nil else { throw UnknownGroupKind(group: group, kind: founding.kind) }
@@ -57,7 +56,7 @@ extension Shard {
     /// The shortest time between two timeouts of a machine, so that deadlines in quick succession share one entry.
     private static let leastTimeout = Interval.milliseconds(5)
 
-    /// Sets the timer of a serving leader to the next timeout of its machine.
+    /// Sets the timer of a serving leader to the next timeout of its state machine.
     func awaitTimeout(_ replica: Replica) {
         guard replica.isServing, let machine = replica.machine else { return }
         var deadline = Instant.distantFuture
@@ -80,7 +79,7 @@ extension Shard {
             guard replica.isServing else { continue }
             replica.machine?.timerFired()
             if let due = replica.machine?.nextTimeout, due <= clock.time(of: replica, now: now) {
-                // Applying the entry sets the timer again.
+                // Propose a no-op that advances the state machine's time. Applying it sets the timer again.
                 submit(replica.stateType.tick, to: replica)
             } else {
                 awaitTimeout(replica)

@@ -9,15 +9,15 @@ package struct CatchUp: Sendable {
     /// A learner that lacks at most this many committed entries has caught up, however long its rounds take.
     private static let distance: UInt64 = 16
     private static let roundLimit = Interval.seconds(1)
-    /// After this long without progress, the learner's group yields its reconciliation slot to waiting groups.
+    /// After this long without progress by the learner, other groups' membership changes go first.
     private static let timeout = Interval.seconds(5)
 
-    /// The index that the learner must reach to complete the round.
+    /// The index that the learner must reach to complete the current catch-up round.
     private var goal: LogIndex
     private var roundBegan: Instant
     private var progress: LogIndex
     private var grewAt: Instant
-    /// The leader has repeated the configuration entry, in case the learner has lost it.
+    /// Whether the leader has repeated the configuration entry, in case the learner has lost it.
     var isReminded = false
 
     /// - Parameters:
@@ -36,13 +36,13 @@ package struct CatchUp: Sendable {
     package mutating func isComplete(
         counted: LogIndex, commit: LogIndex, received: LogIndex = .zero, now: Instant
     ) -> Bool {
-        // Once the learner has received nearly everything, only an increase of `counted` is progress.
+        // Once the learner has nearly the whole log, only acknowledgements that could count in a quorum are progress.
         let reached = isNear(received, commit: commit) ? counted : max(counted, received)
         if reached > progress {
             progress = reached
             grewAt = now
         }
-        // `isNear` rejects index zero, or an empty learner would qualify in a group with few entries.
+        // A learner close to the commit index has caught up, unless its log is still empty.
         if isNear(counted, commit: commit) { return true }
         guard counted >= goal else { return false }
         let isQuick = now - roundBegan < CatchUp.roundLimit
@@ -56,6 +56,5 @@ package struct CatchUp: Sendable {
         index > .zero && index.rawValue + CatchUp.distance >= commit.rawValue
     }
 
-    /// Whether the learner has made no progress for `timeout`.
     package func isStuck(now: Instant) -> Bool { now - grewAt >= CatchUp.timeout }
 }

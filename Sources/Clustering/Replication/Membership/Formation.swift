@@ -1,13 +1,13 @@
 package import Primitives
 
-/// What a node tells its peers about its data directory, inside the link's handshake.
+/// What a node tells its peers about its data directory, inside the peer link's handshake.
 package struct StoreReport: Hashable, Sendable {
-    /// The cluster's founding members according to this directory; empty if it has never been part of a cluster.
+    /// The cluster's founding members according to this data directory; empty if it has never been part of a cluster.
     package var members: [GroupDescriptor.Member]
 
     package init(members: [GroupDescriptor.Member]) { self.members = members }
 
-    /// Whether the directory has never been part of a cluster.
+    /// Whether the data directory has never been part of a cluster.
     package var isEmpty: Bool { members.isEmpty }
 
     /// Encodes the report as a `GroupDescriptor`. An empty report has no bytes.
@@ -36,9 +36,9 @@ package struct Formation: Sendable {
     package enum Decision: Hashable, Sendable {
         /// Some configured node has not reported yet, or another node has the lowest ID and must bootstrap the cluster.
         case wait
-        /// Create the metadata group with these founders, which include this directory.
+        /// Create the metadata group with these founders, which include this data directory.
         case found([GroupDescriptor.Member])
-        /// This directory is not a founder. Create the metadata group with these founders, and wait to be added.
+        /// This data directory is not a founder. Create the metadata group with these founders, and wait to be added.
         case join([GroupDescriptor.Member])
     }
 
@@ -54,10 +54,10 @@ package struct Formation: Sendable {
         self.configured = configured.sorted()
     }
 
-    /// The nodes that have not reported yet, in order.
+    /// The configured nodes that have not reported the state of their data directories yet, ascending.
     package var missing: [NodeID] { configured.filter { $0 != node && reports[$0] == nil } }
 
-    /// The nodes that reported an empty directory, ascending. Like this node, they are waiting for a cluster.
+    /// The nodes that reported an empty data directory, ascending. Like this node, they are waiting for a cluster.
     package var waiting: [NodeID] { configured.filter { reports[$0]?.report.isEmpty ?? false } }
 
     /// Whom the node waits for and why, for the operator.
@@ -70,7 +70,7 @@ package struct Formation: Sendable {
             + "nodes are connected; not connected to this node: \(absent.isEmpty ? "none" : absent)"
     }
 
-    /// Discards a peer's report when its link closes, because the report may become stale.
+    /// Discards a peer's report when its peer link closes, because the report may become stale.
     package mutating func forget(_ peer: NodeID) { reports[peer] = nil }
 
     /// Records a peer's report, replacing any earlier one, and returns the resulting decision.
@@ -79,7 +79,6 @@ package struct Formation: Sendable {
         return decision
     }
 
-    /// The decision based on the reports received so far.
     package var decision: Decision {
         // Reports from unconfigured nodes count too: a member that joined later also knows the founders.
         for peer in reports.keys.sorted() {

@@ -6,9 +6,9 @@ import Raft
 /// the replica sends any message. Each later one is stored in a configuration entry.
 package struct GroupDescriptor: Hashable, Sendable {
     package enum Role: UInt8, Hashable, Sendable {
-        /// Counts in every quorum.
+        /// A voter counts in every quorum.
         case voter = 1
-        /// Receives the log, but counts in no quorum.
+        /// A learner receives the log, but counts in no quorum.
         case learner = 2
     }
 
@@ -34,18 +34,18 @@ package struct GroupDescriptor: Hashable, Sendable {
     /// The maximum number of voters in a group. It also limits the cluster size, as all nodes vote on the metadata.
     package static let voterLimit = RaftLimits.voters
 
-    /// Sorted by node.
+    /// The group's members, sorted by node.
     package var members: [Member]
     /// The node that should lead first.
     package var preferredLeader: NodeID
-    /// The queue's `QueueRecord.membershipRevision`. Metadata with an older revision is stale for this group. In a
-    /// replica's creation record, this is the replica's `Member.since`.
+    /// The revision of the queue's membership. Metadata with an older revision is stale for this group. In a replica's
+    /// creation record, this is the revision that added the replica.
     package var revision: UInt64
-    /// The group ends with the process of its only member. Its records need not be durable, and are ignored after a
-    /// restart.
+    /// Whether the group ends with the process of its only member. Its records need not be durable, and are ignored
+    /// after a restart.
     package var isVolatile: Bool
-    /// The state machine of the group. Only the record of the group's creation is consulted for it. The descriptors of
-    /// the metadata group have the default; see `kind(of:)`.
+    /// The group's type of state machine. Only the value in the group's creation record counts, and the metadata group
+    /// ignores it; see `kind(of:)`.
     package var kind: GroupKind
 
     /// `members` may be in any order. It must name each node at most once, and have 1 to `voterLimit` voters.
@@ -62,17 +62,15 @@ package struct GroupDescriptor: Hashable, Sendable {
         self.kind = kind
     }
 
-    /// The kind of the group that was created with this descriptor.
     func kind(of group: GroupID) -> GroupKind { group == .topology ? .metadata : kind }
 
-    /// The member on a node; nil when it has none.
     package func member(_ node: NodeID) -> Member? {
         for member in members where member.node == node { return member }
         return nil
     }
 
-    /// Returns the Raft configuration for the replica `own`. A member on the same node with another directory or
-    /// `since` is omitted, because the Raft core knows only node IDs and would mistake that member for itself.
+    /// Returns the Raft configuration as the replica `own` sees it. An earlier or later replica on the same node is
+    /// omitted, because the Raft core knows only node IDs and would mistake that member for itself.
     func configuration(for own: Member) -> RaftConfiguration {
         let known = members.filter { $0.node != own.node || $0.isSame(as: own) }
         return RaftConfiguration(
@@ -86,7 +84,7 @@ extension GroupDescriptor {
     /// - 1, if all members are voters: u8 version, u16 preferred leader, u8 count, then for each member the u16 node
     ///   and the store ID (u64 high, u64 low).
     /// - 2: like 1, with a u8 role after each store ID.
-    /// - 3: like 1, for a volatile group.
+    /// - 3: like 1, for a volatile (non-durable) group.
     /// - 4: like 2, with the u64 revision after the preferred leader and a u64 `since` after each role.
     /// - 5: u8 version, u8 kind, then a descriptor of version 1 to 4. Queues and the metadata never use version 5, so
     ///   earlier releases can read their descriptors.

@@ -3,7 +3,7 @@ package import Primitives
 /// Replicas that may lack what was committed while this node was down.
 package struct LaggingReplicas {
     package private(set) var groups: Set<GroupID> = []
-    /// The first commit index received from each group's leader. A busy group's current one would be a moving target.
+    /// The index that each replica must reach: the first commit index from its leader, as later ones keep moving.
     private var goals: [GroupID: LogIndex] = [:]
 
     package init() {}
@@ -19,7 +19,7 @@ package struct LaggingReplicas {
         goals[group] = nil
     }
 
-    /// Records the durable index of a late replica and the commit index of its leader.
+    /// Records a replica's durable index and its leader's commit index, and removes the replica once it has caught up.
     package mutating func update(_ group: GroupID, has durable: LogIndex, of commit: LogIndex) {
         let goal = goals[group] ?? commit
         if durable >= goal { remove(group) } else { goals[group] = goal }

@@ -51,7 +51,7 @@ package struct MembershipPlanner {
             voter.role = .voter
             return step(current.members.filter { $0 != learner } + [voter])
         }
-        // Voters leave only when all target members vote.
+        // Remove a voter only after every member of the target configuration has become a voter.
         guard target.members.allSatisfy({ current.members.contains($0) }) else { return nil }
         if let leaving = others.first(where: { target.member($0.node) == nil && canSpare($0.node) }) {
             return step(without: leaving)
@@ -59,8 +59,8 @@ package struct MembershipPlanner {
         return current.members == target.members && current.revision != target.revision ? step(current.members) : nil
     }
 
-    /// Whether the member's node is to have another replica or data directory. A directory that the metadata does not
-    /// know is not superseded: after a start, the local metadata may be behind the group.
+    /// Whether another replica or data directory on the same node is to replace the member. A directory that the
+    /// metadata does not know is not replaced: after a start, the local metadata may be behind the group.
     private func isSuperseded(_ member: GroupDescriptor.Member) -> Bool {
         let successor = target.member(member.node)
         return isReplaced(member) && successor?.store != member.store
@@ -71,7 +71,7 @@ package struct MembershipPlanner {
         step(current.members.filter { $0 != member })
     }
 
-    /// The revision is never below that of a remaining member, which may come from metadata that was lost since.
+    /// Builds a configuration. Its revision is at least that of each member, which may come from metadata since lost.
     private func step(_ members: [GroupDescriptor.Member]) -> GroupDescriptor {
         GroupDescriptor(
             members: members, preferredLeader: target.preferredLeader,

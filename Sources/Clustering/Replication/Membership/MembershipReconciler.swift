@@ -2,7 +2,6 @@ import Primitives
 import Raft
 import Topology
 
-/// What `MembershipReconciler` needs of its shard.
 protocol MembershipReconcilerHost: ShardContext {
     var clusterMembers: [NodeID] { get }
     var snapshotSender: SnapshotSender { get }
@@ -24,16 +23,16 @@ protocol MembershipReconcilerHost: ShardContext {
 /// The state of a membership change, which lasts no longer than the leadership.
 struct Reconciliation {
     fileprivate(set) var isRunning = false
-    /// Nodes on new data directories have not been sent anything yet.
+    /// Whether the leader has yet to start replicating to nodes that have new data directories.
     fileprivate var needsFirstAppend = false
-    /// The revision that was last reported to the metadata as settled, and when the report is repeated.
+    /// The membership revision that was last reported to the metadata as complete.
     fileprivate var dismissal = (revision: UInt64(0), again: Instant.zero)
 }
 
 /// What a leader has observed of the members that cannot vote yet.
 struct MemberObservations {
     fileprivate var catchUps: [NodeID: CatchUp] = [:]
-    /// Members whose acknowledgements do not count although the configuration is as it should be.
+    /// Members that report that they may not vote, so that their acknowledgements do not count towards a commit.
     fileprivate var voteless: [NodeID: VotelessMember] = [:]
 
     mutating func memberRestarted(_ node: NodeID) { catchUps[node] = nil }
@@ -41,12 +40,12 @@ struct MemberObservations {
 
 /// A process whose replica is a member of a group and reports that it may not vote.
 private struct VotelessMember {
-    /// The member gets this long to recover its vote without help.
+    /// How long the leader waits for a member to regain its vote before repeating the configuration entry.
     static let timeout = Interval.seconds(5)
 
     var process: Incarnation
     var since: Instant
-    /// The leader has repeated the configuration entry for this member.
+    /// Whether the leader has repeated the configuration entry for this member.
     var isReminded = false
 }
 
@@ -61,7 +60,7 @@ final class MembershipReconciler {
 
     init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
 
-    // MARK: The target
+    // MARK: The target membership
 
     /// Returns the members that a group should have, all as voters. Returns nil if the local metadata does not know the
     /// group, or knows only an older revision of it.
@@ -71,8 +70,8 @@ final class MembershipReconciler {
             return descriptor(placements, preferredLeader: replica.descriptor.preferredLeader, revision: 0)
                 .map { keepingReturningStores($0, of: replica) }
         }
-        // If the metadata has issued the group's revision number but the queue's record is older, the revision was lost
-        // together with a majority of the disks. The older record then applies.
+        // Metadata older than the group's membership revision is stale, unless it has already issued that revision
+        // number. In that case the revision was lost with a majority of the disks, and the older record applies.
         guard let queue = shard.topology.queue(group: replica.group),
             queue.membershipRevision >= replica.descriptor.revision
                 || shard.topology.hasAssigned(replica.descriptor.revision)
@@ -85,7 +84,7 @@ final class MembershipReconciler {
     private func descriptor(_ placements: [QueueReplica], preferredLeader: NodeID, revision: UInt64) -> GroupDescriptor?
     {
         let members = placements.compactMap { copy -> GroupDescriptor.Member? in
-            // No member can be on a directory that is permanently lost, or on the placeholder for its successor.
+            // Skip a node whose data directory is lost or replaced until a new one has been registered.
             let node = copy.node
             guard let store = shard.clusterStore(of: node), !store.isAwaited, !shard.stores.isReplaced(store, of: node)
             else { return nil }
@@ -136,13 +135,13 @@ final class MembershipReconciler {
         replica.leadership?.reconciliation.isRunning = true
         replica.followers.membership.catchUps = [:]
         running += 1
-        // Nothing is sent here, because another group may have freed its slot in the middle of a Raft step.
+        // Defer the first appends, because this may run in the middle of another group's Raft step.
         replica.leadership?.reconciliation.needsFirstAppend = true
         shard.activate(replica)
         shard.enqueue(replica)
     }
 
-    /// Frees the group's slot, because its members are settled or this node no longer leads it.
+    /// Ends a group's membership change, because it is complete or the leadership is lost, and starts a waiting one.
     func end(_ replica: Replica) {
         guard replica.isReconciling else { return }
         replica.leadership?.reconciliation.isRunning = false
@@ -173,8 +172,8 @@ final class MembershipReconciler {
 
     // MARK: Steps
 
-    /// Takes the next step once the previous one is committed. A change that needs an unlinked node ends, and starts
-    /// again when the node is linked.
+    /// Proposes the next configuration once the previous one is committed. A membership change that needs a
+    /// disconnected node ends, and starts again when the node connects.
     func advance(_ replica: Replica) {
         guard replica.isServing, let target = target(for: replica) else { return end(replica) }
         guard !isSettled(replica, target) else {
@@ -201,7 +200,7 @@ final class MembershipReconciler {
             remindStuckMember(replica)
             yieldIfStuck(replica)
         } else if !isSurplus(replica, target) || shard.reachableVoters(of: replica).isEmpty {
-            // A leader that is to leave keeps waiting until one of its reachable voters has finished its replay.
+            // Give up for now. Only a leader that is being removed keeps waiting, for a voter to finish its replay.
             end(replica)
         }
     }
@@ -255,8 +254,8 @@ final class MembershipReconciler {
 
     // MARK: Members without a vote
 
-    /// Repeats the configuration once for each process that has the whole log and still may not vote. If its note was
-    /// damaged, it has lost the configuration and waits for an entry that contains it.
+    /// Repeats the configuration entry once for each process that has the whole log and still may not vote. If its
+    /// `ReplicaMetadata` was damaged, it has lost the configuration and waits for such an entry.
     private func remindStuckMember(_ replica: Replica) {
         let member = replica.followers.membership.catchUps.keys.sorted().first { member in
             guard let catchUp = replica.followers.membership.catchUps[member], !catchUp.isReminded,
@@ -287,7 +286,7 @@ final class MembershipReconciler {
         if replica.followers.membership.voteless[member]?.isReminded == false { shard.stayActive(replica) }
     }
 
-    /// Does the same as `remindStuckMember` in a group whose members are settled.
+    /// Outside a membership change, repeats the configuration entry for members that have the log but may not vote.
     func remindVotelessMembers(_ replica: Replica) {
         guard !replica.followers.membership.voteless.isEmpty else { return }
         guard replica.isServing, !replica.isReconciling else { return shard.stayActive(replica) }
@@ -309,8 +308,8 @@ final class MembershipReconciler {
 
     // MARK: The progress of members
 
-    /// Whether the other voters form a quorum that is linked and has caught up. A voter that is still catching up does
-    /// not count: it would lose its vote if it crashed now.
+    /// Whether the other voters form a quorum that is connected and has caught up. A voter that is still catching up
+    /// does not count: it would lose its vote if it crashed now.
     func canSpare(_ peer: NodeID, _ replica: Replica) -> Bool {
         let others = replica.raft.configuration.voters.filter { $0 != peer }
         let present = others.filter { $0 == shard.node || hasCaughtUp($0, replica) }

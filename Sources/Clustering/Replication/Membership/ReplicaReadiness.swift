@@ -2,7 +2,6 @@ package import Primitives
 import Raft
 import Topology
 
-/// What `ReplicaReadiness` needs of its shard.
 protocol ReplicaReadinessHost: ShardContext {
     var store: StoreID { get }
     var histories: StartHistoryExchange { get }
@@ -16,10 +15,10 @@ protocol ReplicaReadinessHost: ShardContext {
 }
 
 /// Tracks the local replicas that cannot be relied on yet, and derives from them whether the node is ready for clients
-/// and whether it can be stopped. The answers of the main shard include its workers.
+/// and whether it can be stopped. The answers of the main shard include its worker shards.
 package final class ReplicaReadiness {
     private unowned let shard: any ReplicaReadinessHost
-    /// Replicas that may not vote because their logs are in doubt.
+    /// Replicas that may not vote because their logs may lack acknowledged entries.
     private var voteless: Set<GroupID> = []
     /// Replicas that are not voters in their group's configuration.
     private var nonVoters: Set<GroupID> = []
@@ -73,7 +72,7 @@ package final class ReplicaReadiness {
         shard.output.events.append(.rejoined(queues: shard.workers.sum(\.groups.count) - 1, after: shard.now - since))
     }
 
-    /// Nil unless replicas that were in an earlier data directory are still missing.
+    /// The progress of restoring the replicas of a lost data directory; nil if none is missing.
     private var rejoinProgress: RejoinProgress? {
         let nonVoters = shard.workers.fromAll(\.readiness.nonVoters).joined()
         let missing = nonVoters.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
@@ -87,30 +86,30 @@ package final class ReplicaReadiness {
     /// assigned later, because the previous members keep the queue until it is complete.
     private func wasLost(_ queue: QueueRecord) -> Bool {
         guard let assigned = queue.replica(on: shard.node), !assigned.isLeaving else { return false }
-        // One counter numbers queues, membership changes and data directories. A directory that returns counts as a new
-        // one, because it lacks what was confirmed in its absence.
+        // Queue IDs, membership revisions and data directories share one counter, so their numbers give their order. A
+        // directory that returns counts as new, because it lacks what was confirmed in its absence.
         return shard.topology.stores(of: shard.node).dropFirst().contains { $0.since >= max(queue.id, assigned.since) }
     }
 
-    // MARK: Late replicas
+    // MARK: Lagging replicas
 
     /// Whether some replica may lack entries that were committed while the node was down.
     var hasLate: Bool { !late.isEmpty }
 
     func isLate(_ group: GroupID) -> Bool { late.contains(group) }
 
-    /// Marks every durable replica as late, including those without other members: they may have gained some since.
+    /// Marks every durable replica as lagging, even a sole member, whose group may have grown in the meantime.
     func markAllLate() {
         for replica in shard.allReplicas where !replica.isVolatile { late.insert(replica.group) }
     }
 
-    /// Marks a replica as late, because its group may have committed entries while this node was down.
+    /// Marks a replica as lagging, because its group may have committed entries while this node was down.
     func noteMissed(_ replica: Replica) {
         if !replica.isVolatile && !replica.isAlone { late.insert(replica.group) }
     }
 
-    /// A replica is late until it has replayed its own log and has stored everything that its leader had committed when
-    /// this process first heard from it.
+    /// A replica counts as lagging until it has replayed its own log and has stored everything that its leader had
+    /// committed when this process first heard from it.
     func noteProgress(_ replica: Replica) {
         guard late.contains(replica.group) else { return }
         if replica.isServing { return late.remove(replica.group) }
@@ -118,11 +117,11 @@ package final class ReplicaReadiness {
         late.update(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
     }
 
-    /// The number of replicas that are late (see `noteProgress`) or far behind. Groups without a majority are excluded,
-    /// because they have no leader to catch up from.
+    /// The number of replicas that are far behind or have not caught up since startup. Groups without a majority are
+    /// excluded, because they have no leader to catch up from.
     package var lateReplicas: Int { shard.workers.sum { $0.readiness.lateReplicas(among: $0.groups[...]) } }
 
-    /// Counts the late or lagging replicas among the given groups of this shard.
+    /// Counts the replicas among these groups that are far behind or have not caught up since startup.
     package func lateReplicas(among groups: ArraySlice<GroupID>) -> Int {
         groups.count { group in
             guard let replica = shard.replicas[group], late.contains(group) || isBehind(replica) else { return false }
@@ -160,11 +159,11 @@ package final class ReplicaReadiness {
         if case let count = votelessReplicas, count > 0 { return .voteless(count) }
         if let progress = rejoinProgress { return .refilling(progress) }
         if case let count = shard.workers.sum(\.readiness.lateSinceStart), count > 0 { return .late(count) }
-        // The node joins the metadata group last, after the queues.
+        // A rejoining node becomes a voter in the metadata group last, after it has rejoined its queues.
         return metadata.isVoter ? nil : .notTakenIn
     }
 
-    /// The number of replicas that should vote but may not, because their logs are in doubt.
+    /// The number of replicas that should vote but may not, because their logs may lack acknowledged entries.
     package var votelessReplicas: Int { shard.workers.sum(\.readiness.ownVotelessReplicas) }
 
     private var ownVotelessReplicas: Int {
@@ -178,21 +177,21 @@ package final class ReplicaReadiness {
     package var groupsThatNeedThisNode: [GroupID] { groupsThatNeedThisNode(apart: [:]) }
 
     /// Returns the groups that would lose their majority if this node stopped, ascending. Another voter counts only if
-    /// it is up and linked on its known data directory. A group with an uncommitted membership change needs every
+    /// it is up and connected on its known data directory. A group with an uncommitted membership change needs every
     /// member.
     ///
-    /// - Parameter apart: the nodes that each node has no link to, in both directions. The next leader has to reach a
-    ///   majority.
+    /// - Parameter apart: the nodes that each node has no peer link to, in both directions. The next leader has to
+    ///   reach a majority.
     package func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         shard.workers.fromAll { $0.readiness.groupsThatNeedThisNode(among: $0.groups[...], apart: apart) }.joined()
             .sorted()
     }
 
-    /// Like `groupsThatNeedThisNode(apart:)`, for the given groups of this shard.
+    /// Returns those of the given groups that would lose their majority if this node stopped.
     package func groupsThatNeedThisNode(among groups: ArraySlice<GroupID>, apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         groups.filter { group in
             guard let replica = shard.replicas[group], !replica.isVolatile else { return false }
-            // The other members may still use the previous configuration.
+            // While a membership change is uncommitted, the other members may still use the previous configuration.
             guard replica.raft.configurationIndex <= replica.raft.commit else { return true }
             let voters = replica.raft.configuration.voters
             guard voters.contains(shard.node) else { return false }

@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Why a node is not ready for clients.
 package enum ServiceObstacle: Hashable, Sendable {
     /// The local metadata is missing, or has not recorded this start of the node yet.
     case metadataBehind
@@ -24,7 +23,7 @@ package enum ServiceObstacle: Hashable, Sendable {
     case olderCopy
     /// The data directory is a file-level copy, and these nodes have not yet confirmed that it is up to date.
     case unverifiedCopy([NodeID])
-    /// The histories of these nodes diverged from this node's after a data directory was restored, and neither side can
+    /// The logs of these nodes diverged from this node's after a data directory was restored, and neither side can
     /// replace the other.
     case diverged([NodeID])
 
@@ -43,9 +42,9 @@ package enum ServiceObstacle: Hashable, Sendable {
 package struct RejoinProgress: Hashable, Sendable {
     /// The number of replicated queues that should have a replica on this node.
     package var queues: Int
-    /// The number of those queues whose local replica is a voter.
+    /// The number of queues whose local replica is restored and votes again.
     package var whole: Int
-    /// The queues whose only replica was in the lost directory, ascending. No peer can restore them.
+    /// The queues whose only replica was in the lost data directory, ascending. No peer can restore them.
     package var orphans: [GroupID]
 
     package init(queues: Int, whole: Int, orphans: [GroupID] = []) {

@@ -5,20 +5,20 @@ import Topology
 
 // The configurations in a group's log, and which nodes are their members.
 extension Shard {
-    /// Whether the linked process of a node uses the data directory that the group's configuration names. False if the
-    /// node has never been linked.
+    /// Whether a node last connected with the data directory that the group's configuration names; false if it never
+    /// did.
     func isMember(_ node: NodeID, of replica: Replica) -> Bool {
         guard let member = replica.descriptor.member(node), let store = peers[node]?.store else { return false }
         return member.store == store || planted(.acceptsAnyStore)
     }
 
-    /// Whether a node is a linked member of the group.
+    /// Whether a node is a connected member of the group.
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool {
         peers[node]?.isLinked ?? false && isMember(node, of: replica)
     }
 
-    /// Whether a node is sent the group's log: as a member, or on the data directory that will replace the member's. A
-    /// queue sends it to the latter only while its members are being changed.
+    /// Whether the leader replicates to a node. The node must be a member, or run on the data directory that will
+    /// replace the member's. For a queue, the second case applies only during a membership change.
     func follows(_ peer: NodeID, _ replica: Replica) -> Bool {
         if isMember(peer, of: replica) { return true }
         guard topology.isEnabled(.returningStores), let member = replica.descriptor.member(peer),
@@ -29,7 +29,6 @@ extension Shard {
                 && topology.queue(group: replica.group)?.replica(on: peer)?.since == member.since
     }
 
-    /// Returns the other voters that are up and linked.
     func reachableVoters(of replica: Replica) -> [NodeID] {
         replica.raft.configuration.voters.filter { $0 != node && isUp($0) && isReachable($0, of: replica) }
     }

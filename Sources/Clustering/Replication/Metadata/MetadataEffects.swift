@@ -7,7 +7,7 @@ struct MetadataEffects {
 
     init(_ shard: Shard) { self.shard = shard }
 
-    /// Repeats on a worker what the main shard has applied.
+    /// Applies to a worker shard's copy of the metadata an entry or snapshot that the main shard has applied.
     func follow(_ step: TopologyStep) {
         switch step {
         case .entry(let entry):
@@ -50,7 +50,7 @@ struct MetadataEffects {
             if let replica = shard.replicas[record.group] { shard.membership.review(replica) }
         case .queueLeft(let record, let nodes):
             if nodes.contains(shard.node) { shard.lifecycle.leave(record, at: index) }
-            // The group's leader has completed the change.
+            // Wake the group's leader, so that it ends its completed membership change.
             if let replica = shard.replicas[record.group], replica.isReconciling { shard.enqueue(replica) }
         case .nodeRegistered(let record):
             if shard.topologyLeader == shard.node && !shard.peerNodes.contains(record.id) && record.id != shard.node {
@@ -94,7 +94,7 @@ struct MetadataEffects {
         let known = shard.isMetadataCurrent ? nil : Set(shard.groups)
         shard.topology = newer
         for change in changes { perform(change, at: index) }
-        // Logs without a creation record may have waited for this metadata.
+        // Recovered logs whose creation record is damaged may have waited for this metadata to name their members.
         if shard.lifecycle.hasUndescribed { shard.lifecycle.hostAllQueues() }
         if let known {
             for group in shard.groups where !known.contains(group) {
@@ -111,7 +111,7 @@ struct MetadataEffects {
         }
         shard.stores.metadataRestored()
         shard.metadataProposer.metadataReplaced(by: newer)
-        // The event loops' copies must deduplicate the same requests, even if nothing else has changed.
+        // Pass on the snapshot even without visible changes: all metadata copies must deduplicate requests alike.
         if newer.lastApplied != older.lastApplied { shard.output.topologySteps.append(.replaced(by: newer)) }
         guard !changes.isEmpty else { return }
         shard.output.topologyApplied.append(TopologyApplied(request: .none, outcome: .done, changes: changes))

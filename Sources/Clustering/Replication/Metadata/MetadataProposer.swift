@@ -2,7 +2,6 @@ import Primitives
 import Raft
 import Topology
 
-/// What `MetadataProposer` needs of its shard.
 protocol MetadataProposerHost: ShardContext {
     var incarnation: Incarnation { get }
     var topologyLeader: NodeID? { get }
@@ -17,14 +16,13 @@ protocol MetadataProposerHost: ShardContext {
 final class MetadataProposer {
     private unowned let shard: any MetadataProposerHost
     private var requests = TopologyRequests()
-    /// The highest feature level that this node has proposed as the leader, and the term in which it did.
+    /// The highest feature level that this node has proposed as the metadata leader in `proposalTerm`.
     private var proposedLevel = (level: FeatureLevel.first, term: Term.zero)
 
     init(_ shard: any MetadataProposerHost) { self.shard = shard }
 
     var nextDeadline: Instant { requests.nextDeadline }
 
-    /// See `Shard.propose(_:now:)`.
     func propose(_ command: TopologyCommand) -> TopologyRequestID {
         let (id, encoded, isDue) = requests.add(
             command, node: shard.node, incarnation: shard.incarnation,
@@ -34,7 +32,7 @@ final class MetadataProposer {
             shard.output.topologyApplied.append(TopologyApplied(request: id, outcome: .invalid(reason), changes: []))
             return id
         }
-        // A request that no leader accepts would hold up the ones that follow it.
+        // Fail a malformed request at once: no leader would accept it, and it would hold up later ones.
         if encoded.withUnsafeBytes({ (try? TopologyRequest.validate($0)) == nil }) {
             requests.applied(id.counter)
             shard.output.topologyExpired.append(id.counter)
@@ -47,7 +45,7 @@ final class MetadataProposer {
     /// The local metadata has applied one of this process's requests.
     func requestApplied(_ counter: UInt64) { requests.applied(counter) }
 
-    /// Answers the requests that a snapshot covers, because no entry will, and sends the others again.
+    /// Answers the pending requests that a metadata snapshot has already applied, and resends the others.
     func metadataReplaced(by newer: Topology) {
         let answered = requests.takeApplied(in: newer)
         for (request, outcome) in zip(answered, newer.answers(to: answered.map(\.command))) {
@@ -107,7 +105,7 @@ final class MetadataProposer {
         shard.stores.checkAllStores()
     }
 
-    /// On the leader, raises the feature level to the highest that all nodes support. All of them must be linked,
+    /// On the leader, raises the feature level to the highest that all nodes support. All of them must be connected,
     /// because a node that is down may return with an older release.
     func raiseFeatureLevelIfPossible() {
         guard shard.topology.featureLevel < .newest, let replica = shard.replicas[.topology], replica.isServing else {

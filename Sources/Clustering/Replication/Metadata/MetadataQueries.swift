@@ -1,7 +1,6 @@
 package import Primitives
 import Topology
 
-/// What `MetadataQueries` needs of its shard.
 protocol MetadataQueriesHost: ShardContext {
     var topologyApplied: LogIndex { get }
     var linearizableReads: LinearizableReads { get }
@@ -24,7 +23,7 @@ package final class MetadataQueries {
     private struct MetadataQuery {
         /// The index that the replicas must apply; nil until the leader has reported it.
         var index: LogIndex?
-        /// The other nodes that are not known to have reached it.
+        /// The other nodes that are not known to have applied the query's index.
         var behind: Set<NodeID>
         var deadline: Instant
     }
@@ -36,11 +35,10 @@ package final class MetadataQueries {
     private static let retryInterval = Interval.milliseconds(50)
 
     private unowned let shard: any MetadataQueriesHost
-    /// This node's pending queries, by ID.
     private var queries: [UInt64: MetadataQuery] = [:]
     /// Peers' requests that wait for an index that this node has not applied yet.
     private var waitingRequests: [MetadataSyncRequest] = []
-    /// The metadata leader did not answer the last query in time.
+    /// Whether the metadata leader did not answer the last query in time.
     private var isLeaderSilent = false
     private(set) var nextDeadline = Instant.distantFuture
 
@@ -97,7 +95,7 @@ package final class MetadataQueries {
             || shard.peers[other]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
     }
 
-    /// - Parameter index: zero asks the leader for its applied index.
+    /// Asks a node to reply once it has applied the metadata up to `index`. Zero asks the leader for its applied index.
     private func sendRequest(_ number: UInt64, through index: LogIndex, of other: NodeID) {
         send(.metadataRequest, number, index, to: other)
     }
@@ -123,8 +121,8 @@ package final class MetadataQueries {
         }
     }
 
-    /// Answers an inquiry from `ShardOutput.metadataSyncRequests`. The owner calls this once every event loop has applied
-    /// the topology steps that came with the inquiry or before it, because each loop routes by its own copy.
+    /// Tells a peer that this node has applied the metadata index that it asked for. Call this only once every event
+    /// loop has applied that metadata, because each loop routes by its own copy.
     package func answer(_ request: MetadataSyncRequest) {
         assert(request.index <= shard.topologyApplied, "an inquiry was answered before its index was applied")
         send(.metadataAnswer, request.requestID, request.index, to: request.requester)
@@ -165,7 +163,7 @@ package final class MetadataQueries {
         for number in queries.keys.sorted() { settle(number) }
     }
 
-    /// Passes the requests whose index has been applied to the shard's owner.
+    /// Passes the requests whose index has been applied to the shard's output, to be answered.
     private func releaseRequests() {
         let applied = shard.topologyApplied
         shard.output.metadataSyncRequests += waitingRequests.filter { $0.index <= applied }

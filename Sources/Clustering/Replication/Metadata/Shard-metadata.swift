@@ -2,13 +2,12 @@ package import Primitives
 import Raft
 package import Topology
 
-// The shard's interface to the cluster's metadata.
 extension Shard {
     /// The leader of the metadata group, as far as this node knows.
     package var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
 
     /// Proposes a change of the metadata. The outcome arrives as a `TopologyApplied` with the returned id once the
-    /// local replica has applied it, or in `ShardOutput.topologyExpired`. A worker learns no outcome.
+    /// local replica has applied it, or in `ShardOutput.topologyExpired`. A worker shard learns no outcome.
     package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
         self.now = now
         if isMain { return metadataProposer.propose(command) }

@@ -14,7 +14,7 @@ package struct TopologyRequests {
     }
 
     private var pending = Ring<Pending>()
-    /// Requests that are held back until `takeDue` finds them within the window.
+    /// Requests that are held back because they are too far ahead of the oldest pending one to be deduplicated.
     private var held = Ring<Pending>()
     private var counter: UInt64 = 0
 
@@ -23,7 +23,7 @@ package struct TopologyRequests {
     package var isEmpty: Bool { pending.isEmpty }
     package var nextDeadline: Instant { pending.first?.deadline ?? .distantFuture }
 
-    /// - Returns: the request, and whether it may be sent now. If not, `takeDue` returns it later.
+    /// Adds a request, and returns it with whether it may be sent now. If not, `takeDue` returns it later.
     package mutating func add(
         _ command: TopologyCommand, node: NodeID, incarnation: Incarnation, deadline: Instant
     ) -> (id: TopologyRequestID, encoded: Bytes, isDue: Bool) {
@@ -59,7 +59,7 @@ package struct TopologyRequests {
         for request in rest { requests.append(request) }
     }
 
-    /// Returns the held requests that now fit the window, in order, and marks them as sent.
+    /// Returns the held-back requests that the metadata can now deduplicate, in order, and marks them as sent.
     package mutating func takeDue() -> [Bytes] {
         var due: [Bytes] = []
         while let next = held.first, isWithinWindow(next.counter) {

@@ -1,7 +1,6 @@
 package import Primitives
 import Topology
 
-/// What `AbsenceDetector` needs of its shard.
 protocol AbsenceDetectorHost: ShardContext {
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
     func nodeEnded(_ node: NodeID)
@@ -10,8 +9,9 @@ protocol AbsenceDetectorHost: ShardContext {
 /// Decides when an unreachable node counts as gone, so that its node-local queues are deleted and what its clients hold
 /// is released.
 ///
-/// One node's view is not enough, because only a link may be down, so the other nodes are asked first. An ended process
-/// is declared lost once no node receives its heartbeats, so its clients find their resources free on reconnection.
+/// One node's view is not enough, because only a peer link may be down, so the other nodes are asked first. An ended
+/// process is declared lost once no node receives its heartbeats, so its clients find their resources free on
+/// reconnection.
 ///
 /// A silent node may only be paused, so its queues stay for `sessionExpiry`. But its clients may also have lost it and
 /// reconnected elsewhere, so a queue that a client declares again is deleted after `takeoverDelay`.
@@ -19,15 +19,15 @@ package final class AbsenceDetector {
     /// A request to the other nodes to report whether they receive an absent node's heartbeats.
     private struct Probe {
         let askedAt: Instant
-        /// The nodes that have not answered.
+        /// The nodes that have not said yet whether they receive the absent node's heartbeats.
         var open: Set<NodeID>
         var isHeard = false
-        /// There was another node to ask.
+        /// Whether any other node could be asked about the absent one.
         let hasWitnesses: Bool
     }
 
     private static let answerTimeout = Interval.milliseconds(300)
-    /// The inquiry about a process that seems to have ended is repeated at this interval.
+    /// The interval at which the other nodes are asked again about a process that seems to have ended.
     private static let endInterval = Interval.milliseconds(50)
 
     private unowned let shard: any AbsenceDetectorHost
@@ -55,7 +55,7 @@ package final class AbsenceDetector {
         schedule(peer, at: shard.now + (isFresh ? Self.endInterval : shard.configuration.lossDelay))
     }
 
-    /// On the metadata's leader, notes a declaration that has found a node-local queue of an absent node.
+    /// On the metadata leader, records that a client has redeclared a node-local queue of an unreachable node.
     func noteClaim(_ outcome: TopologyOutcome) {
         guard let queue = shard.topology.existingQueue(foundBy: outcome),
             case .transient(let owner, _, _) = queue.placement, let state = shard.peers[owner], !state.isUp,
@@ -87,8 +87,8 @@ package final class AbsenceDetector {
             return
         }
         let silence = shard.now - max(state.lostAt, firstWatch ?? shard.now)
-        // A closed link does not rule out a pause, because this node disconnects every silent peer. But gateways of
-        // older releases would lock clients out, and block publishers, for as long as the queues are kept.
+        // A node with a closed peer link may only be paused, because every silent peer is disconnected. But older
+        // releases would lock clients out, and block publishers, for as long as its queues are kept.
         let mayBePaused = state.isLinked || shard.topology.isEnabled(.fencedDeletions)
         let limit = max(mayBePaused ? shard.configuration.sessionExpiry : .zero, shard.configuration.lossDelay)
         let isLost = state.end != .open && !state.isLinked || silence >= limit
@@ -128,7 +128,7 @@ package final class AbsenceDetector {
     }
 
     private func startProbe(about peer: NodeID) {
-        // Older releases do not support this request.
+        // Older releases cannot be asked whether they receive a node's heartbeats.
         let others =
             shard.topology.isEnabled(.returningStores) ? shard.peerNodes.filter { $0 != peer && shard.isUp($0) } : []
         probes[peer] = Probe(askedAt: shard.now, open: Set(others), hasWitnesses: !others.isEmpty)

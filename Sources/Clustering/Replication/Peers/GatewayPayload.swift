@@ -2,11 +2,11 @@
 package enum GatewayPayload: UInt8, Sendable {
     /// Messages between gateways.
     case messages = 1
-    /// From a state machine to its client: a varint group, then what the machine has written.
+    /// A state machine's reply to its client: a varint group ID, then the content.
     case fromMachine = 2
-    /// For a state machine on the receiving node: a varint group, then the content for `MachineService.receive`.
+    /// A request to a state machine: a varint group ID, then the content for `MachineService.receive`.
     case toMachine = 3
-    /// Between the gateways' topic bridges.
+    /// A message between the topic bridges of two gateways.
     case bridge = 4
     /// A request for a metadata lease, or a grant. Sent only when `ClusterFeature.fencedDeletions` is enabled.
     case lease = 5

@@ -4,7 +4,7 @@ package import Primitives
 ///
 ///     u8 kind, u64 group, u32 length, content
 ///
-/// The link has checked the payload's CRC32C; lengths are still never trusted.
+/// The peer link has checked the payload's CRC32C; lengths are still never trusted.
 package enum PeerMessageKind: UInt8, Sendable {
     /// A `RaftMessage`. An append is followed by its encoded entries.
     case raft = 1
@@ -20,20 +20,19 @@ package enum PeerMessageKind: UInt8, Sendable {
     case leadershipDenial = 6
     /// Gateway messages for the receiver's first event loop, such as alarms, usage, requests and direct replies.
     case gateway = 7
-    /// A `SnapshotMessage`.
     case snapshot = 8
     /// Requests entries that the sender's disk lost: (u64 index, u64 term) each. Term 0 means known to be committed.
     case repairRequest = 9
     /// The response to `repairRequest`: the requested entries that the sender has, encoded.
     case repair = 10
-    /// Like `leader`, for another event loop. The loop's number (u16) precedes the message.
+    /// A queue leader's message to a gateway on any event loop but the first: the u16 loop number, then the message.
     case leaderToLoop = 11
-    /// Like `gateway`, for another event loop. The loop's number (u16) precedes the messages.
+    /// Gateway messages for any event loop but the first: the u16 loop number, then the messages.
     case gatewayToLoop = 12
     /// The queues that the sender leads and the receiver has no replica of, in the format of `leadershipRequest`. An
     /// empty list asks the receiver to hand back the groups whose preferred leader is the sender.
     case leaderAnnouncement = 13
-    /// Requests the receiver's log ends; no content. Sent only to a node that knows `ClusterFeature.returningStores`.
+    /// Requests the last index and term of each log; no content. Requires `ClusterFeature.returningStores` on the peer.
     case logEndsRequest = 14
     /// The response to `logEndsRequest`: a `LogEnd` for each durable group.
     case logEnds = 15
@@ -50,10 +49,10 @@ package enum PeerMessageKind: UInt8, Sendable {
     /// The nodes that are up and connected to the sender, a u16 each. Sent only to a node that knows
     /// `ClusterFeature.partialPartitions`.
     case reachableNodes = 20
-    /// A `StartHistoryMessage`. Sent only to a node that knows `ClusterFeature.storeHistories`.
+    /// The node starts that the sender knows of (`StartHistoryMessage`). Requires `ClusterFeature.storeHistories`.
     case storeHistories = 21
-    /// A u64 that orders the workers' connections behind the main one; see `PeerLinkMarks`. Sent only to a node that has
-    /// announced the same number of workers.
+    /// A u64 sequence number that keeps messages on the worker shards' connections from overtaking those on the main
+    /// connection; see `PeerLinkMarks`. Sent only to a node with the same number of workers.
     case mark = 22
 
     /// The kind of the `MachineService` that receives the message; nil if the shard handles it.
@@ -64,12 +63,12 @@ package enum PeerMessageKind: UInt8, Sendable {
 package struct PeerOutbox: ~Copyable {
     private var writer = ByteWriter()
     private var closed: [Bytes] = []
-    /// The total size of the payloads in `closed`.
+    /// The total size of the completed payloads.
     private var closedBytes = 0
     /// Whether the outbox holds any message other than those between gateways.
     private(set) var hasShardMessages = false
 
-    /// Size at which a payload is closed, so that one link frame stays small.
+    /// A new payload is started at this size, so that the frames of the peer link stay small.
     private static let payloadLimit = 1 << 20
 
     package init() {}
@@ -107,7 +106,6 @@ package struct PeerOutbox: ~Copyable {
     }
 }
 
-/// Iterates the messages of a payload.
 package struct PeerPayloadReader {
     private let payload: Bytes
     private var offset = 0
@@ -136,7 +134,7 @@ package struct PeerPayloadReader {
     private static let headLength = 13
 }
 
-/// The content of a `leaderToLoop` or `gatewayToLoop` message.
+/// A peer message for a particular event loop: the loop's number and the content.
 package struct LoopContent {
     package let loop: UInt16
     package let content: Bytes

@@ -9,42 +9,40 @@ struct PeerState {
         case open
         /// The process announced its shutdown, or its connections were closed by its side or by the network.
         case alleged
-        /// Like `alleged`, and no other node reports receiving its heartbeats.
+        /// The process announced its shutdown or its connections closed, and no other node receives its heartbeats.
         case certain
     }
 
-    /// The result of comparing `StartHistories` on the current link.
+    /// The result of comparing start histories with the peer, which detects restored data directories.
     enum HistoryCheck {
-        /// There is no link, or the peer's release does not compare histories.
+        /// There is no peer link, or the peer's release does not compare start histories.
         case unchecked
         case awaited
         case compatible
-        /// The two nodes have appended entries on different branches of a restored directory.
+        /// The logs of the two nodes have diverged after a data directory was restored from an older copy.
         case diverged
 
         var admitsMessages: Bool { self == .unchecked || self == .compatible }
     }
 
     var historyCheck = HistoryCheck.unchecked
-    /// This node's durable frame number in the last history message to the peer.
+    /// The last durable log frame that this node has reported to the peer along with its start histories.
     var reportedFrame: UInt64 = 0
-    /// The peer's heartbeats are arriving.
     var isUp = false
-    /// The peer link is applying backpressure.
     var isBackedUp = false
     /// Appends that did not fit into this tick take priority over client commands in the next one.
     var isAppendsTurn = false
-    /// The peer is suspected to have failed, and is not trusted as a leader until its heartbeats resume.
+    /// Whether the peer is suspected to have failed, and is not trusted as a leader until its heartbeats resume.
     var isSuspected = false
-    /// The data connection is open.
+    /// Whether the data connection is open.
     var isLinked = false
     var incarnation: Incarnation?
     /// The peer's incarnation on the newest data connection.
     var process: Incarnation?
     /// When the peer last changed from up to suspected.
     var lostAt = Instant.zero
-    /// Until this time, `store` is not trusted. The metadata has recorded another data directory for the node, and the
-    /// link may still be open although its process has ended.
+    /// Until this time, the data directory that the peer announced is not trusted. The metadata has recorded another
+    /// one, and the peer link may still be open although its process has ended.
     var storeDistrustedUntil = Instant.zero
     /// Whether the process is known to have ended since its heartbeats stopped.
     var end = End.open
@@ -52,21 +50,21 @@ struct PeerState {
     var store: StoreID?
     /// The feature level of the peer's release; nil before the first connection.
     var featureLevel: FeatureLevel?
-    /// The failure timeout in its last heartbeat.
+    /// The failure timeout in the peer's last heartbeat.
     var failureTimeout: Interval?
-    /// The peer's data directory is retired, so its messages are ignored.
+    /// Whether the peer's data directory is retired, so its messages are ignored.
     var isForeign = false
-    /// The peer's data directory appears rolled back, so further messages on this connection are ignored.
+    /// Whether the peer's data directory appears rolled back, so further messages on this connection are ignored.
     var isDistrusted = false
     /// Tracks a difference between the leadership digest that the peer reports and the one that this node expects.
     var mismatch = DigestMismatch()
     var digests = LeadershipDigests()
 }
 
-/// The leaderships that a shard shares with one peer.
+/// Hashes of the groups in which this shard and a peer lead each other. Heartbeats compare them to find stale leaders.
 struct LeadershipDigests: Sendable {
-    /// XOR over the groups that this node leads and the peer follows.
+    /// The XOR of the hashes of the groups that this node leads and the peer follows.
     var led: UInt64 = 0
-    /// XOR over the groups that this node believes the peer to lead.
+    /// The XOR of the hashes of the groups that this node believes the peer to lead.
     var believed: UInt64 = 0
 }

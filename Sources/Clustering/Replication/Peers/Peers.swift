@@ -2,14 +2,13 @@ package import Primitives
 
 /// The state and the outbox of every other node.
 struct Peers {
-    /// Sorted by ID.
+    /// The other nodes, sorted by ID.
     private(set) var nodes: [NodeID] = []
     private var states = NodeMap<PeerState>()
     private(set) var outboxes = NodeMap<OutboxBox>()
-    /// The cluster's nodes or their addresses have changed since `ReplicationNode` last updated the peer links.
+    /// Whether the cluster's nodes or their addresses have changed since `ReplicationNode` last updated the peer links.
     var haveChanged = true
 
-    /// Nil if the node is not a peer.
     subscript(node: NodeID) -> PeerState? {
         get { states[node] }
         _modify { yield &states[node] }

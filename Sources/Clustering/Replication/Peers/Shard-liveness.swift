@@ -3,15 +3,14 @@ package import Primitives
 import Raft
 package import Topology
 
-// How the shard reacts when links and nodes come and go.
+// How the shard reacts when peer links and nodes come and go.
 extension Shard {
-    /// Whether the data connection to another node is open.
     package func isLinked(_ other: NodeID) -> Bool { peers[other]?.isLinked ?? false }
 
-    /// Whether a node is up and linked. This node reaches itself.
+    /// Whether a node's heartbeats arrive and its data connection is open. Always true for this node.
     func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
 
-    /// Whether the release of a linked peer knows a feature, so that it can be sent the feature's messages.
+    /// Whether the release of a connected peer knows a feature, so that it can be sent the feature's messages.
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool {
         isLinked(peer) && peers[peer]?.featureLevel ?? .first >= feature.level
     }
@@ -38,7 +37,7 @@ extension Shard {
         if isMain { histories.peerLinkUp(node) }
         balancer.updateConnectivity(newLink: node)
         stores.peerLinkUp(node, on: identity.store)
-        // The backlog of the previous connection is gone.
+        // A new connection starts without backpressure.
         setBackedUp(node, false, now: now)
         for replica in allReplicas {
             if replica.isLeader { replica.machine?.peerChanged(node, .returned) }
@@ -145,7 +144,7 @@ extension Shard {
         for replica in allReplicas where replica.isLeader { replica.raft.peerRestarted(node) }
     }
 
-    /// Sets whether the link to a peer is applying backpressure. Appends and deliveries wait while it is.
+    /// Sets whether a peer link is applying backpressure. Appends and deliveries wait while it is.
     package func setBackedUp(_ peer: NodeID, _ isBackedUp: Bool, now: Instant) {
         self.now = now
         guard peers[peer]?.isBackedUp ?? isBackedUp != isBackedUp else { return }
@@ -157,7 +156,7 @@ extension Shard {
         }
     }
 
-    /// This node was paused for so long that it may have been replaced, so it steps down wherever it has other voters.
+    /// Steps down in all groups with other voters, because this node was paused long enough to have been replaced.
     package func nodeStalled(now: Instant) {
         self.now = now
         workers.enqueue(.nodeStalled)

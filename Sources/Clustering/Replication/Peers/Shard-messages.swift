@@ -1,8 +1,7 @@
 package import Primitives
 
-// Dispatches the messages that arrive over the peer links.
 extension Shard {
-    /// Handles a peer's payload. Stops at a malformed message and returns false; the caller then resets the link.
+    /// Handles a peer's payload. Stops at a malformed message and returns false; the caller then resets the peer link.
     package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
         self.now = now
         guard let peer = peers[node], !peer.isForeign, !peer.isDistrusted else { return true }
@@ -23,7 +22,7 @@ extension Shard {
         }
     }
 
-    /// Handles one message from an admitted peer.
+    /// Handles one message from a peer whose data directory has passed the rollback checks.
     func receive(
         _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
     ) throws(DecodingFailure) {

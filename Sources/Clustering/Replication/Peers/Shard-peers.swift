@@ -1,7 +1,6 @@
 package import Primitives
 import Topology
 
-// Which nodes are in the cluster.
 extension Shard {
     /// Whether a node's heartbeats are arriving. Always true for this node.
     package func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
@@ -13,7 +12,7 @@ extension Shard {
     package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
 
     /// The bytes of client commands that may be forwarded to a leader in this tick. Unlimited if this node is the
-    /// leader; nil while the link is backed up.
+    /// leader; nil while the peer link is backed up.
     package func commandBudget(to leader: NodeID) -> Int? {
         guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
         if peer.isBackedUp { return nil }
@@ -38,7 +37,7 @@ extension Shard {
         peers.add(peer)
         catchUps.peerAdded(peer)
         clock.setClusterSize(peerNodes.count + 1)
-        // The new peer's digests have to include the existing leaderships.
+        // Add the existing leaderships to the digests that heartbeats compare with the new peer.
         for group in groups {
             guard let replica = replicas[group], let leader = replica.knownLeader else { continue }
             if leader == peer || leader == node && replica.peers.contains(peer) {
@@ -58,8 +57,8 @@ extension Shard {
         clock.setClusterSize(peerNodes.count + 1)
     }
 
-    /// Updates the peers from the metadata. A node that the metadata does not know may be joining, and stays. A
-    /// forgotten node stays until it has left the metadata group. Workers get their peers from the main shard.
+    /// Updates the peers from the metadata. A node that the metadata does not know may be joining, and stays. A removed
+    /// node stays until it has left the metadata group. Workers get their peers from the main shard.
     func followMembers() {
         areMembersNew = false
         guard isMain else { return }

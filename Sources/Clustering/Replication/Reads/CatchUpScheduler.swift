@@ -1,7 +1,6 @@
 import Primitives
 import Raft
 
-/// What `CatchUpScheduler` needs of its shard.
 protocol CatchUpSchedulerHost: ShardContext {
     var snapshotSender: SnapshotSender { get }
     var entryLoader: EntryLoader { get }
@@ -11,7 +10,7 @@ protocol CatchUpSchedulerHost: ShardContext {
 final class CatchUpScheduler {
     private unowned let shard: any CatchUpSchedulerHost
     private var windows = NodeMap<CatchUpWindow>()
-    /// Some group may be waiting in one of the windows.
+    /// Whether some group may be waiting to send stored data to a peer.
     private var hasWaiting = false
 
     init(_ shard: any CatchUpSchedulerHost) { self.shard = shard }
@@ -22,7 +21,7 @@ final class CatchUpScheduler {
 
     func peerLinkDown(_ peer: NodeID) { windows[peer]?.reset() }
 
-    /// Stops counting a group's data for a peer, because it could not be read.
+    /// Frees the flow-control credit of a group's data for a peer, because the data could not be read.
     func release(_ group: GroupID, of peer: NodeID) { windows[peer]?.release(group) }
 
     /// Queues a group whose follower needs stored data from `index` on. Earlier batches from there on are superseded.
@@ -33,7 +32,7 @@ final class CatchUpScheduler {
         hasWaiting = true
     }
 
-    /// Gives waiting groups their turn, as far as each peer's link and window have room.
+    /// Lets waiting groups send stored data, as far as each peer link and flow-control window allow.
     func serveWaiting() {
         guard hasWaiting else { return }
         hasWaiting = false

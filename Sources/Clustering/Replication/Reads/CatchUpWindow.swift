@@ -3,7 +3,7 @@ import Primitives
 /// Flow control for the stored data that one peer is sent in order to catch up: old entries and parts of snapshots.
 ///
 /// All groups share the window and take turns in it. Without it, a node that returns to many queues would be sent more
-/// than its link and its disk can hold, and the excess would be dropped and sent again.
+/// than its peer link and its disk can hold, and the excess would be dropped and sent again.
 final class CatchUpWindow {
     /// Data that was read for the peer and that the peer has not acknowledged.
     struct Batch {
@@ -45,12 +45,12 @@ final class CatchUpWindow {
         byteCount += bytes
     }
 
-    /// Stops counting the batches of a group that reach `index` or beyond.
+    /// Frees the flow-control credit of a group's batches that end at or after `index`.
     func release(_ group: GroupID, from index: LogIndex = .zero) {
         remove { $0.group == group && $0.through >= index }
     }
 
-    /// Forgets everything, because the link was lost.
+    /// Drops all batches in flight and all waiting groups, because the peer link was lost.
     func reset() {
         (batches, byteCount) = ([], 0)
         (waiting, waitingGroups) = (Ring(), [])

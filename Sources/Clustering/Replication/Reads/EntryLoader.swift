@@ -1,7 +1,6 @@
 package import LogStore
 package import Primitives
 
-/// What `EntryLoader` needs of its shard.
 protocol EntryLoaderHost: ShardContext {
     var snapshotSender: SnapshotSender { get }
     var repair: EntryRepair { get }
@@ -23,7 +22,7 @@ package final class EntryLoader {
     private static let retryDelay = Interval.seconds(1)
 
     private unowned let shard: any EntryLoaderHost
-    /// Filled windows and reads in progress each get half of `ShardConfiguration.readBackLimit`.
+    /// Filled buffers and reads in progress each get half of `ShardConfiguration.readBackLimit`.
     private let halfLimit: Int
     private var reads: [UInt64: PendingRead] = [:]
     private var retries = DeadlineQueue<GroupID>()
@@ -35,17 +34,15 @@ package final class EntryLoader {
     }
 
     var nextDeadline: Instant { min(retries.next, budget.nextExpiry) }
-    /// The bytes of the reads in progress.
     var readingBytes: Int { budget.readingBytes }
 
-    /// Reads the entries from `index` on. They replace the purpose's window when they arrive.
-    ///
+    /// Starts to read the entries from `index` on. They replace the contents of the read buffer for `purpose`.
     /// - Returns: the last index and the size of the read; nil if none was started.
     @discardableResult
     func read(_ replica: Replica, from index: LogIndex, for purpose: ReadPurpose) -> (through: LogIndex, bytes: Int)? {
         var window = replica.readBuffers[purpose] ?? ReadBackBuffer()
         guard window.reading == nil, window.retryAt <= shard.now else { return nil }
-        // With many readers each reads less, so that they do not evict one another's windows.
+        // With many readers each reads less, so that they do not evict one another's buffers.
         let readers = budget.bufferCount + reads.count + 1
         let readAhead = max(1, min(shard.configuration.readAhead, halfLimit / readers))
         var locations: [EntryLocation] = []
@@ -64,7 +61,6 @@ package final class EntryLoader {
         return (next - 1, size)
     }
 
-    /// Queues a read and returns its ID.
     @discardableResult
     func request(_ locations: [EntryLocation], of group: GroupID, for purpose: ReadPurpose) -> UInt64 {
         let id = shard.nextRequestID()
@@ -73,7 +69,7 @@ package final class EntryLoader {
         return id
     }
 
-    /// Frees old windows and starts waiting reads.
+    /// Frees old read buffers and starts waiting reads.
     func startReads(now: Instant) {
         while let key = budget.evictBuffer(limit: halfLimit, now: now) {
             guard let replica = shard.replicas[key.group] else { continue }
@@ -82,7 +78,6 @@ package final class EntryLoader {
         while let request = budget.startRead(limit: halfLimit) { shard.output.reads.append(request) }
     }
 
-    /// Handles the result of a read in `ShardOutput.reads`.
     package func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
         shard.now = now
         guard let pending = reads.removeValue(forKey: id) else { return }
@@ -106,7 +101,7 @@ package final class EntryLoader {
             replica.readBuffers[pending.purpose] = window
             switch pending.purpose {
             case .apply, .delivery: retries.insert(pending.group, at: window.retryAt)
-            // The next retransmission sends the waiting appends again.
+            // Drop the appends that waited for the failed read. The next retransmission sends them again.
             case .follower(let node):
                 replica.leadership?.waitingAppends[node] = nil
                 shard.catchUps.release(replica.group, of: node)

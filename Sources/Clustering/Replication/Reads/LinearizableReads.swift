@@ -1,7 +1,6 @@
 import Primitives
 import Raft
 
-/// What `LinearizableReads` needs of its shard.
 protocol LinearizableReadsHost: ShardContext {
     var metadataQueries: MetadataQueries { get }
 
@@ -11,7 +10,6 @@ protocol LinearizableReadsHost: ShardContext {
 /// A read of a group's state that waits until a quorum has confirmed the leader and the state has caught up.
 struct LinearizableRead {
     enum Purpose {
-        /// The state machine answers the read.
         case machine
         /// A node asks for the metadata's applied index.
         case metadata(NodeID, requestID: UInt64)
@@ -21,13 +19,13 @@ struct LinearizableRead {
     let purpose: Purpose
     /// The last entry that preceded the read, committed or not. The answer has to reflect it.
     let floor: LogIndex
-    /// The entry that has to be applied first; nil until the quorum has answered.
+    /// The index that must be applied before the read is answered; nil until a quorum has confirmed the leader.
     var index: LogIndex?
 }
 
 /// The unanswered reads of a replica. A read that a quorum has confirmed stays valid if the leadership ends.
 struct WaitingReads {
-    /// Ascending by id.
+    /// The waiting reads, ascending by ID.
     fileprivate var waiting: [LinearizableRead] = []
 
     var isEmpty: Bool { waiting.isEmpty }

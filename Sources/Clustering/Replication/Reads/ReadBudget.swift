@@ -1,22 +1,21 @@
 import Primitives
 
-/// Bounds the memory of entries that a shard reads back from disk: the reads in progress and the filled windows.
+/// Bounds the memory of entries that a shard reads back from disk: the reads in progress and the filled buffers.
 struct ReadBudget {
-    /// Names one of a replica's `ReadBackBuffer`s.
     struct BufferKey: Hashable {
         let group: GroupID
         let purpose: ReadPurpose
     }
 
-    /// A window is freed after this time, so that an idle queue holds no memory. A slow reader reads it again.
+    /// A read buffer is freed after this time, so that an idle queue holds no memory. A slow reader refills it.
     private static let bufferLifetime = Interval.seconds(2)
 
     private var waiting = Ring<ReadRequest>()
     /// Bytes of the reads that were started and have not finished.
     private(set) var readingBytes = 0
-    /// The read that filled each window last. A window that its replica has dropped counts until it is evicted.
+    /// The ID and size of the last read into each buffer. A buffer that its replica dropped counts until it is evicted.
     private var buffers: [BufferKey: (read: UInt64, bytes: Int)] = [:]
-    /// Oldest first. An item is stale when a later read has filled its window.
+    /// The buffers in eviction order, oldest first. An item is stale once a later read has refilled its buffer.
     private var fills = Ring<(key: BufferKey, read: UInt64, expires: Instant)>()
     private var bufferBytes = 0
 
@@ -42,7 +41,7 @@ struct ReadBudget {
         fills.append((key, read, now + ReadBudget.bufferLifetime))
     }
 
-    /// Returns the oldest window if it has expired or the windows exceed `limit`. The newest window may exceed the
+    /// Returns the oldest buffer if it has expired or the buffers exceed `limit`. The newest buffer may exceed the
     /// limit alone, since it can consist of one large entry.
     mutating func evictBuffer(limit: Int, now: Instant) -> BufferKey? {
         while let (key, read, expires) = fills.first {

@@ -4,15 +4,15 @@ import Raft
 
 /// The entries of a replica that are damaged on this disk and have to be fetched from other members.
 package struct DamagedEntries {
-    /// The term of each entry, or nil if the entry is known only from a snapshot's live ranges.
+    /// The term of each damaged entry; nil if the entry is missing and known only because a snapshot refers to it.
     private(set) var terms: [LogIndex: Term?] = [:]
-    /// Fetched entries that are being written.
+    /// Entries that were fetched from other members to replace damaged ones, and are being written.
     private var arriving: [LogIndex: Term] = [:]
-    /// No request is sent before this time.
+    /// No repair request is sent before this time.
     var askAt = Instant.zero
-    /// The number of requests so far, which selects the next member to ask.
+    /// The number of repair requests so far, which selects the next member to ask.
     var asked = 0
-    /// Whether these entries are the only reason that the replica may not lead.
+    /// Whether the damaged entries are the only reason that the replica may not lead.
     var barLeading = false
     /// Since when the group has had a majority but no leader while these entries were damaged.
     var leaderlessSince: Instant?
@@ -47,7 +47,7 @@ package struct DamagedEntries {
         return true
     }
 
-    /// Returns whether a durable entry is one that `accept` has accepted. If so, it is no longer damaged.
+    /// Returns whether a newly durable entry replaces a damaged one, and if so marks it as repaired.
     package mutating func arrived(_ location: EntryLocation) -> Bool {
         guard arriving[location.index] == location.term else { return false }
         arriving[location.index] = nil
@@ -73,7 +73,6 @@ extension Replica {
     /// Whether the state machine or a follower may still ask for the entry.
     func mayBeRead(_ index: LogIndex) -> Bool { index > locations.base || refersTo(index) }
 
-    /// Whether the state machine needs the entry.
     func refersTo(_ index: LogIndex) -> Bool {
         machine?.state.liveIndices.contains { $0.contains(index) } ?? false
     }

@@ -2,7 +2,6 @@ package import LogStore
 package import Primitives
 import Raft
 
-/// What `EntryRepair` needs of its shard.
 protocol EntryRepairHost: ShardContext {
     var groups: [GroupID] { get }
     var snapshotTaker: SnapshotTaker { get }
@@ -39,21 +38,20 @@ package struct RepairTotals: Hashable, Sendable {
 /// A damaged entry is fetched from another member by index and term, which identify its content. Any other record is
 /// written again from memory.
 package final class EntryRepair {
-    /// The maximum number of entries in one request.
+    /// The maximum number of entries in one repair request.
     private static let requestLimit = 64
     /// No more entries are added to a reply once it reaches this size.
     private static let replyBytes = 1 << 20
-    /// The next member is asked after this time.
+    /// The timeout of a repair request, after which the next member is asked.
     private static let requestTimeout = Interval.milliseconds(100)
-    /// How long the intact replicas get to elect a leader among themselves.
+    /// How long a damaged replica waits for the intact ones to elect a leader before it campaigns itself.
     private static let damagedLeaderDelay = Interval.seconds(1)
-    /// A caretaker steps down after this time: its followers may need an entry that it cannot read.
+    /// A damaged leader steps down after this time: its followers may need an entry that it cannot read.
     private static let damagedLeaderTimeout = Interval.seconds(1)
 
     private unowned let shard: any EntryRepairHost
     private var scrub = Scrub()
     package private(set) var totals = RepairTotals()
-    /// The totals of this shard and its workers.
     package var nodeTotals: RepairTotals {
         shard.workers.fromAll(\.repair.totals).reduce(into: RepairTotals()) { sum, totals in
             sum.found += totals.found
@@ -66,7 +64,7 @@ package final class EntryRepair {
 
     // MARK: Finding damage
 
-    /// Records the damage that recovery has found. The sweep requests the entries once a member is connected.
+    /// Records the damage that recovery has found. The periodic sweep requests the entries once a member is connected.
     func noteDamage(of recovered: RecoveredGroup, _ replica: Replica) {
         for index in recovered.damaged where replica.locations[index] != nil {
             replica.damaged.insert(index, replica.locations[index]?.term)
@@ -89,7 +87,7 @@ package final class EntryRepair {
         shard.output.events.append(.entryDamaged(replica.group, location.index, at: location))
         totals.found += 1
         replica.damaged.insert(location.index, location.term)
-        // A replica that cannot apply its log could never serve, so it leads only as a caretaker.
+        // A replica that cannot apply its log could never serve, so it leads only as a last resort.
         if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.mayLeadDamaged {
             if replica.raft.mayLeadNow { replica.damaged.barLeading = true }
             replica.raft.forbidLeading()
@@ -135,7 +133,6 @@ package final class EntryRepair {
         if let first = batch.first { shard.entryLoader.request(batch, of: first.group, for: .verification) }
     }
 
-    /// Handles the result of a read that verifies entries.
     func verificationRead(_ result: Result<[Entry], EntryReadFailure>) {
         if let damaged = scrub.endRead(result.map(\.count)) { noteDamage(at: damaged) }
         verifyNext()
@@ -215,7 +212,7 @@ package final class EntryRepair {
         replica.damaged.forget { index in
             guard index <= incoming.name.index else { return !keepsSuffix }
             guard replica.refersTo(index), !received.contains(index) else { return true }
-            // The damaged entry may belong to a branch that the snapshot has replaced.
+            // Forget the damage if the snapshot has replaced the entry by one of another term.
             return (terms[index] ?? nil).map { $0 != replica.locations[index]?.term } ?? false
         }
     }
@@ -242,7 +239,7 @@ package final class EntryRepair {
             return wanted
         }
         guard let replica = shard.replicas[group], shard.follows(node, replica) else { return }
-        // Entries that this log has released can only be replaced by a snapshot.
+        // Offer a snapshot if a requested entry has been compacted away.
         let base = replica.locations.base
         if replica.isLeader, wanted.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {
             shard.snapshotSender.offer(replica, to: node)
@@ -270,14 +267,14 @@ package final class EntryRepair {
         }
     }
 
-    // MARK: Caretakers
+    // MARK: Leading with damaged entries
 
-    /// Lets a replica with damaged entries lead as a caretaker when its group finds no other leader.
+    /// Lets a replica with damaged entries lead temporarily when its group finds no other leader.
     ///
     /// Such a replica cannot serve, so it does not normally campaign. If it has the longest log, however, nobody else
     /// can be elected, and if the others have replaced the damaged entries by a snapshot, only a leader can repair it.
-    /// A caretaker sends a follower the rest of its log and hands the leadership over. This is as safe as any election,
-    /// because the index and term of every damaged entry are known.
+    /// The damaged leader sends a follower the rest of its log and hands the leadership over. This is as safe as any
+    /// election, because the index and term of every damaged entry are known.
     func considerLeadingDamaged(_ replica: Replica) {
         guard replica.damaged.barLeading, replica.unverified == .none, replica.raft.mayVoteNow else { return }
         if let leadership = replica.leadership { return transferLeadership(of: replica, leadership) }
@@ -299,7 +296,7 @@ package final class EntryRepair {
         guard shard.now - leadership.since < Self.damagedLeaderTimeout else {
             return shard.step(replica) { $0.quorumLost(into: &$1) }
         }
-        // A follower that is still replaying is better than none: it may be waiting for a commit.
+        // Accept even a successor that is still replaying its log, because it may only be waiting for a commit.
         let complete = replica.raft.configuration.voters.first { voter in
             voter != shard.node && shard.isReachable(voter, of: replica) && replica.match(of: voter) >= leadership.noop
         }

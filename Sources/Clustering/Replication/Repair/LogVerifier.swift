@@ -2,7 +2,6 @@ import LogStore
 import Primitives
 import Raft
 
-/// What `LogVerifier` needs of its shard.
 protocol LogVerifierHost: ShardContext {
     var readiness: ReplicaReadiness { get }
 
@@ -11,11 +10,11 @@ protocol LogVerifierHost: ShardContext {
     func writeReplicaMetadata(_ replica: Replica)
 }
 
-/// A replica's unverified log range (`UnverifiedLogRange`) and the state of the wait for its resolution.
+/// The part of a replica's log that cannot be trusted after a crash or damage, and the progress of verifying it.
 struct LogVerification {
-    /// The range as persisted in the `ReplicaMetadata`.
+    /// The unverified range of the log, as persisted in the `ReplicaMetadata`.
     fileprivate(set) var unverified = UnverifiedLogRange.none
-    /// Whether the replica is barred from voting or leading by a doubt that a commit can resolve.
+    /// Whether the replica is barred from voting or leading until a commit has verified its log.
     fileprivate(set) var isWaiting = false
     /// The latest term in which an unverified entry can have arrived.
     fileprivate var term = Term.zero
@@ -30,15 +29,15 @@ struct LogVerification {
         self.since = now
     }
 
-    /// Called when no commit can resolve the doubt any more.
+    /// Keeps later commits from restoring the replica's right to vote or lead.
     mutating func stopWaiting() { isWaiting = false }
 }
 
-/// Lets a replica vote and lead again after a crash or disk damage has left its log unverified; see `UnverifiedLogRange`.
+/// Lets a replica vote and lead again after a crash or disk damage has left a part of its log unverified.
 final class LogVerifier {
-    /// A replica in doubt forces a new term when its group has been idle for this long.
+    /// A replica with an unverified log forces a new term when its group has been idle for this long.
     private static let idleDelay = Interval.seconds(1)
-    /// The delay before forcing a new term in a group that is never idle.
+    /// How long a replica with an unverified log waits before it forces a new term in a group that is never idle.
     private static let busyDelay = Interval.seconds(10)
 
     private unowned let shard: any LogVerifierHost
@@ -53,7 +52,7 @@ final class LogVerifier {
         shard.writeReplicaMetadata(replica)
     }
 
-    /// Resolves the doubt in one of three cases.
+    /// Marks the log as verified in one of three cases.
     ///
     /// 1. The log is committed through the end of the unverified range.
     /// 2. A committed entry has a later term than all unverified ones. Its leader was elected without this replica's
@@ -80,7 +79,7 @@ final class LogVerifier {
     }
 
     /// Forces a new term once a replica that may not vote has caught up, preferably while the group is idle. Otherwise
-    /// the doubt could last as long as the term.
+    /// its log could stay unverified for the rest of the term.
     func renewTermIfDue(_ replica: Replica) {
         guard replica.verification.isWaiting, replica.unverified.lostThrough > .zero, knowsMembers(replica),
             replica.isNamed

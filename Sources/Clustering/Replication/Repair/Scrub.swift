@@ -2,7 +2,7 @@ package import LogStore
 
 /// A queue of entries in a damaged segment that are verified by reading them, one batch at a time.
 package struct Scrub {
-    /// Ordered by group.
+    /// The entries that are still to be read, ordered by group.
     private var unverified: [EntryLocation] = []
     private var isReading = false
 

@@ -1,7 +1,7 @@
 package import Primitives
 import Raft
 
-/// The range of a replica's log that is unverified ("in doubt") after a crash or damage. Persisted in `ReplicaMetadata`.
+/// The range of a replica's log that cannot be trusted after a crash or damage. Persisted in `ReplicaMetadata`.
 package struct UnverifiedLogRange: Hashable, Sendable {
     /// Entries up to this index may have come from a snapshot transfer. Zero if there are none.
     package var transferredThrough: LogIndex
@@ -18,6 +18,6 @@ package struct UnverifiedLogRange: Hashable, Sendable {
         self.lostThrough = lostThrough
     }
 
-    /// The doubt is resolved once this index is committed. Zero if nothing is in doubt.
+    /// The log counts as verified once this index is committed. Zero if nothing is unverified.
     package var through: LogIndex { max(transferredThrough, lostThrough) }
 }

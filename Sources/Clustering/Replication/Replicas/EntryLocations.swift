@@ -6,11 +6,11 @@ package import Primitives
 package struct EntryLocations {
     /// The last index that the newest snapshot covers.
     package private(set) var base: LogIndex
-    /// At or below `base`, ascending, with gaps.
+    /// The locations of the entries that the snapshot covers but that are still needed, ascending, with gaps.
     private var retained: [EntryLocation]
-    /// From `base` + 1 on, contiguous up to the last durable entry.
+    /// The locations of the entries after the snapshot, contiguous up to the last durable entry.
     private var tail: [EntryLocation]
-    /// The total size of the entries, including the retained ones.
+    /// The total size of the entries, including those kept below the snapshot index.
     package private(set) var byteCount: Int
 
     package init(base: LogIndex = .zero, retained: [EntryLocation] = [], entries: [EntryLocation] = []) {
@@ -23,7 +23,7 @@ package struct EntryLocations {
     /// One past the last durable index.
     package var end: LogIndex { base + UInt64(tail.count + 1) }
     var count: Int { retained.count + tail.count }
-    /// The number of entries at or below `base`.
+    /// The number of entries that are kept although the snapshot covers them.
     package var retainedCount: Int { retained.count }
 
     package subscript(index: LogIndex) -> EntryLocation? {
@@ -41,7 +41,6 @@ package struct EntryLocations {
         return self[max(index, base.next)]
     }
 
-    /// Whether `location` is the current location of its entry.
     package func holds(_ location: EntryLocation) -> Bool { self[location.index] == location }
 
     package func forEach(_ visit: (EntryLocation) -> Void) {
@@ -58,7 +57,7 @@ package struct EntryLocations {
                 sum += Int(retained[slot].length) + overhead
                 slot += 1
             }
-            // The range may extend past the last durable entry.
+            // The range may extend past the last durable entry, so clamp it.
             let first = max(range.lowerBound, base.next)
             let last = min(range.upperBound, end - 1)
             guard first <= last else { continue }
@@ -98,7 +97,7 @@ extension EntryLocations {
         let count = Int(index - base)
         var dropped: [EntryLocation] = []
         var ranges = live[...]
-        // In place, because a long backlog retains most of its entries from one snapshot to the next.
+        // Filter in place, because a queue with a long backlog keeps most entries from one snapshot to the next.
         retained += tail[..<count]
         var kept = 0
         for slot in retained.indices {
@@ -135,7 +134,7 @@ extension EntryLocations {
         return dropped
     }
 
-    /// Points an entry at its durable copy.
+    /// Updates an entry's location after it was copied on disk.
     /// - Returns: false if the entry is no longer at `location`, or `copy` is a different entry.
     package mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         guard holds(location), copy.index == location.index, copy.term == location.term else { return false }
@@ -147,7 +146,7 @@ extension EntryLocations {
         return true
     }
 
-    /// Adds a live entry at or below `base` that was missing.
+    /// Adds the location of a formerly missing entry that the snapshot covers and the state machine still needs.
     package mutating func retain(_ location: EntryLocation) {
         precondition(location.index <= base)
         retained.insert(location, at: retained.position(from: location.index))

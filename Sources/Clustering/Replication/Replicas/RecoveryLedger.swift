@@ -8,9 +8,9 @@ package struct GroupRecovery: Hashable, Sendable {
     package let snapshotIndex: LogIndex
     /// The index that the replay must reach: that of the last recovered entry, or else of the snapshot.
     package let lastIndex: LogIndex
-    /// Bytes of the entries found.
+    /// The size of the log entries that recovery found.
     package let entryBytes: UInt64
-    /// The number of entries found, including the snapshot's live entries.
+    /// The number of entries found, including the snapshot's still-needed entries.
     package let entries: UInt32
     /// The size of the snapshot on disk.
     package let snapshotBytes: UInt32
@@ -22,9 +22,9 @@ package struct GroupRecovery: Hashable, Sendable {
     package fileprivate(set) var repaired: UInt32 = 0
     /// Entries applied during the replay.
     package fileprivate(set) var replayed: UInt32 = 0
-    /// `UInt32.max` until the replay has finished.
+    /// The time until the log replay finished; `UInt32.max` while it is running.
     private var caughtUpMilliseconds = UInt32.max
-    /// The raw value of `leader`; zero for nil.
+    /// The node ID of the leader at the end of the replay; zero if there was none.
     private var leaderNumber: UInt16 = 0
 
     package init(_ found: RecoveredGroup) {
@@ -38,7 +38,6 @@ package struct GroupRecovery: Hashable, Sendable {
         damaged = UInt32(clamping: found.damaged.count)
     }
 
-    /// Whether the replay has finished.
     package var isCaughtUp: Bool { caughtUpMilliseconds < .max }
     /// The time from when the data directory was open to the end of the replay; nil until then.
     package var caughtUpAfter: Interval? { isCaughtUp ? .milliseconds(UInt64(caughtUpMilliseconds)) : nil }
@@ -53,7 +52,7 @@ package struct GroupRecovery: Hashable, Sendable {
 
 /// The recovery statistics of the groups found at startup.
 package struct RecoveryLedger: Sendable {
-    /// Ascending by group.
+    /// The recovery statistics, sorted by group.
     package private(set) var groups: [GroupRecovery]
     private let start: Instant
 
@@ -65,7 +64,6 @@ package struct RecoveryLedger: Sendable {
         self.start = start
     }
 
-    /// Nil for a group that was not found at startup.
     package subscript(group: GroupID) -> GroupRecovery? { position(of: group).map { groups[$0] } }
 
     package mutating func repaired(_ group: GroupID) {

@@ -9,44 +9,39 @@ final class Replica {
     let founding: GroupDescriptor
     /// The contents of the configuration entries by index. `adoptConfiguration` prunes old ones.
     var descriptors: [LogIndex: GroupDescriptor]
-    /// See `ReplicaMetadata.losses`.
     let losses: [GroupDescriptor.Member]
-    /// See `GroupDescriptor.isVolatile`.
     var isVolatile: Bool { founding.isVolatile }
-    /// The current members.
     private(set) var descriptor: GroupDescriptor
-    /// The index of the configuration entry that `descriptor` comes from.
+    /// The log index of the current Raft configuration.
     private(set) var configurationIndex = LogIndex.zero
     /// The other members, in order.
     private(set) var peers: [NodeID]
-    /// The member that this replica acts as. The current configuration may not include it.
+    /// This replica's node and data directory as a group member. The current configuration may not include it.
     let identity: GroupDescriptor.Member
     private var node: NodeID { identity.node }
     var raft: RaftCore
-    /// Nil if the snapshot on disk was unreadable. Nothing can be applied until a leader sends a snapshot.
+    /// The state machine; nil if the snapshot on disk was unreadable, until a leader sends another.
     var machine: (any HostedMachine)?
-    /// The state type of the group's kind.
     let stateType: any GroupState.Type
 
     var tail: EntryTail
     var locations: EntryLocations
     /// Index of the last entry applied to the state machine.
     var applied = LogIndex.zero
-    /// See `ReplicaHandle.pauseApplying`.
     var isApplyPaused = false
-    /// The group's clock, which follows the entries' timestamps so that a leader's never go backwards.
+    /// The group's clock. It follows the entries' timestamps, so that a new leader's timestamps never go backwards.
     var groupTime = SteadyTime()
     /// Whether the replica is still replaying the entries found at startup.
     var isCatchingUp: Bool {
         get { raft.eligibility.isReplaying }
         set { raft.eligibility.isReplaying = newValue }
     }
-    /// Committed entries of the replay are still to be applied, so the replica could not serve yet.
+    /// Whether committed entries are left to replay after startup, so that the replica could not serve yet.
     var hasReplayBacklog: Bool { isCatchingUp && applied < raft.commit }
     /// The entries read back from disk and the read in progress, for each purpose.
     var readBuffers: [ReadPurpose: ReadBackBuffer] = [:]
 
-    /// Non-nil exactly while the Raft core is the leader.
+    /// The leader's state, which exists exactly while the Raft core is the leader.
     var leadership: Leadership?
     var followers = FollowerObservations()
     var thrifty = ThriftyReplication()
@@ -58,10 +53,10 @@ final class Replica {
     var reception = SnapshotReception()
     var verification = LogVerification()
     var damaged = DamagedEntries()
-    /// The `ReplicaMetadata` on disk is out of date and must be rewritten.
+    /// Whether the `ReplicaMetadata` on disk is out of date and must be rewritten.
     var needsMetadataWrite = false
 
-    /// `configurations` and `losses` are as in `ReplicaMetadata`. The configurations must be valid for the restored log.
+    /// `configurations` and `losses` come from the stored `ReplicaMetadata`, and must be valid for the restored log.
     init(
         group: GroupID, founding: GroupDescriptor, stateType: any GroupState.Type,
         configurations: [ReplicaMetadata.Configuration],
@@ -106,24 +101,22 @@ final class Replica {
         descriptors = descriptors.filter { $0.key >= oldest }
     }
 
-    /// Returns the members of the configuration entry at `index`, with `losses` applied.
+    /// Returns the members of the configuration entry at `index`, after demoting voters that were declared lost.
     func descriptor(at index: LogIndex) -> GroupDescriptor { (descriptors[index] ?? founding).after(losses) }
 
-    /// The configurations in the log, ascending. The first applies at its base, and the last now.
+    /// The Raft configurations in log order, from the one at the snapshot index to the current one.
     var configurations: [GroupConfiguration] {
         raft.configurations.map { GroupConfiguration(index: $0.index, descriptor: descriptor(at: $0.index)) }
     }
 
-    /// Converts a descriptor to a Raft configuration, with `losses` applied.
+    /// Converts a member list to a Raft configuration, after demoting voters that were declared lost.
     func configuration(of descriptor: GroupDescriptor) -> RaftConfiguration {
         descriptor.after(losses).configuration(for: identity)
     }
 
-    /// Whether this replica is a voter in the current configuration.
     var isVoter: Bool { descriptor.member(node) == identity }
     /// Whether the current configuration includes this replica in any role.
     var isNamed: Bool { descriptor.member(node)?.isSame(as: identity) ?? false }
-    /// Whether this replica is the only voter.
     var isAlone: Bool { isVoter && raft.configuration.voters.count == 1 }
 
     var isLeader: Bool { raft.role == .leader }
@@ -134,7 +127,6 @@ final class Replica {
     }
     var isReconciling: Bool { leadership?.reconciliation.isRunning ?? false }
     var unverified: UnverifiedLogRange { verification.unverified }
-    /// Whether commands are waiting to be proposed.
     var hasPending: Bool { !(leadership?.pending.isEmpty ?? true) }
     var knownLeader: NodeID? { election.leader }
     var hasClients: Bool { machine?.hasClients ?? false }
@@ -149,7 +141,6 @@ final class Replica {
         guard isLeader else { return raft.lastIndex }
         return peers.reduce(raft.lastIndex) { min($0, match(of: $1)) }
     }
-    /// Nil for an index that the log does not have.
     func term(at index: LogIndex) -> Term? { inPlace(&raft) { $0.term(at: index) } }
     /// Leader only: the last index known to be durable at a follower.
     func match(of node: NodeID) -> LogIndex { raft.progress(of: node)?.match ?? .zero }
@@ -163,10 +154,10 @@ final class Replica {
 struct Election {
     /// When the group was last active. Groups with recent traffic hold their elections first.
     var lastActivity: Instant
-    /// The leader that the shard last announced, and its term.
+    /// The leader that the shard last reported to its gateways, and its term.
     var leader: NodeID?
     var term = Term.zero
-    /// The replica has lost its leader, or has not found one since startup.
+    /// Whether the replica has lost its leader, or has not found one since startup.
     var isLeaderless = false
     /// The previous leader and when it was lost; nil while a leader is known.
     var lastLeader: (node: NodeID, until: Instant)?
@@ -176,7 +167,7 @@ struct Election {
     var campaignedAt = Instant.zero
     /// Campaigns since the group lost its leader.
     var attempts = 0
-    /// A client or another member is waiting for this replica's campaign.
+    /// Whether a client or another member is waiting for this replica's campaign.
     var isExpedited = false
     /// When this replica last campaigned or voted; nil once it knows the leader.
     var roundBegan: Instant?
@@ -187,30 +178,29 @@ struct WorkListFlags {
     var isQueued = false
     var isActive = false
     var hasDeferred = false
-    /// A membership change is waiting because `ShardConfiguration.reconciliationLimit` is reached.
+    /// Whether a membership change is waiting because `ShardConfiguration.reconciliationLimit` is reached.
     var awaitsReconciliation = false
     /// When the state machine's next timeout is due.
     var timeoutAt = Instant.distantFuture
 }
 
-/// Why entries are read back from disk. Each purpose has a window of its own, so that they do not evict one another.
+/// Why entries are read back from disk. Each purpose has a buffer of its own, so that they do not evict one another.
 enum ReadPurpose: Hashable {
     case apply
     case delivery
     case follower(NodeID)
-    /// Live entries of a snapshot, above an index.
+    /// Entries above an index that are sent to a follower because a snapshot refers to them.
     case snapshot(to: NodeID, after: LogIndex)
     /// Entries that another member needs to repair its log.
     case repair(of: NodeID)
     /// Scrubbing, which checks that stored entries are still readable.
     case verification
-    /// Entries that the machine has asked for with `ReplicaHandle.read`.
+    /// Entries that the state machine has asked for with `ReplicaHandle.read`.
     case machine
 }
 
-/// Entries read from disk.
 struct ReadBackBuffer {
-    /// Ascending by index, with gaps.
+    /// The entries read from disk, ascending by index, with gaps.
     private var entries: [Entry] = []
     /// The ID of the read in progress. The result of any other read is stale.
     var reading: UInt64?
@@ -219,7 +209,7 @@ struct ReadBackBuffer {
 
     subscript(index: LogIndex) -> Entry? {
         guard let first = entries.first?.index, index >= first else { return nil }
-        // Fast path: there are usually no gaps.
+        // Fast path: the buffered entries usually have consecutive indices.
         let distance = Int(clamping: index - first)
         if distance < entries.count && entries[distance].index == index { return entries[distance] }
         let low = entries.partitioningIndex { $0.index >= index }

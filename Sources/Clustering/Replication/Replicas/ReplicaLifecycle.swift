@@ -3,7 +3,6 @@ package import Primitives
 import Raft
 import Topology
 
-/// What `ReplicaLifecycle` needs of its shard.
 protocol ReplicaLifecycleHost: ShardContext {
     var incarnation: Incarnation { get }
     var store: StoreID { get }
@@ -33,9 +32,9 @@ protocol ReplicaLifecycleHost: ShardContext {
 /// Restores the replicas that the data directory holds, and creates and deletes replicas as the metadata requires.
 package final class ReplicaLifecycle {
     private unowned let shard: any ReplicaLifecycleHost
-    /// False if the data directory has lost records. A group that it does not know may then be one that it forgot.
+    /// Whether replicas may vote. If the data directory has lost records, a group that seems new may have voted before.
     let mayVote: Bool
-    /// Groups that a committed command has removed from this directory. Replaying their creation has no effect.
+    /// Groups that a committed command has removed from this data directory. Replaying their creation has no effect.
     private let removedGroups: Set<GroupID>
     /// Recovered groups whose creation record is damaged. They wait for the metadata to name their members.
     private var undescribed: [GroupID: RecoveredGroup] = [:]
@@ -67,7 +66,7 @@ package final class ReplicaLifecycle {
             return
         }
         guard !founding.isVolatile else {
-            // The group ended with the process that wrote it, whether or not the local metadata shows that yet.
+            // A volatile group does not survive a restart, whether or not the local metadata shows its deletion yet.
             shard.barriers.add(.unneeded(recovered.retained + recovered.entries))
             shard.output.records.append(.groupRemoved(group: recovered.group, at: shard.topologyApplied))
             return
@@ -101,18 +100,18 @@ package final class ReplicaLifecycle {
         }
         let metadata = Self.storedMetadata(recovered)
         let noted = metadata?.unverified ?? .none
-        // Lost acknowledged entries are recovered once the commit index reaches the log's former end.
+        // If acknowledged entries were lost, the log is unverified until the commit index reaches its former end.
         var unverified = UnverifiedLogRange(
             transferredThrough: noted.transferredThrough,
             lostThrough: max(noted.lostThrough, recovered?.lostThrough ?? .zero))
-        // A transfer is recorded in the note before its entries are written.
+        // A snapshot transfer is recorded before its entries, so without one, entries after a gap indicate a loss.
         if let recovered, noted.transferredThrough == .zero {
             unverified.lostThrough = max(unverified.lostThrough, recovered.strayThrough)
         }
-        // A crash came between a snapshot and the note that resolves the doubt. What the snapshot covers is committed,
-        // but an incomplete log after it needs a commit first.
+        // A crash after a snapshot can leave the log marked as unverified. Clear the mark if the snapshot covers the
+        // range, unless the log after the snapshot is incomplete, which needs a commit first.
         if unverified.through <= restored.snapshotIndex && restored.mayVote { unverified = .none }
-        // An interrupted transfer can leave decreasing terms, which then indicate no other damage.
+        // An interrupted snapshot transfer can leave decreasing terms in the log, which then do not indicate damage.
         let isInOrder = restored.mayVote || (unverified != .none && recovered?.mayVoteOnceWhole ?? false)
         restored.mayVote = isInOrder && unverified.lostThrough == .zero
         restored.isJoined = unverified == .none
@@ -129,9 +128,9 @@ package final class ReplicaLifecycle {
                 entries: recovered?.usableEntries ?? []),
             snapshotThreshold: threshold + Int(shard.random.next(below: UInt64(max(threshold, 1)))), now: shard.now)
         if let state { shard.put(state, at: restored.snapshotIndex, into: replica) }
-        // A loss must be recorded before its evidence can be reclaimed.
+        // Persist lost entries and members now, before log compaction removes the evidence.
         if noted != unverified || !losses.isEmpty { replica.needsMetadataWrite = true }
-        // Obsolete configurations must be removed from the note before a snapshot covers their index.
+        // Obsolete configurations must leave the stored `ReplicaMetadata` before a snapshot covers their index.
         if let metadata, metadata.installation != nil || metadata.configurations != configurations {
             replica.needsMetadataWrite = true
         }
@@ -151,8 +150,8 @@ package final class ReplicaLifecycle {
     private func writeRestored(_ replica: Replica) {
         if replica.needsMetadataWrite { shard.writeReplicaMetadata(replica) }
         guard replica.unverified.transferredThrough > .zero else { return }
-        // A transfer may have split the log. The entries after the gap can belong to an abandoned branch, and a later
-        // start would mistake them for the continuation once the log has grown up to them.
+        // A snapshot transfer may have left a gap in the log. Truncate the entries after it, which may be stale: a
+        // later start would mistake them for the continuation once the log has grown up to them.
         shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
     }
 
@@ -178,14 +177,14 @@ package final class ReplicaLifecycle {
     // MARK: Creating
 
     /// Creates a replica, with an empty log unless the disk held one. The creation record precedes all its other
-    /// records. If the member is another data directory of this node, the replica waits for a leader to add it.
+    /// records. If the group names another data directory of this node, the replica waits for a leader to add it.
     func create(_ group: GroupID, _ founding: GroupDescriptor) {
         guard shard.replicas[group] == nil, let stateType = shard.stateType(of: founding.kind(of: group)),
             !unknownGroups.contains(where: { $0.group == group })
         else { return }
         let known = undescribed.removeValue(forKey: group)
-        // In a directory that has lost records, an empty log may be the remains of a full one, so it must not vote. A
-        // volatile group cannot have had a log.
+        // If the data directory has lost records, this replica may have had a log before, so it must not vote. A
+        // volatile group is exempt, because its log never survives a restart.
         let isNew = mayVote || founding.isVolatile
         let restored = known.map { RestoredLog($0) } ?? RestoredLog(mayVote: isNew, mayLead: isNew)
         // Some founding members may have been lost before the local metadata learned of this group.
@@ -215,11 +214,11 @@ package final class ReplicaLifecycle {
         guard shard.hosts(record.group) else { return }
         leave(record, at: shard.topology.lastApplied)
         guard let assigned = record.replica(on: shard.node), shard.replicas[record.group] == nil,
-            // Only current metadata can tell which replica a log without a creation record belonged to.
+            // A recovered log whose creation record is damaged can be identified only once the metadata is current.
             undescribed[record.group] == nil || shard.isMetadataCurrent,
             // Startup replays old metadata, which lists replicas that have since been deleted.
             assigned.since > 0 || !removedGroups.contains(record.group),
-            // During a start, the replicas on disk are restored first.
+            // At startup, create no replica until those on disk have been restored.
             !shard.founders.isEmpty, let founding = founding(of: record)
         else { return }
         create(record.group, founding)
@@ -235,7 +234,7 @@ package final class ReplicaLifecycle {
                 members: [GroupDescriptor.Member(node: shard.node, store: shard.store)], preferredLeader: shard.node,
                 isVolatile: true)
         case .quorum(let nodes, let preferred):
-            // A node that was not registered then, and was not replaced since, is on its founding directory.
+            // If the metadata has no data directory for a node, use the one with which it founded the cluster.
             let members = nodes.compactMap { node -> GroupDescriptor.Member? in
                 let known = shard.topology.store(of: node, at: record.group)
                 guard let store = known ?? shard.founders.first(where: { $0.node == node })?.store, !store.isAwaited
@@ -259,7 +258,7 @@ package final class ReplicaLifecycle {
         else { return }
         shard.barriers.forget(record.group)
         shard.removeReplica(record.group, at: index)
-        // The local clients continue with the announced leader.
+        // Redirect this node's clients to the leader that another node has announced.
         if let distant = shard.leaders.announcedLeader(of: record.group) {
             shard.output.leaderChanges.append((record.group, distant.node, distant.term))
         }
@@ -284,13 +283,13 @@ package final class ReplicaLifecycle {
 
     // MARK: Reclaiming the node log
 
-    /// Returns which of these entries are still needed. Must be called after a flush, so that an entry which is dead
-    /// here is also dead according to the log's records.
+    /// Returns which of these entries are still needed. Must be called after a flush, so that the records that made an
+    /// entry obsolete are in the log before its space is reclaimed.
     package func isLive(_ locations: [EntryLocation]) -> [Bool] {
         locations.map { shard.replicas[$0.group]?.needs($0) ?? undescribed[$0.group]?.needs($0) ?? false }
     }
 
-    /// Copies of entries have become durable, so the originals are released.
+    /// Switches to the durable copies that log compaction has made of entries, and releases the originals.
     package func relocated(_ relocations: [Relocation], now: Instant) {
         shard.now = now
         shard.workers.enqueue(.relocated(relocations))
@@ -307,12 +306,12 @@ extension Replica {
     /// Whether the replica depends on the entry at this location.
     func needs(_ location: EntryLocation) -> Bool {
         if locations.holds(location) || reception.needs(location) { return true }
-        // The entry is durable, but the log has not reported that yet.
+        // Also keep an entry that is on disk but whose write completion has not been handled yet.
         return location.index >= locations.end && raft.term(at: location.index) == location.term
     }
 
     func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
-        // An installation in progress also depends on entries of the replica's own log.
+        // A snapshot being installed may refer to the same entry as the log, so update both locations.
         let isOwn = locations.move(location, to: copy)
         let isIncoming = reception.move(location, to: copy)
         return isOwn || isIncoming

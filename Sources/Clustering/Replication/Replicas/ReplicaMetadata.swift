@@ -2,12 +2,12 @@ package import Primitives
 
 /// Metadata that a replica stores about its log: the payload of the group's configuration record.
 ///
-/// During a snapshot transfer, the node log interleaves the snapshot's live entries with the replica's own. After a
-/// crash, recovery cannot tell whether they form one log. The replica therefore does not lead until it knows that the
-/// whole range is committed (`RestoredLog.isJoined`). If part of the log is lost, the replica also does not vote until
-/// the range that it had acknowledged is committed locally.
+/// During a snapshot transfer, the node log interleaves the snapshot's still-needed entries with the replica's own.
+/// After a crash, recovery cannot tell whether they form one log. The replica therefore does not lead until it knows
+/// that the whole range is committed (`RestoredLog.isJoined`). If part of the log is lost, the replica also does not
+/// vote until the range that it had acknowledged is committed locally.
 ///
-/// Startup does not read entries, so the note repeats the configuration entries. A note is written before each such
+/// Startup does not read entries, so this record repeats the configuration entries. It is written before each such
 /// entry, and again after a truncation that drops one. All configurations at or below the snapshot index are therefore
 /// valid. A later one is valid if the log has an entry with its index and term.
 ///
@@ -15,7 +15,8 @@ package import Primitives
 /// - Version 1: u8 version, u64 `unverified.transferredThrough`.
 /// - Version 2: a varint count of configurations, each with u64 index, u64 term and length-prefixed descriptor. Then a
 ///   u8 flag and, if it is 1, the installation: u64 snapshot index, u64 configuration index and descriptor.
-/// - Version 3: u64 `unverified.lostThrough`. For earlier versions, it is taken to equal `unverified.transferredThrough`.
+/// - Version 3: u64 `unverified.lostThrough`. For earlier versions, it is taken to equal
+///   `unverified.transferredThrough`.
 /// - Version 4, written if there are `losses`: a u8 count, then for each u16 node, u64 high and u64 low half of the
 ///   store ID, and u8 role.
 /// - Version 5, written for the metadata group once all nodes support it: `histories`. `losses` may be empty.
@@ -23,7 +24,7 @@ package struct ReplicaMetadata: Hashable, Sendable {
     /// The members that a configuration entry sets.
     package struct Configuration: Hashable, Sendable {
         package var index: LogIndex
-        /// Zero when a snapshot covers the entry.
+        /// The term of the configuration entry; zero once a snapshot covers it.
         package var term: Term
         package var descriptor: GroupDescriptor
 
@@ -57,7 +58,7 @@ package struct ReplicaMetadata: Hashable, Sendable {
     /// learner stays a learner, whatever the configurations say.
     package var losses: [GroupDescriptor.Member] = []
 
-    /// The node starts that this node's log entries may depend on.
+    /// The known starts of all nodes, which are used to detect data directories that were restored from a backup.
     package var histories: StartHistories?
 
     package init(_ unverified: UnverifiedLogRange) { self.unverified = unverified }
@@ -158,7 +159,7 @@ extension ReplicaMetadata {
 }
 
 extension GroupDescriptor {
-    /// The maximum encoded size in bytes.
+    /// The maximum size of an encoded group configuration in bytes.
     private static let sizeLimit = 512
 
     init(lengthPrefixed reader: inout ByteReader) throws(DecodingFailure) {

@@ -3,8 +3,8 @@ import Primitives
 import Raft
 
 extension RestoredLog {
-    /// Builds the Raft core's initial state from `recovered.usableEntries`, which all count as durable. If a loss is
-    /// bounded by `lostThrough`, `ReplicaLifecycle` decides whether the replica may vote.
+    /// Builds the Raft core's initial state from the recovered entries, which all count as durable. If entries were
+    /// lost up to a known index, `ReplicaLifecycle` decides whether the replica may vote.
     init(_ recovered: RecoveredGroup) {
         let entries = recovered.usableEntries
         var runs: [TermRun] = []
@@ -25,7 +25,7 @@ extension RestoredLog {
 }
 
 extension RecoveredGroup {
-    /// Whether the replica may vote once its log is committed past any lost range, even if its terms now decrease.
+    /// Whether the replica may vote again once its lost entries are recommitted, ignoring decreasing terms in its log.
     var mayVoteOnceWhole: Bool {
         (mayVote || lostThrough > .zero) && (usableEntries.last?.term ?? snapshot?.term ?? .zero) <= term
     }

@@ -10,7 +10,7 @@ package enum KnownStores {
     private static let sizeLimit = 1 << 16
     static let interval = Interval.seconds(5)
 
-    /// Returns no positions if the file is missing or unreadable. The node then relies on what its peers report.
+    /// Reads the saved log positions. If the file is missing or unreadable, the node relies on what its peers report.
     package static func read(from disk: FileDisk) -> [StoreID: ProcessFrame] {
         var stores: [StoreID: ProcessFrame] = [:]
         guard let text = try? disk.text(of: fileName, limit: sizeLimit) else { return stores }

@@ -2,32 +2,27 @@ package import LogStore
 package import PeerLink
 package import Primitives
 
-/// The settings of a `ReplicationNode`.
 package struct NodeConfiguration: Sendable {
-    /// The configured number of this node.
     package var node: NodeID
     /// The directory of the node log; created when missing.
     package var directory: String
     /// Where this node listens for its peers.
     package var listen: PeerAddress
-    /// See `PeerLinkConfiguration.bindPort`.
+    /// The port to listen on, if a proxy forwards the advertised peer port to it.
     package var bindPort: UInt16?
-    /// The other nodes.
     package var peers: [PeerEndpoint]
     /// The shared secrets that authenticate peers. The node uses the first and accepts any of them.
     package var secrets: [PeerSecret]
-    /// Whether other nodes may have joined this one although it has no `peers`. If its data directory is empty, the
-    /// node then waits for them to connect before it bootstraps a new cluster.
+    /// Whether other nodes may have joined this one although it has no configured peers. If its data directory is
+    /// empty, the node then waits for them to connect before it bootstraps a new cluster.
     package var mayHaveJoiners = false
     /// The encryption of peer connections; nil for plain text.
     package var encryption: PeerEncryption?
-    /// Timeouts and limits of the replicas.
     package var shard = ShardConfiguration()
-    /// Segments and pacing of the node log.
+    /// The node log's segment and write-pacing settings.
     package var log = LogConfiguration()
     /// Background verification of the node log's cold segments.
     package var scrub = ScrubConfiguration()
-    /// Heartbeats and failure detection.
     package var liveness = LivenessConfiguration()
 
     package init(

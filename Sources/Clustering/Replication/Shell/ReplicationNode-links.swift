@@ -5,7 +5,7 @@ package import Primitives
 import Topology
 
 extension ReplicationNode: PeerLinksDelegate {
-    /// Returns why a peer is refused; nil if it may connect. Replaced directories and those of removed nodes are
+    /// Returns why a peer is refused; nil if it may connect. Replaced data directories and those of removed nodes are
     /// refused, as are releases below the cluster's feature level, which could not decode its messages. An unknown
     /// directory may replace a lost one, so it may connect, but counts towards no quorum until the metadata admits it.
     package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? {
@@ -17,7 +17,7 @@ extension ReplicationNode: PeerLinksDelegate {
                 "node \(node.rawValue) runs an older release than the rest of the cluster: start it with the "
                     + "newer release")
         }
-        // The verdict may invalidate the peer's earlier acknowledgements, and the workers must be told.
+        // A detected rollback may invalidate the peer's earlier acknowledgements, which the worker shards must learn.
         setNeedsFlush()
         syncPeerFrames(of: peer.identity)
         let level = FeatureLevel(bits: peer.features)
@@ -47,7 +47,6 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// Calls `syncPeerFrames(of:)` for every connected peer.
     func syncPeerFrames() {
         for peer in shard.peerNodes {
             if let identity = peerLinks?.linkedPeer(peer) { syncPeerFrames(of: identity) }
@@ -118,7 +117,7 @@ extension ReplicationNode: PeerLinksDelegate {
                     peerAddress: "\(address)", clientAddress: "", managementAddress: "")))
     }
 
-    /// Adjusts the links after a change of the cluster's members or of their addresses.
+    /// Adjusts the peer links after a change of the cluster's members or of their addresses.
     func followPeers() {
         guard shard.peers.haveChanged else { return }
         shard.peers.haveChanged = false
@@ -157,10 +156,8 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// The node's name in the cluster's metadata.
     package func name(of node: NodeID) -> String? { shard.topology.node(node)?.name }
 
-    /// Handles a peer's refusal of this node.
     package func notAdmitted(_ refusal: PeerRefusal) {
         if refusal.code == .wentBack { return setAside(refusal.text) }
         if refusal.code == .older { return suspendVoting(refusal.text) }
@@ -237,7 +234,6 @@ extension ReplicationNode: PeerLinksDelegate {
         setNeedsFlush()
     }
 
-    /// Handles the loss of the data connection to a peer.
     package func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason) {
         formation?.forget(node)
         if let process = shard.histories.process(on: node) { syncPeerFrames(of: process) }
@@ -253,7 +249,6 @@ extension ReplicationNode: PeerLinksDelegate {
         setNeedsFlush()
     }
 
-    /// Resumes sending on a peer link that was backed up.
     package func peerLinkDrained(_ node: NodeID) {
         shard.setBackedUp(node, false, now: .now)
         delegate?.observe(.peerLinkDrained(node))

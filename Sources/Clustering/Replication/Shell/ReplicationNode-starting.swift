@@ -7,7 +7,6 @@ package import Primitives
 import Synchronization
 import Topology
 
-/// Why a node cannot start.
 package enum NodeStartFailure: Error, CustomStringConvertible {
     case store(directory: String, LogStoreFailure)
     case peers(String)
@@ -19,7 +18,6 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
     /// The data directory holds a group whose state machine this release does not have.
     case unknownKind(directory: String, UnknownGroupKind)
 
-    /// The error message for the operator.
     package var description: String {
         switch self {
         case .store(let directory, let failure): "cannot use the data directory \(directory): \(failure)"
@@ -41,7 +39,6 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
 package struct StoreOpening: Sendable {
     package let startedAt: WallTime
     package let duration: Interval
-    /// The incarnation of this process.
     package let incarnation: Incarnation
     /// What log recovery read, and the damage that it found.
     package let report: RecoveryReport
@@ -62,9 +59,9 @@ package struct OpenedStore: Sendable {
     let opening: StoreOpening
     /// The log position found at startup, which is reported to peers; nil if an operator has accepted an older copy.
     let found: StoreMark?
-    /// The log positions of the peers' data directories, as saved by an earlier run.
+    /// The log positions of the peers' data directories, as saved by an earlier process.
     let knownStores: [StoreID: ProcessFrame]
-    /// The directory is a file-level copy; see `DirectoryStamp`.
+    /// Whether the data directory is a file-level copy; see `DirectoryStamp`.
     let isCopy: Bool
 
     /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
@@ -82,7 +79,7 @@ package struct OpenedStore: Sendable {
             do throws(DiskFailure) {
                 disk = try FileDisk(path: configuration.directory)
                 order = try NextStart(on: disk)
-                // Log positions saved with the abandoned data must not make peers appear rolled back.
+                // When the node's data is set aside, drop the peers' saved log positions, or they may seem rolled back.
                 if order.setAside != nil { try KnownStores.remove(from: disk) }
             } catch {
                 throw .disk(error)
@@ -107,14 +104,14 @@ package struct OpenedStore: Sendable {
             found =
                 order.acceptsOlderCopy
                 ? nil : StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
-            // Keep the operator's acceptance for the next start, until the metadata has recorded this one.
+            // An operator's acceptance of an older copy stays on disk until the metadata has recorded this start.
             var left = NextStart()
             left.acceptsOlderCopy = order.acceptsOlderCopy
             do throws(DiskFailure) { try left.write(to: disk) } catch { throw .disk(error) }
             knownStores = KnownStores.read(from: disk)
-            // Once the data are set aside, the directory holds a new store.
+            // A data directory whose contents were just set aside is new, so it does not count as a copy.
             isCopy = order.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
-            // On a full disk the previous stamp stays valid.
+            // Renew the stamp file that detects copied directories. On a full disk the previous one stays valid.
             if !isCopy { try? DirectoryStamp.renew(on: disk) }
         } catch {
             throw .store(directory: configuration.directory, error)
@@ -160,7 +157,7 @@ extension ReplicationNode {
     /// - Parameters:
     ///   - services: the kinds of state machines that the node can host.
     ///   - otherLoops: the node's other event loops, which are watched for stalls.
-    ///   - workerLoops: one for each worker of the configured `ShardLayout`.
+    ///   - workerLoops: one for each worker shard of the configured `ShardLayout`.
     package convenience init(
         store: OpenedStore, services: [any MachineService.Type], eventLoop: any EventLoop,
         otherLoops: [any EventLoop] = [], workerLoops: [any EventLoop] = [], logger: Logger
@@ -272,7 +269,7 @@ extension ReplicationNode {
             """, metadata: ["directory": directory])
     }
 
-    /// Every node derives the ID from the cluster's initial members, so it needs no separate consensus.
+    /// Every node derives the cluster ID from the initial members, so it needs no separate consensus.
     var clusterID: ClusterID? {
         let members = shard.founders
         guard !members.isEmpty else { return nil }
@@ -314,7 +311,7 @@ extension ReplicationNode {
         shard.found(members: founders, now: .now)
         peerLinks?.bootstrap = StoreReport(members: founders).encoded()
         peerLinks?.cluster = clusterID
-        // Reconnect to the peers that were told that this store is empty, so that they get the new report.
+        // Reconnect to the peers that were told that this data directory is empty, so that they get the new report.
         let unsafe = UncheckedReference(self)
         eventLoop.execute { for peer in waiting { unsafe.value.peerLinks?.reset(peer, .closed) } }
         setNeedsFlush()

@@ -53,7 +53,7 @@ extension ReplicationNode {
         setNeedsFlush()
     }
 
-    /// Stops the timers and workers and closes the peer links. `storeCloser` may be run once this has completed.
+    /// Stops the timers and worker shards and closes the peer links. `storeCloser` may be run once this has completed.
     package func stop() -> EventLoopFuture<Void> {
         flush()
         stopTimers()
@@ -64,7 +64,7 @@ extension ReplicationNode {
         return .andAllSucceed([closed, noted] + workers.map { $0.stop() }, on: eventLoop)
     }
 
-    /// A closure that closes the store and records a clean shutdown. It blocks; run it off the event loop after `stop`.
+    /// A closure that closes the log and records a clean shutdown. It blocks; run it off the event loop after `stop`.
     package var storeCloser: @Sendable () -> Void {
         { [io] in
             io.snapshotThread.shutdownGracefully { _ in }

@@ -15,26 +15,24 @@ package final class ReplicationNode {
     package internal(set) var configuration: NodeConfiguration
     /// The main shard. The other shards are reached through `Shard.workers`.
     package let shard: Shard
-    /// What opening the store found, and how long it took.
+    /// What opening the data directory found, and how long it took.
     package let opening: StoreOpening
     /// The event loop on which all methods must be called.
     package let eventLoop: any EventLoop
     /// The node's other event loops. A stall of any of them is reported to the peers.
     let otherLoops: [any EventLoop]
     let logger: Logger
-    /// The log position found at startup; see `OpenedStore.found`.
     let found: StoreMark?
-    /// The data directory.
     package let disk: FileDisk
     let io: ShardIO
-    /// Worker N is at index N - 1.
+    /// The event loops of the worker shards. Worker N is at index N - 1.
     private(set) var workers: [WorkerLoop] = []
     let digests: DigestBoard
     var peerLinks: PeerLinks?
     var formation: Formation?
     /// Whether the data directory has been used, but lacks the record of the cluster that it belongs to.
     let isLost: Bool
-    /// The node's owner. It must be set before `start`.
+    /// The receiver of the node's output and events. It must be set before `start`.
     package weak var delegate: (any ReplicationNodeDelegate)?
 
     /// When nodes last asked to join the cluster.
@@ -43,7 +41,7 @@ package final class ReplicationNode {
 
     /// When this instance was created, which is after log recovery.
     package let startedAt = Instant.now
-    /// Which of the one-time messages have been logged.
+    /// The notices that are logged only once and have been logged.
     private var hasLogged = (waiting: false, joiners: false)
     /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
@@ -123,7 +121,7 @@ package final class ReplicationNode {
         for _ in 0..<ReplicationNode.passLimit {
             needsFlush = false
             delegate?.flush(now: .now)
-            // Read the wall clock first, so that a pause between the readings cannot advance group time permanently.
+            // Read the wall clock before the monotonic one, so a pause between them cannot push timestamps ahead.
             let wall = WallTime.now
             let output = shard.flush(now: .now, wall: wall)
             io.perform(output, answer: answerShard)
@@ -157,14 +155,14 @@ package final class ReplicationNode {
     private func handle(_ report: WorkerReport) {
         let effects = shard.workers.handle(report, frame: io.writer.lastFrame, now: .now)
         for (peer, payload) in effects.output.payloads { peerLinks?.send(payload, to: peer) }
-        // The worker must learn of a backed-up link before it is told that it may relay more.
+        // The worker shard must learn of a backed-up peer link before it is told that it may relay more.
         if !effects.output.payloads.isEmpty { noteBackedUpPeers() }
         deliver(effects.output)
         for peer in effects.drained { delegate?.observe(.peerLinkDrained(peer)) }
         for (peer, reason) in effects.resets { peerLinks?.reset(peer, reason) }
         setNeedsFlush()
         guard report.byteCount > 0 else { return }
-        // This task runs after the flush, which posts the gateways' reaction to the worker.
+        // Return the worker's flow-control credit only after the flush, which tells it of consumers that were paused.
         eventLoop.execute { [window = workers[report.shard - 1].reports, bytes = report.byteCount] in
             window.handled(bytes)
         }
@@ -272,7 +270,7 @@ package final class ReplicationNode {
         }
     }
 
-    /// Marks the data directory as an original. If that fails, the next start verifies it again.
+    /// Rewrites the stamp file that marks the data directory as not a copy. If that fails, the next start verifies it.
     func renewStamp() {
         let (disk, logger) = (disk, logger)
         io.snapshotThread.submit { _ in
@@ -293,7 +291,7 @@ package final class ReplicationNode {
         let known = shard.rollbacks.knownStores
         guard known != knownStores else { return eventLoop.makeSucceededVoidFuture() }
         knownStores = known
-        // A backup that is written over the existing files is detected only if the stamp has changed since.
+        // Renew the stamp file: a backup restored over the existing files is detected only if its stamp is outdated.
         if !shard.histories.isOnUnverifiedCopy { renewStamp() }
         let (disk, logger) = (disk, logger)
         return io.snapshotThread.runIfActive(eventLoop: eventLoop) {
@@ -334,7 +332,7 @@ package final class ReplicationNode {
         }
     }
 
-    // MARK: Interface for the owner
+    // MARK: Interface for the delegate
 
     /// Proposes a change of the metadata; the answer is in `ShardOutput.topologyApplied` or `topologyExpired`.
     func propose(_ command: TopologyCommand) -> TopologyRequestID {
@@ -345,13 +343,12 @@ package final class ReplicationNode {
     /// The latency of node log writes, including their syncs, and the number of bytes written.
     package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { io.writer.totals }
 
-    /// What the scrub of the node log has done so far.
     package var scrubTotals: ScrubTotals { io.writer.scrubTotals }
 
     /// Whether the failure detector considers a node up; true for this node.
     package func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
 
-    /// The links to the other nodes, ascending by node.
+    /// The peer links to the other nodes, ascending by node.
     package var peerStatus: [PeerStatus] {
         let workers = workers.flatMap(\.traffic)
         return (peerLinks?.snapshot() ?? []).map { status in

@@ -1,12 +1,12 @@
 import Dispatch
 import NIOConcurrencyHelpers
 
-/// Bounds the bytes that a worker has reported and the main loop has not handled yet.
+/// Bounds the bytes that a worker shard has reported and the main loop has not handled yet.
 ///
 /// A gateway pauses a slow consumer only after it has been given the deliveries. A worker that ran ahead of the main
 /// loop could read a whole backlog into memory by then.
 final class ReportWindow: Sendable {
-    /// The maximum wait, so that a worker still answers its peers while the main loop is stalled.
+    /// The maximum wait, so that a worker shard still answers its peers while the main loop is stalled.
     private static let timeout = DispatchTimeInterval.milliseconds(100)
 
     private let limit: Int
@@ -15,7 +15,7 @@ final class ReportWindow: Sendable {
 
     init(limit: Int) { self.limit = limit }
 
-    /// Counts a report that was sent, and blocks while the window is full. The caller must not hold the worker's lock.
+    /// Counts bytes sent to the main loop, and blocks while too many are unhandled. Call without the worker's lock.
     func sent(_ bytes: Int) {
         let isFull = state.withLockedValue { state in
             state.bytes += bytes
@@ -31,7 +31,7 @@ final class ReportWindow: Sendable {
         if isSignalled { opened.wait() }
     }
 
-    /// Called on the main loop once the gateways' reaction to a report has been posted to the worker.
+    /// Frees a report's bytes. The main loop calls this after it has passed the gateways' responses to the worker.
     func handled(_ bytes: Int) {
         let hasOpened = state.withLockedValue { state in
             state.bytes -= bytes

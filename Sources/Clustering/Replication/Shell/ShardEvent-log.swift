@@ -50,7 +50,7 @@ extension ShardEvent {
                 older copy while the nodes with newer data were down. They do not replicate to each other; the side \
                 without a majority will set its data aside
                 """, metadata: ["node": "\(node)"])
-        // These events cause a restart, which is logged separately.
+        // Events that make the node restart are not logged here, because the restart is.
         case .outrun, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:
             logger.warning(

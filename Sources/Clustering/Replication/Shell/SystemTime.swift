@@ -3,17 +3,14 @@ import PeerLink
 package import Primitives
 
 extension Instant {
-    /// The system's monotonic clock.
     package static var now: Instant { MonotonicClock.now() }
 }
 
 extension WallClock {
-    /// Reads the system's clocks.
     package init() { self.init(monotonic: { .now }, nanoseconds: { WallTime.nanoseconds }) }
 }
 
 extension WallTime {
-    /// The system's wall clock.
     package static var now: WallTime { WallTime(milliseconds: nanoseconds / 1_000_000) }
 
     /// The system's wall clock in nanoseconds since 1970.

@@ -7,8 +7,8 @@ import Synchronization
 
 /// Runs a worker on an event loop of its own, with its timer and its peer connections.
 ///
-/// A lock guards the worker, so that the main loop can access it through `withShard`. The worker's loop takes the lock once
-/// for each input and each tick, and never waits for the main loop while it holds it.
+/// A lock guards the worker, so that the main loop can access it through `withShard`. The worker's loop takes the lock
+/// once for each input and each tick, and never waits for the main loop while it holds it.
 final class WorkerLoop: @unchecked Sendable {
     private enum Mail {
         case batch(WorkerBatch)
@@ -31,13 +31,13 @@ final class WorkerLoop: @unchecked Sendable {
 
     private let worker: WorkerShard
     private let lock = NIOLock()
-    /// Taken before `lock`, so that a busy worker cannot take the lock again while the main loop is waiting for it.
+    /// A fairness lock, taken first, so that a busy worker cannot retake its lock while the main loop waits for it.
     private let turnstile = NIOLock()
-    // Confined to the main loop.
+    // Only the main event loop accesses the next two properties.
     private var isVisited = false
     private var pauses = 0
 
-    // Confined to the worker's loop.
+    // Only the worker's event loop accesses the remaining properties.
     private var connections: WorkerConnections?
     private let timer: ShardTimer
     private var isFlushScheduled = false
@@ -57,7 +57,7 @@ final class WorkerLoop: @unchecked Sendable {
         timer = ShardTimer(on: eventLoop)
     }
 
-    /// Must be called before the first batch is posted.
+    /// Sets up the worker's peer connections. Must be called before the first batch of inputs is posted.
     func start(number: Int, links: PeerLinkConfiguration, heartbeats: HeartbeatService) {
         eventLoop.execute { [self] in
             connections = WorkerConnections(
@@ -77,13 +77,13 @@ final class WorkerLoop: @unchecked Sendable {
         }
     }
 
-    /// Takes over an accepted connection; from any thread.
+    /// Takes over an accepted peer connection. Safe on any thread.
     func adopt(_ descriptor: CInt) { eventLoop.execute { [self] in connections?.adopt(descriptor) } }
 
-    /// Reports durable records; from any thread.
+    /// Tells the worker that its log records are durable. Safe on any thread.
     func completed(_ completions: [LogCompletion]) { add(.completions(completions)) }
 
-    /// The traffic of the worker's connections, at most `trafficInterval` before its last tick; from any thread.
+    /// The traffic counters of the worker's connections, sampled every `trafficInterval`. Safe on any thread.
     var traffic: [(peer: NodeID, traffic: PeerTraffic)] { lastTraffic.withLockedValue { $0 } }
 
     // MARK: Mailbox and lock
@@ -101,7 +101,7 @@ final class WorkerLoop: @unchecked Sendable {
         return waiting
     }
 
-    /// Runs `body` with the lock, on the worker's loop.
+    /// Processes the mailbox and runs `body` while holding the worker's lock. Called on the worker's event loop.
     private func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
         turnstile.withLockVoid { lock.lock() }
         defer { lock.unlock() }
@@ -139,7 +139,7 @@ final class WorkerLoop: @unchecked Sendable {
         guard !isStopped else { return }
         let (output, hasWorkLeft, deadline) = withWorker { worker in
             if isTimerDue { worker.shard.tick(now: .now) }
-            // Read the wall clock first, so that a pause between the readings cannot advance group time permanently.
+            // Read the wall clock before the monotonic one, so a pause between them cannot push timestamps ahead.
             let wall = WallTime.now
             let output = worker.route(worker.shard.flush(now: .now, wall: wall))
             return (output, worker.shard.hasPostponedWork, worker.shard.nextDeadline)

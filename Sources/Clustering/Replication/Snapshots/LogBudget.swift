@@ -1,40 +1,39 @@
 package import Primitives
 
-/// The shard interface that `LogBudget` depends on.
 protocol LogBudgetHost: ShardContext {
     var snapshotTaker: SnapshotTaker { get }
 }
 
-/// When `LogBudget` has to estimate a replica's log again.
+/// When the space that a snapshot of a replica would free has to be estimated again.
 struct LogEstimate {
-    /// The applied index that the current estimate covers.
+    /// The replica's applied index when its reclaimable log space was last estimated.
     fileprivate var index = LogIndex.zero
     fileprivate var notBefore = Instant.zero
 }
 
 /// Bounds the obsolete entries that all replicas of a shard keep together, by taking snapshots of those with the most.
 ///
-/// Finding a replica's live entries takes time. Its whole log therefore counts as obsolete after a change, and is
-/// measured only when the sum exceeds the budget.
+/// Finding a replica's still-needed entries takes time. Its whole log therefore counts as obsolete after a change, and
+/// is measured only when the sum exceeds the budget.
 package final class LogBudget {
-    /// What an entry costs besides its bytes: its directory items on disk, and its location in memory.
+    /// What an entry costs besides its bytes: its index data on disk, and its location in memory.
     private static let entryOverhead = 128
-    /// Releasing less than this is not worth the records of a snapshot.
+    /// A snapshot that frees fewer bytes than this is not worth writing.
     private static let leastGain = 512
-    /// A disk alarm divides the budget by this.
+    /// During a disk alarm, the limit on obsolete log bytes is divided by this.
     private static let alarmDivisor = 64
-    /// The maximum number of replicas that a small sweep examines.
+    /// The most replicas that are examined for a snapshot in one pass, unless very many groups are active.
     private static let batchSize = 256
-    /// Examining a replica costs as much as measuring this many entries.
+    /// The fixed cost of examining a replica for a snapshot, in units of the work for one log entry.
     private static let replicaWork = 1_000
-    /// A replica that cannot take a snapshot is left out for this long.
+    /// A replica that cannot take a snapshot is not examined again for this long.
     private static let retryDelay = Interval.milliseconds(100)
 
     private unowned let shard: any LogBudgetHost
     private var releasable = ReleasableBytes()
     private var hasDiskAlarm = false
     /// Set from when the budget is exceeded until the sum falls to three quarters of it. Without this hysteresis, idle
-    /// replicas could fill the budget, and a busy one would take a snapshot in every sweep.
+    /// replicas could fill the budget, and a busy one would take a snapshot in every periodic sweep.
     private var isReleasing = false
 
     init(_ shard: any LogBudgetHost) { self.shard = shard }
@@ -47,24 +46,23 @@ package final class LogBudget {
         requestSweep()
     }
 
-    /// Updates the estimate of a replica that the sweep visits.
+    /// Updates the estimate of how many log bytes a snapshot of the replica would free.
     func estimate(_ replica: Replica) {
         guard replica.applied > replica.snapshots.estimate.index else { return }
         guard shard.now >= replica.snapshots.estimate.notBefore, !replica.snapshots.isWriting else {
             return shard.stayActive(replica)
         }
         releasable.set(Self.size(of: replica) - Self.leastGain, for: replica.group)
-        // Entries count only once they are durable.
+        // The log size includes only durable entries, so estimate again once all applied entries are durable.
         guard replica.applied < replica.locations.end else { return shard.stayActive(replica) }
         replica.snapshots.estimate.index = replica.applied
     }
 
-    /// Drops the estimate of a replica that has begun a snapshot or was removed.
+    /// Drops the estimated reclaimable bytes of a replica that has begun a snapshot or was removed.
     func forget(_ group: GroupID) { releasable.remove(group) }
 
-    /// Takes a bounded number of snapshots if the budget is exceeded. Called at the end of a sweep.
-    ///
-    /// - Parameter activeGroups: the size of the sweep. Large sweeps are rare, so each has to release more.
+    /// Takes a bounded number of snapshots if the obsolete entries exceed their limit. Called after a periodic sweep.
+    /// - Parameter activeGroups: the number of groups in the sweep. Large sweeps are rare, so each has to free more.
     func enforce(activeGroups: Int) {
         let share = shard.configuration.obsoleteLogLimit / shard.configuration.shards
         let limit = hasDiskAlarm ? share / Self.alarmDivisor : share
@@ -82,7 +80,7 @@ package final class LogBudget {
         if isReleasing { requestSweep() }
     }
 
-    /// Takes a snapshot if it releases at least half of the estimate, and otherwise corrects the estimate.
+    /// Takes a snapshot if it frees at least half of the estimated bytes, and otherwise corrects the estimate.
     private func examine(_ replica: Replica, estimate: Int) {
         guard replica.applied > replica.locations.base else { return }
         guard shard.snapshotTaker.canTake(replica), let state = replica.machine?.state else {

@@ -4,18 +4,18 @@ package import Primitives
 package struct ReleasableBytes {
     private struct Item {
         let bytes: Int
-        /// The group's position in its size class.
+        /// The group's index in its bucket of groups with similar byte counts.
         var position: Int
     }
 
     package private(set) var total = 0
     private var items: [GroupID: Item] = [:]
-    /// The groups by the number of bits in their byte count.
+    /// The groups in power-of-two buckets by their byte counts.
     private var sizeClasses = [[GroupID]](repeating: [], count: Int.bitWidth)
 
     package init() {}
 
-    /// A group that has more than half the bytes of any other; nil if no group has any.
+    /// The group with the most bytes to release, to within a factor of two; nil if no group has any.
     package var largest: (group: GroupID, bytes: Int)? {
         guard let group = sizeClasses.last(where: { !$0.isEmpty })?.last, let item = items[group] else { return nil }
         return (group, item.bytes)

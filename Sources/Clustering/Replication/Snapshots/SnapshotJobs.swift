@@ -1,6 +1,5 @@
 package import Primitives
 
-/// The shard interface that `SnapshotJobs` depends on.
 protocol SnapshotJobsHost: ShardContext {
     var snapshotTaker: SnapshotTaker { get }
     var snapshotSender: SnapshotSender { get }
@@ -9,7 +8,7 @@ protocol SnapshotJobsHost: ShardContext {
 
 /// Why a state is being encoded or decoded.
 enum SnapshotPurpose {
-    /// The replica's own snapshot at an index.
+    /// The replica is taking its own snapshot at this index.
     case own(LogIndex)
     case offer(SnapshotName)
     /// A leader's snapshot that has arrived completely.
@@ -24,7 +23,7 @@ package final class SnapshotJobs {
 
     init(_ shard: any SnapshotJobsHost) { self.shard = shard }
 
-    /// Starts a job. A small one finishes before this returns.
+    /// Starts to encode or decode a snapshot. A small one is finished before this returns.
     func start(_ kind: SnapshotWork.Kind, size: Int, for purpose: SnapshotPurpose, _ replica: Replica) {
         let work = SnapshotWork(id: nextID, kind: kind)
         guard size > shard.configuration.inlineStateLimit else { return deliver(purpose, work.run(), replica) }
@@ -33,7 +32,6 @@ package final class SnapshotJobs {
         shard.output.snapshotWork.append(work)
     }
 
-    /// Handles the result of a job from `ShardOutput.snapshotWork`.
     package func finished(_ id: UInt64, _ result: SnapshotWorkResult, now: Instant) {
         shard.now = now
         guard let (group, purpose) = open.removeValue(forKey: id), let replica = shard.replicas[group] else {

@@ -10,13 +10,13 @@ package enum SnapshotMessage: Sendable {
     /// a varint distance from the end of the previous one and a varint length - 1. If the configuration at the
     /// snapshot's index comes from a log entry, that entry's u64 index and the length-prefixed descriptor follow.
     case offer(SnapshotOffer)
-    /// The follower requests the live entries above `after` or, once it has them all, the state from `offset` on. u64
-    /// after, u64 offset.
+    /// The follower requests the still-needed entries above `after` or, once it has them all, the state from `offset`
+    /// on. u64 after, u64 offset.
     case request(SnapshotName, after: LogIndex, offset: Int)
     /// The leader sends the live entries above `after` and up to `through` that are still needed. u64 after, u64
     /// through, then the encoded entries.
     case entries(SnapshotName, after: LogIndex, through: LogIndex, [Entry])
-    /// The leader sends a part of the state that starts at `offset`. u64 offset, then the bytes.
+    /// The leader sends a chunk of the snapshot's state that starts at `offset`. u64 offset, then the bytes.
     case chunk(SnapshotName, offset: Int, Bytes)
 }
 
@@ -34,7 +34,6 @@ package struct SnapshotName: Hashable, Sendable {
 /// The description of a snapshot that a follower needs in order to request its parts.
 package struct SnapshotOffer: Hashable, Sendable {
     package var name: SnapshotName
-    /// The sender's current term.
     package var leaderTerm: Term
     /// The size of the compressed state.
     package var byteCount: Int
@@ -168,7 +167,7 @@ extension SnapshotMessage {
         _ reader: inout ByteReader, through last: LogIndex
     ) throws(DecodingFailure) -> [ClosedRange<LogIndex>] {
         let count = Int(clamping: try reader.readVarint())
-        // Each range takes at least two bytes.
+        // Reject an impossible count before allocating: each encoded index range takes at least two bytes.
         guard count <= reader.remaining / 2 else { throw .truncated }
         var ranges: [ClosedRange<LogIndex>] = []
         ranges.reserveCapacity(count)

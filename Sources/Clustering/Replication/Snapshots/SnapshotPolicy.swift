@@ -7,7 +7,7 @@ package import Primitives
 package struct SnapshotPolicy {
     /// The minimum number of bytes that a snapshot should free.
     package let threshold: Int
-    /// The log size, the applied index and the time of the last check.
+    /// The log size, the applied index and the time of the last check whether to take a snapshot.
     private var checkedBytes = 0
     private var checkedIndex: LogIndex
     private var checkedAt = Instant.zero
@@ -21,7 +21,7 @@ package struct SnapshotPolicy {
         checkedIndex = applied
     }
 
-    /// Whether the log needs a check, now or later.
+    /// Whether the log is large enough for a snapshot, and entries were applied since that was last considered.
     package func isPending(byteCount: Int, applied: LogIndex) -> Bool {
         byteCount >= threshold && applied > checkedIndex
     }
@@ -42,9 +42,9 @@ package struct SnapshotPolicy {
         return byteCount - liveBytes >= max(threshold, snapshotSize)
     }
 
-    /// To shorten a restart, the log to replay must be at least this many times the size of the snapshot.
+    /// A snapshot is taken to shorten restarts only if the log to replay is at least this many times its size.
     private static let replayFactor = 10
-    /// Multiplies the replay threshold while a follower lags, because entries are cheaper to send than a snapshot.
+    /// While a follower lags, the log may grow this many times longer, as entries are cheaper to send than a snapshot.
     private static let followerFactor = 64
 
     /// Whether a snapshot should be taken to shorten the next restart.
@@ -55,6 +55,5 @@ package struct SnapshotPolicy {
         return replayBytes >= max(least, snapshotSize * SnapshotPolicy.replayFactor)
     }
 
-    /// Records the size of the log after a snapshot.
     package mutating func taken(byteCount: Int) { checkedBytes = byteCount }
 }

@@ -2,7 +2,6 @@ import LogStore
 import Primitives
 import Raft
 
-/// The shard interface that `SnapshotReceiver` depends on.
 protocol SnapshotReceiverHost: ShardContext {
     var barriers: DurabilityBarriers { get set }
     var readiness: ReplicaReadiness { get }
@@ -26,15 +25,14 @@ protocol SnapshotReceiverHost: ShardContext {
     func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
 }
 
-/// The snapshot that a replica is receiving, if any.
 struct SnapshotReception {
     fileprivate var snapshot: IncomingSnapshot?
 
     var isActive: Bool { snapshot != nil }
-    /// The snapshot is complete, and the mark that makes it current is being written.
+    /// Whether the snapshot is complete, and the record that makes it current is being written.
     var isInstalling: Bool { snapshot?.install != nil }
 
-    /// Keeps an append until the installation has finished.
+    /// Holds back an append until the snapshot's installation has finished.
     mutating func hold(_ message: RaftMessage, _ entries: [Entry], from node: NodeID) {
         snapshot?.install?.hold(message, entries, from: node)
     }
@@ -67,7 +65,7 @@ final class SnapshotReceiver {
 
     /// Starts or continues a transfer, unless the replica does not need the snapshot.
     func receiveOffer(_ offer: SnapshotOffer, _ replica: Replica, from node: NodeID) {
-        // The snapshot mark must not persist an index or term that the Raft core would reject.
+        // Ignore an offer whose index or term the Raft core would reject, before anything is persisted.
         guard offer.name.index > .zero, offer.name.index.rawValue <= RaftLimits.highestNumber,
             offer.name.term > .zero, offer.name.term <= offer.leaderTerm
         else { return }
@@ -94,7 +92,7 @@ final class SnapshotReceiver {
         requestPart(replica, from: node)
     }
 
-    /// Returns the index up to which the replica has all live entries of an offer.
+    /// Returns the index up to which the replica already has all log entries that the offered snapshot refers to.
     private func heldThrough(_ offer: SnapshotOffer, _ replica: Replica) -> LogIndex {
         for range in offer.live where range.lowerBound <= replica.raft.commit {
             for index in range.lowerBound.rawValue...min(range.upperBound, replica.raft.commit).rawValue
@@ -105,7 +103,7 @@ final class SnapshotReceiver {
         return min(replica.raft.commit, offer.name.index)
     }
 
-    /// Requests the next missing part from the leader, if a transfer is open.
+    /// Requests the next missing snapshot part from the leader, if a transfer is open.
     func resume(_ replica: Replica) {
         if let leader = replica.knownLeader, leader != shard.node { requestPart(replica, from: leader) }
     }
@@ -122,7 +120,6 @@ final class SnapshotReceiver {
         }
     }
 
-    /// Writes a part that consists of live entries.
     func receiveEntries(
         _ entries: [Entry], _ name: SnapshotName, after: LogIndex, through: LogIndex, _ replica: Replica,
         from node: NodeID
@@ -135,8 +132,8 @@ final class SnapshotReceiver {
         var last = after
         for entry in entries {
             guard entry.index > last, entry.index <= through, entry.term <= name.term else { return }
-            // The replica's own copy is on its way to the disk and would be mistaken for this one. The part is
-            // requested again later.
+            // The replica is still writing its own copy of this entry, and the two write completions would be confused.
+            // This part of the snapshot is requested again later.
             guard entry.index < replica.locations.end || replica.raft.term(at: entry.index) != entry.term else {
                 return
             }
@@ -168,7 +165,6 @@ final class SnapshotReceiver {
         resume(replica)
     }
 
-    /// Handles a chunk of the encoded state.
     func receiveChunk(
         _ bytes: Bytes, _ name: SnapshotName, offset: Int, _ replica: Replica, from node: NodeID
     ) {
@@ -192,14 +188,14 @@ final class SnapshotReceiver {
             for: .install(name, from: node, leaderTerm: replica.raft.term), replica)
     }
 
-    /// Abandons a transfer whose state cannot be decoded.
+    /// Abandons a snapshot transfer whose state cannot be decoded.
     func refuse(_ name: SnapshotName, _ replica: Replica, from node: NodeID, reason: String) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
         shard.output.events.append(.snapshotRefused(replica.group, from: node, reason))
         abandon(replica)
     }
 
-    /// Abandons a transfer that the log has overtaken, because the leader will not complete it.
+    /// Abandons a snapshot transfer once the commit index has reached it, because the leader will not complete it.
     func abandonIfOvertaken(_ replica: Replica) {
         guard let incoming = replica.reception.snapshot, incoming.install == nil,
             incoming.name.index <= replica.raft.commit, !replica.isStuck(before: incoming.name.index)
@@ -207,7 +203,7 @@ final class SnapshotReceiver {
         abandon(replica)
     }
 
-    /// Abandons the transfer and releases the entries received so far.
+    /// Abandons the snapshot transfer and releases the entries received so far.
     func abandon(_ replica: Replica) {
         guard let incoming = replica.reception.snapshot else { return }
         replica.reception.snapshot = nil
@@ -217,7 +213,7 @@ final class SnapshotReceiver {
 
     // MARK: Installing
 
-    /// Installs a decoded snapshot once the machine's service has fetched the files that it refers to.
+    /// Installs a decoded snapshot once the state machine's service has fetched the files that it refers to.
     func prepareToInstall(
         _ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term
     ) {
@@ -250,15 +246,15 @@ final class SnapshotReceiver {
         replica.reception.snapshot = incoming
         // The configuration at the snapshot's index must be on disk before the snapshot is.
         if incoming.configuration != nil || !replica.descriptors.isEmpty { shard.writeReplicaMetadata(replica) }
-        // The transfer may have written entries over conflicting ones, so that they look like one log.
+        // Tell recovery that the snapshot replaces the log, because received and conflicting entries may be mixed.
         if !keepsSuffix || replica.unverified != .none { replica.snapshots.replacesLog = true }
         shard.snapshotTaker.write(incoming.state, at: name, live: Self.ranges(live.map(\.index)), of: replica)
         guard !replica.raft.planted(.installsBeforeDurable) else { return installationDurable(replica) }
         shard.barriers.add(.installation(replica.group))
     }
 
-    /// Returns the live entries that are on this disk: the received ones and the committed ones of the replica's own
-    /// log. The others were acknowledged by commands that follow the snapshot.
+    /// Returns the entries on this disk that the snapshot refers to: the received ones and the replica's own committed
+    /// ones. Any others hold messages that were acknowledged after the snapshot.
     private func liveEntries(of incoming: IncomingSnapshot, _ replica: Replica) -> [EntryLocation] {
         let arrived = incoming.received
         var position = 0
@@ -309,21 +305,21 @@ final class SnapshotReceiver {
                 index: name.index, term: name.term, configuration: placed, leaderTerm: install.leaderTerm,
                 from: install.leader, into: &$1)
         }
-        // A campaign that fell due during the installation was skipped.
+        // Schedule a campaign again, because any that fell due during the snapshot's installation was skipped.
         if replica.knownLeader == nil && replica.election.campaignAt == nil { shard.campaigns.scheduleFirst(replica) }
         settleInstall(of: name, replica)
         for held in install.held { shard.receive(held.message, held.entries, replica, from: held.from) }
     }
 
-    /// Finishes an installation that the Raft core did not need, although its mark is on disk.
+    /// Completes or abandons the installation of a durable snapshot that the Raft core did not need.
     private func settleInstall(of name: SnapshotName, _ replica: Replica) {
         guard replica.reception.snapshot?.name == name else { return }
         if replica.isStuck(before: name.index), name.index > replica.locations.base {
-            // The replica had the log but could not apply it.
+            // The replica has the log but cannot apply it, so its state machine needs the snapshot anyway.
             completeInstallation(replica)
             replica.raft.compact(through: name.index)
         } else {
-            // The machine has reached the index by itself.
+            // The state machine can reach the snapshot's index from its own log.
             abandon(replica)
         }
     }

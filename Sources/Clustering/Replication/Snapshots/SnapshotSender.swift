@@ -2,7 +2,6 @@ import LogStore
 import Primitives
 import Raft
 
-/// The shard interface that `SnapshotSender` depends on.
 protocol SnapshotSenderHost: ShardContext {
     var snapshotJobs: SnapshotJobs { get }
     var repair: EntryRepair { get }
@@ -12,30 +11,29 @@ protocol SnapshotSenderHost: ShardContext {
     func follows(_ peer: NodeID, _ replica: Replica) -> Bool
 }
 
-/// The snapshot that a leader is sending, if any.
 struct SnapshotTransmission {
     fileprivate var snapshot: OutgoingSnapshot?
 
-    /// Lets the follower request its last part again, because the part may have been lost with the peer link.
+    /// Lets the follower request its last snapshot part again, because the part may have been lost with the peer link.
     mutating func peerLinkLost(to node: NodeID) { snapshot?.partLost(node) }
 }
 
 /// Sends a leader's snapshot to followers whose next entry is no longer in its log.
 ///
-/// The leader offers the snapshot, and each follower requests one part at a time: first the live entries, then the
-/// state.
+/// The leader offers the snapshot, and each follower requests one part at a time: first the still-needed entries, then
+/// the state.
 final class SnapshotSender {
-    /// The maximum size of a part in bytes, unless a single entry is larger.
+    /// The maximum size of a snapshot part in bytes, unless a single entry is larger.
     private static let partSize = 1 << 20
 
     private unowned let shard: any SnapshotSenderHost
 
     init(_ shard: any SnapshotSenderHost) { self.shard = shard }
 
-    /// Whether a transfer is under way. Abandons one that has timed out.
+    /// Whether a snapshot transfer is under way. Abandons one that has timed out.
     func isSending(_ replica: Replica) -> Bool {
         guard let outgoing = replica.leadership?.transmission.snapshot else { return false }
-        // The timeout applies only while the leader is waiting for the followers.
+        // The snapshot transfer's timeout applies only while the leader is waiting for the followers.
         if outgoing.state == nil || !outgoing.requested.isEmpty { return true }
         if shard.now - outgoing.lastProgress < OutgoingSnapshot.timeout { return true }
         replica.leadership?.transmission.snapshot = nil
@@ -47,7 +45,7 @@ final class SnapshotSender {
     func offer(_ replica: Replica, to node: NodeID) {
         guard replica.isLeader, shard.follows(node, replica) else { return }
         if !isSending(replica) {
-            // The log must contain the entries that follow the snapshot.
+            // Offer a snapshot only at an index that is durable and that the log can continue from.
             guard replica.applied < replica.locations.end, replica.applied >= replica.locations.base,
                 let term = replica.raft.term(at: replica.applied), let state = replica.machine?.state
             else { return }
@@ -89,7 +87,7 @@ final class SnapshotSender {
         for node in replica.peers where outgoing.waiting.contains(node) { offer(replica, to: node) }
     }
 
-    /// Queues a follower's request for a part in its `CatchUpWindow`.
+    /// Queues a follower's request for a part of the snapshot, subject to flow control (`CatchUpWindow`).
     func partRequested(
         _ replica: Replica, _ name: SnapshotName, after: LogIndex, offset: Int, to node: NodeID
     ) {
@@ -102,7 +100,7 @@ final class SnapshotSender {
         let position = OutgoingSnapshot.PartStart(after: after, offset: offset)
         guard outgoing.reading[node] == nil, !outgoing.wasJustSent(position, to: node, now: shard.now) else { return }
         replica.leadership?.transmission.snapshot?.requested[node] = position
-        // The request acknowledges the previous part.
+        // A request for a part of the snapshot acknowledges the previous part, which frees its flow-control credit.
         shard.catchUps.enqueue(replica, of: node, from: .zero)
     }
 
@@ -133,7 +131,7 @@ final class SnapshotSender {
         return (name.index, chunk.count)
     }
 
-    /// Returns as many of the next live entries as fit into a part.
+    /// Returns the next log entries that the snapshot refers to, as many as fit into one message.
     private func livePart(
         of outgoing: OutgoingSnapshot, in replica: Replica, after: LogIndex
     ) -> [EntryLocation] {
@@ -153,7 +151,7 @@ final class SnapshotSender {
         return locations
     }
 
-    /// Sends the entries of a part that were read from disk.
+    /// Sends the entries of a snapshot part that were read from disk.
     func partRead(
         _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID,
         after: LogIndex
@@ -161,11 +159,11 @@ final class SnapshotSender {
         guard replica.isLeader, let outgoing = replica.leadership?.transmission.snapshot, outgoing.reading[node] == id
         else { return }
         replica.leadership?.transmission.snapshot?.reading[node] = nil
-        // After a failed read, the follower requests the part again.
+        // After a failed read, the follower requests the snapshot part again.
         if case .failure(.damaged(let location)) = result {
             shard.repair.noteDamage(replica, location)
-            // The state no longer needs the entry, so the other members may have released it. A newer snapshot does not
-            // include it.
+            // The state no longer needs the damaged entry, so the other members may have released it. Offer a newer
+            // snapshot, which does not include it.
             if replica.isLeader && !replica.refersTo(location.index) {
                 replica.leadership?.transmission.snapshot = nil
                 offer(replica, to: node)

@@ -2,7 +2,6 @@ import LogStore
 import Primitives
 import Raft
 
-/// The shard interface that `SnapshotTaker` depends on.
 protocol SnapshotTakerHost: ShardContext {
     var barriers: DurabilityBarriers { get set }
     var logBudget: LogBudget { get }
@@ -27,9 +26,9 @@ struct OwnSnapshots {
 
     fileprivate var policy: SnapshotPolicy
     fileprivate var writing: Pending?
-    /// The snapshot on disk is damaged and has to be replaced as soon as possible.
+    /// Whether the snapshot on disk is damaged and has to be replaced as soon as possible.
     fileprivate(set) var isDamaged = false
-    /// Whether a leader's snapshot has replaced this log. Only the newest mark is kept, so later marks repeat the flag.
+    /// Whether a leader's snapshot has replaced this log. Later snapshots repeat the flag, as only the newest is kept.
     var replacesLog = false
     var estimate = LogEstimate()
 
@@ -37,7 +36,6 @@ struct OwnSnapshots {
 
     init(policy: SnapshotPolicy) { self.policy = policy }
 
-    /// Records the size of the log after a leader's snapshot was installed.
     mutating func installed(byteCount: Int) { policy.taken(byteCount: byteCount) }
 }
 
@@ -98,7 +96,7 @@ final class SnapshotTaker {
         return true
     }
 
-    /// Replaces a damaged snapshot by one at the same or a later index. The sweep retries until one has begun.
+    /// Replaces a damaged snapshot by one at the same or a later index. The periodic sweep retries until one has begun.
     func renew(_ replica: Replica) {
         shard.stayActive(replica)
         if replica.applied > replica.locations.base {
@@ -134,11 +132,11 @@ final class SnapshotTaker {
         guard let state, !replica.reception.isActive, index >= replica.locations.base else {
             replica.snapshots.writing = nil
             guard state != nil else { return shard.output.events.append(.snapshotTooLarge(replica.group)) }
-            // The incoming transfer may fail and leave the entries in the log, so they must be estimated again.
+            // The leader's snapshot may fail to arrive, so the reclaimable log space must be estimated again.
             replica.snapshots.estimate = LogEstimate()
             return shard.stayActive(replica)
         }
-        // Under steady load, a volatile group or a replica with the slowest disk always applies ahead of its disk.
+        // Hold the snapshot until its entries are durable. Under steady load, applying can always be ahead of the disk.
         guard index < replica.locations.end else {
             replica.snapshots.writing?.heldState = state
             return shard.stayActive(replica)
@@ -147,7 +145,7 @@ final class SnapshotTaker {
         shard.barriers.add(.snapshot(replica.group))
     }
 
-    /// Stages the chunks of a snapshot and the mark that makes it current in one submission, so that a crash leaves
+    /// Writes the chunks of a snapshot and the record that makes it current in one submission, so that a crash leaves
     /// both or neither.
     func write(_ state: Bytes, at name: SnapshotName, live: [ClosedRange<LogIndex>], of replica: Replica) {
         let mark = SnapshotMark(
@@ -171,7 +169,7 @@ final class SnapshotTaker {
         guard let snapshot = replica.snapshots.writing else { return }
         replica.snapshots.writing = nil
         guard snapshot.index > replica.locations.base else { return }
-        // Once these entries leave the log, a follower could get them only with a whole snapshot.
+        // Send the deferred appends first: after compaction, a follower could get these entries only with a snapshot.
         if replica.raft.hasDeferredAppends { shard.flushDeferred(replica) }
         shard.release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
         replica.raft.compact(through: snapshot.index)

@@ -10,27 +10,27 @@ struct OutgoingSnapshot {
     let live: [ClosedRange<LogIndex>]
     /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
     let configuration: SnapshotOffer.Configuration?
-    /// When the state was encoded, or a follower last requested or was sent a new part.
+    /// When the state was encoded, or a follower last requested or was sent a new snapshot part.
     var lastProgress: Instant
     /// The followers that get an offer once the state is encoded.
     var waiting: Set<NodeID> = []
-    /// The ID of the disk read in progress for each follower's part.
+    /// The ID of the disk read in progress for each follower's snapshot part.
     var reading: [NodeID: UInt64] = [:]
-    /// The furthest part that each follower asked for.
+    /// The furthest snapshot part that each follower asked for.
     private var furthest: [NodeID: PartStart] = [:]
 
-    /// Each follower's pending request, which waits for the group's turn in the follower's `CatchUpWindow`.
+    /// Each follower's request for a part of the snapshot that is waiting for flow control (`CatchUpWindow`).
     var requested: [NodeID: PartStart] = [:]
-    /// The part that each follower was sent last, and when.
+    /// The snapshot part that each follower was sent last, and when.
     private var sent: [NodeID: (position: PartStart, at: Instant)] = [:]
 
-    /// Where a part begins: after an entry, or at an offset in the state.
+    /// Where a snapshot part begins: after an entry, or at an offset in the state.
     struct PartStart: Equatable {
         var after: LogIndex
         var offset: Int
     }
 
-    /// The transfer is abandoned after this time without progress, so that the log can be compacted.
+    /// The snapshot transfer is abandoned after this time without progress, so that the log can be compacted.
     static let timeout = Interval.seconds(5)
 
     init(
@@ -50,7 +50,7 @@ struct OutgoingSnapshot {
         lastProgress = now
     }
 
-    /// Repeated offers make a follower repeat its request. A part is sent again only after this time.
+    /// Repeated offers make a follower repeat its request. A snapshot part is sent again only after this time.
     private static let resendDelay = Interval.seconds(1)
 
     func wasJustSent(_ position: PartStart, to node: NodeID, now: Instant) -> Bool {
@@ -62,31 +62,30 @@ struct OutgoingSnapshot {
         sent[node] = (position, now)
     }
 
-    /// The last part may not have reached the follower, which has to request it again.
+    /// The last snapshot part may not have reached the follower, which has to request it again.
     mutating func partLost(_ node: NodeID) { (requested[node], sent[node]) = (nil, nil) }
 }
 
-/// A snapshot that this replica is receiving.
 package struct IncomingSnapshot {
     let name: SnapshotName
     let byteCount: Int
     let live: [ClosedRange<LogIndex>]
     /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
     let configuration: SnapshotOffer.Configuration?
-    /// All live entries up to this index are on the local disk or no longer needed.
+    /// All entries up to this index that the snapshot refers to are on the local disk or no longer needed.
     var through: LogIndex
-    /// The durable live entries that were received with this offer or an earlier one, ascending.
+    /// The durable entries that were received with this snapshot or with an earlier offered one, ascending.
     package private(set) var received: [EntryLocation] = []
     /// The chunks of the compressed state received so far.
     private var chunks: [Bytes] = []
     private(set) var stateCount = 0
-    /// The part being written: the index that it reaches, and the terms of its entries.
+    /// The snapshot part being written: the index that it reaches, and the terms of its entries.
     package var writing: (through: LogIndex, entries: [LogIndex: Term])?
-    /// The snapshot is complete, and its state is being decoded.
+    /// Whether the snapshot is complete, and its state is being decoded.
     var isDecoding = false
-    /// The snapshot is complete, and its mark is being written.
+    /// The installation in progress, once the snapshot is complete and its final record is being written.
     var install: SnapshotInstall?
-    /// Whether parts are still missing.
+    /// Whether snapshot parts are still missing.
     var isOpen: Bool { install == nil && !isDecoding }
 
     package init(_ offer: SnapshotOffer, after: LogIndex) {
@@ -97,10 +96,10 @@ package struct IncomingSnapshot {
         through = after
     }
 
-    /// Keeps the entries of an earlier offer that are still needed.
+    /// Keeps the entries received with an earlier, unfinished snapshot that this one also needs.
     mutating func inherit(_ earlier: IncomingSnapshot) {
         guard earlier.through > through else { return }
-        // Both lists are sorted by index.
+        // One pass suffices, because the received entries and the needed ranges are both sorted by index.
         var ranges = live[...]
         received = earlier.received.filter { location in
             while let range = ranges.first, range.upperBound < location.index { ranges = ranges.dropFirst() }
@@ -110,7 +109,7 @@ package struct IncomingSnapshot {
     }
 
     mutating func append(_ chunk: Bytes) {
-        // A small chunk must not keep a large payload alive.
+        // Copy a small chunk, so that it does not pin the large network buffer that it came in.
         chunks.append(chunk.compacted())
         stateCount += chunk.count
     }
@@ -122,7 +121,7 @@ package struct IncomingSnapshot {
     }
 
     /// Records a durable entry. Entries can arrive out of order, because a repair may also have fetched a damaged one.
-    /// - Returns: false if the entry is not in the part being written, or is already recorded.
+    /// - Returns: false if the entry is not in the snapshot part being written, or is already recorded.
     package mutating func append(_ location: EntryLocation) -> Bool {
         guard writing?.entries[location.index] == location.term else { return false }
         let position = received.position(from: location.index)
@@ -131,7 +130,7 @@ package struct IncomingSnapshot {
         return true
     }
 
-    /// Whether the entry was received in this transfer, durable or not, or the installation refers to it.
+    /// Whether the entry was received in this snapshot transfer, durable or not, or the installation refers to it.
     func needs(_ location: EntryLocation) -> Bool {
         received.position(of: location) != nil || writing?.entries[location.index] == location.term
             || install?.live.position(of: location) != nil
@@ -140,25 +139,25 @@ package struct IncomingSnapshot {
     mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         let position = received.position(of: location)
         if let position { received[position] = copy }
-        // The installation's list will replace the log's locations, so it has to follow the move too.
+        // The installation's entry locations will replace those of the log, so they must be updated too.
         let installed = install?.live.position(of: location)
         if let installed { install?.live[installed] = copy }
         return position != nil || installed != nil
     }
 }
 
-/// An installation whose records are being written.
+/// A received snapshot whose records are being written to disk.
 struct SnapshotInstall {
     var leader: NodeID
     var leaderTerm: Term
     var state: any GroupState
     var live: [EntryLocation]
     var keepsSuffix: Bool
-    /// Appends that arrived in the meantime. The leader does not repeat a commit index on an intact link.
+    /// Appends that arrived during the installation. They are kept because the leader does not repeat a commit index.
     private(set) var held: [(message: RaftMessage, entries: [Entry], from: NodeID)] = []
     private var heldBytes = 0
 
-    /// Appends beyond this limit are dropped. The leader resends them because they are not acknowledged.
+    /// Appends that exceed these limits during an installation are dropped unacknowledged, so the leader resends them.
     private static let heldLimit = (bytes: 4 << 20, messages: 256)
 
     init(leader: NodeID, leaderTerm: Term, state: any GroupState, live: [EntryLocation], keepsSuffix: Bool) {

@@ -7,7 +7,6 @@ package struct SnapshotWork: Sendable {
         case decode(Bytes, as: any GroupState.Type, at: LogIndex)
     }
 
-    /// Identifies the job in `SnapshotJobs.finished`.
     package let id: UInt64
     let kind: Kind
 
@@ -26,10 +25,9 @@ package struct SnapshotWork: Sendable {
     }
 }
 
-/// The result of a `SnapshotWork`, for `SnapshotJobs.finished`.
 package struct SnapshotWorkResult: Sendable {
     enum Kind: Sendable {
-        /// Nil when the state is too large.
+        /// The compressed state; nil if it is too large for a snapshot.
         case encoded(Bytes?)
         case decoded(any GroupState)
         case unreadable(String)

@@ -1,7 +1,7 @@
 import Primitives
 
 extension Shard {
-    /// Makes a worker agree with the main shard's decisions about the cluster.
+    /// Updates a worker shard's peers, founding members and permission to campaign from the main shard's state.
     func adopt(_ new: MainShardState) {
         let old = mainState
         mainState = new

@@ -8,7 +8,7 @@ package import Primitives
 package struct ShardLayout: Hashable, Sendable {
     /// The maximum number of shards that can be configured.
     package static let limit = 64
-    /// The number of a shard is kept in the highest byte of its log tickets.
+    /// A ticket identifies a write to the node log. Its highest byte is the number of the shard that submitted it.
     private static let ticketShift: UInt64 = 56
 
     package let workers: Int
@@ -28,10 +28,10 @@ package struct ShardLayout: Hashable, Sendable {
         return 1 + Int((group.rawValue &* 0x9E37_79B9_7F4A_7C15).multipliedFullWidth(by: UInt64(workers)).high)
     }
 
-    /// Returns the number of the shard that has submitted a ticket to the node log.
+    /// Returns the number of the shard that submitted the log write with this ticket.
     package static func shard(ofTicket ticket: UInt64) -> Int { Int(ticket >> ticketShift) }
 
-    /// Returns the completions of each shard in their original order. The index is the shard's number.
+    /// Splits log write completions by shard, keeping their order. The result is indexed by shard number.
     package static func divide(_ completions: [LogCompletion], workers: Int) -> [[LogCompletion]] {
         var parts = [[LogCompletion]](repeating: [], count: workers + 1)
         for completion in completions { parts[shard(ofTicket: completion.ticket)].append(completion) }

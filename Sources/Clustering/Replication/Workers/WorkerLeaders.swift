@@ -29,7 +29,7 @@ struct WorkerLeaders {
         }
     }
 
-    /// Returns the leader that a local replica knows, or else an announced one that is up.
+    /// Returns a group's leader according to its local replica, or else a leader that has announced itself and is up.
     func leader(of group: GroupID, isUp: (NodeID) -> Bool) -> (node: NodeID?, term: Term)? {
         if hosted.contains(group) { return leaders[group] ?? (nil, .zero) }
         return leaders[group].flatMap { $0.node.map(isUp) ?? false ? $0 : nil }

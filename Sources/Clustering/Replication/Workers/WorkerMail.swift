@@ -16,11 +16,11 @@ package protocol WorkerPort: AnyObject {
 
 /// A worker's inputs from one tick of the main shard. The worker processes all of them before any other input.
 package struct WorkerBatch: Sendable {
-    /// Nil if it has not changed.
+    /// The main shard's view of the cluster; nil if it has not changed since the last batch.
     var mainState: MainShardState?
     var steps: [TopologyStep] = []
     var inputs: [WorkerInput] = []
-    /// The marks of the direct links at the end of the tick.
+    /// By peer, the sequence numbers that order the worker shard's connection after the main connection.
     var marks: [(peer: NodeID, marks: PeerLinkMarks)] = []
     /// The size of the messages and commands in `inputs`.
     package internal(set) var byteCount = 0
@@ -28,7 +28,7 @@ package struct WorkerBatch: Sendable {
 
 /// An input that the main shard passes on to a worker.
 enum WorkerInput: Sendable {
-    /// The link to a peer has opened or closed. Without a route, the worker's messages go through the main shard.
+    /// A peer link has opened or closed. Without a route of its own, the worker sends through the main shard.
     case peerLink(NodeID, number: UInt64?, PeerRoute?)
     case peerLinkUp(PeerIdentity, FeatureLevel)
     case peerLinkDown(NodeID)
@@ -50,21 +50,20 @@ enum WorkerInput: Sendable {
     case digestsDiffer(NodeID)
     /// A message that arrived on the main connection, and has passed the main shard's checks of its sender.
     case message(PeerMessageKind, Bytes, group: GroupID, from: NodeID)
-    /// The histories have been written and sent as the worker asked in `WorkerRequest.histories`.
+    /// The main shard has written and sent the start histories that the worker shard's output was waiting for.
     case historiesDone(UInt64)
     case isLive([EntryLocation], requestID: UInt64)
     case relocated([Relocation])
     case scrubbed(ScrubReport)
-    /// A closure to run on the worker's shard.
     case task(@Sendable (Shard) -> Void)
 }
 
 /// A request or notification from a worker to the main shard.
 enum WorkerRequest: Sendable {
     case propose(TopologyCommand)
-    /// The worker holds its output back until `WorkerInput.historiesDone`.
+    /// Asks the main shard to write or send the start histories. The worker shard holds its output back until then.
     case histories(StartHistoryNeeds, id: UInt64)
-    /// A process lacks entries that its data directory has acknowledged.
+    /// A peer lacks entries that it acknowledged earlier, so its data directory was rolled back.
     case forgot(PeerIdentity)
     case note(JournalEvent, at: Instant)
     case leaderless(Bool)
@@ -76,21 +75,20 @@ enum WorkerRequest: Sendable {
     case live([Bool], requestID: UInt64)
 }
 
-/// Which data directory histories must be written or sent before a worker's output is released; see `StartHistoryExchange`.
+/// How the main shard must write or send the start histories before a worker shard's output is released.
 struct StartHistoryNeeds: Equatable, Sendable {
-    /// The output has entries that must follow a record of the histories.
+    /// Whether the output has log entries, before which the start histories must be written.
     var hasEntries = false
     var isNewTerm = false
-    /// The peers to which the output sends votes.
+    /// The peers to which the worker's output sends votes. They must be sent this node's log position first.
     var voters: [NodeID] = []
 }
 
-/// The output of one worker tick for the main shard and its owner.
+/// The output of one tick of a worker shard for the main event loop.
 package struct WorkerReport: Sendable {
-    /// The worker's number.
     let shard: Int
     var requests: [WorkerRequest] = []
-    /// Only the leader changes, gateway messages, events and the output of the services.
+    /// The output that the main loop handles: leader changes, gateway messages, events and state machine output.
     var output = ShardOutput()
     /// The size of the messages for this node's gateways.
     var byteCount = 0
@@ -113,7 +111,7 @@ struct MainShardState: Equatable, Sendable {
     var founders: [GroupDescriptor.Member] = []
     var peers: [Peer] = []
     var isIsolated = false
-    /// Whether the data directory histories contain node starts that must be written before the next entry.
+    /// Whether the start histories contain node starts that must be written before the next entry.
     var hasUnrecordedStarts = true
 
     init() {}

@@ -1,11 +1,12 @@
 import PeerLink
 import Primitives
 
-/// Sequence numbers that count the ticks in which a main shard sent a peer anything other than gateway messages.
+/// Marks are sequence numbers that count the ticks in which a main shard sent a peer anything other than gateway
+/// messages.
 ///
-/// A worker's message may depend on an earlier one of its main shard, such as a queue's creation or the data directory
-/// histories that validate the peer link. Workers use separate connections, so a worker announces the last mark that
-/// its main shard sent, and the receiver holds the following messages until that mark has arrived.
+/// A worker's message may depend on an earlier one of its main shard, such as a queue's creation or the start histories
+/// that validate the peer link. Workers use separate connections, so a worker announces the last mark that its main
+/// shard sent, and the receiver holds the following messages until that mark has arrived.
 struct PeerLinkMarks: Equatable, Sendable {
     var sent: UInt64 = 0
     var received: UInt64 = 0
@@ -22,14 +23,14 @@ struct PeerLinkMarks: Equatable, Sendable {
     }
 }
 
-/// A worker's share of the link to one peer.
+/// A worker shard's share of one peer link.
 struct WorkerPeerLink {
-    /// The maximum number of bytes buffered while waiting for a mark. Beyond this, the peer link is reset.
+    /// The most bytes that are buffered while waiting for the main connection to catch up. More reset the peer link.
     private static let waitingLimit = 64 << 20
 
     /// Distinguishes this peer link from earlier ones to the same peer.
     let number: UInt64
-    /// Nil if the main shard relays the worker's messages.
+    /// The target of the worker shard's own connection; nil if the main shard relays its messages.
     let route: PeerRoute?
     var marks = PeerLinkMarks()
     /// Whether the connection that carries the worker's messages has more data than it can take.
@@ -37,7 +38,7 @@ struct WorkerPeerLink {
     /// The bytes passed to the main shard for relaying that it has not acknowledged yet.
     var relayedBytes = 0
     private var announcedMark: UInt64 = 0
-    /// Starts at 1, because the first mark follows the data directory histories, which must precede all messages.
+    /// The main connection's sequence number that payloads wait for. It starts at 1, so the start histories come first.
     private var awaitedMark: UInt64 = 1
     private var waiting = Ring<Bytes>()
     private var waitingBytes = 0
@@ -47,7 +48,7 @@ struct WorkerPeerLink {
         self.route = route
     }
 
-    /// Returns the payload that has to precede the next ones, if the main shard has sent a mark since the last call.
+    /// Returns a payload that announces the main connection's sequence number, if that has advanced. Send it first.
     mutating func takeAnnouncement() -> Bytes? {
         guard announcedMark < marks.sent else { return nil }
         announcedMark = marks.sent
@@ -64,7 +65,7 @@ struct WorkerPeerLink {
         return true
     }
 
-    /// Returns the next payload whose mark has arrived.
+    /// Returns the next received payload, once the messages that preceded it on the main connection have arrived.
     mutating func next() throws(DecodingFailure) -> Bytes? {
         while awaitedMark <= marks.received, let payload = waiting.popFirst() {
             waitingBytes -= payload.count

@@ -5,21 +5,21 @@ package import Primitives
 package struct WorkerOutput {
     /// The worker's own connections that have to be opened, or closed if the route is nil.
     package var routes: [(peer: NodeID, route: PeerRoute?)] = []
-    /// Records, releases, reads, snapshot work and payloads for the worker's own connections.
+    /// Log writes, freed log space, disk reads, snapshot work, and payloads for the worker shard's own connections.
     package var work: [ShardOutput] = []
-    /// For `WorkerShards.handle` on the main shard.
+    /// The report to pass to the main shard, which handles it in `WorkerShards.handle`.
     package var report: WorkerReport?
 }
 
 /// Connects a worker's `Shard` to the main shard and to its own peer connections. It is pure, like the shard.
 package final class WorkerShard {
-    /// Output that must wait for the data directory histories and for the output of earlier ticks.
+    /// Output that waits for the main shard to write or send the start histories, or behind earlier output that does.
     private struct Held {
-        /// The ID of the `WorkerRequest.histories` that the output waits for; zero if none.
+        /// The ID of the request to the main shard that this output waits for; zero if none.
         var awaits: UInt64 = 0
         var work = ShardOutput()
         var payloads: [(to: NodeID, link: UInt64, payload: Bytes)] = []
-        /// Replies to `WorkerInput.isLive`, which must follow the records that made entries obsolete.
+        /// Replies that tell log compaction which entries are needed. They must follow the records that obsolete any.
         var answers: [WorkerRequest] = []
     }
 
@@ -33,7 +33,7 @@ package final class WorkerShard {
 
     init(_ shard: Shard) { self.shard = shard }
 
-    /// Whether records of earlier ticks wait for the main shard.
+    /// Whether log records of earlier ticks are held back until the main shard has written the start histories.
     package var isHoldingOutput: Bool { !held.isEmpty }
 
     // MARK: From the main shard

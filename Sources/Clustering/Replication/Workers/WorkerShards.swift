@@ -2,7 +2,7 @@ package import LogStore
 package import PeerLink
 package import Primitives
 
-/// What the owner of the main shard has to do about a worker's report.
+/// The work that the main event loop has to perform for a worker shard's report.
 package struct WorkerEffects {
     /// The events, the output for the gateways, and the payloads to relay over the main connections.
     package var output: ShardOutput
@@ -13,7 +13,7 @@ package struct WorkerEffects {
 
 /// The main shard's side of its workers: collects their inputs during a tick, and handles their reports.
 ///
-/// It is empty on a worker, and on a node whose main shard hosts all groups.
+/// There are no workers to manage on a worker shard, or on a node whose main shard hosts all groups.
 package final class WorkerShards {
     private struct PeerLinkState {
         let number: UInt64
@@ -22,7 +22,7 @@ package final class WorkerShards {
         var marks = PeerLinkMarks()
         /// The workers whose connections are backed up, and the bytes of commands that each has been given since.
         var backedUp: [Int: Int] = [:]
-        /// For each worker, the relayed bytes that have not been acknowledged with `WorkerInput.relayed` yet.
+        /// For each worker shard, the bytes that the main shard has relayed to the peer and not yet reported back.
         var relayed: [Int: Int] = [:]
         /// The bytes of this tick's commands for the peer.
         var commandBytes = 0
@@ -36,7 +36,7 @@ package final class WorkerShards {
 
     private unowned let shard: Shard
     private let layout: ShardLayout
-    /// Worker N is at index N - 1, here and in `batches`.
+    /// The worker shards. Worker N is at index N - 1, here and in `batches`.
     private var ports: [any WorkerPort] = []
     private var batches: [WorkerBatch]
     package let isEmpty: Bool
@@ -81,10 +81,9 @@ package final class WorkerShards {
         whileStopped { [body(shard)] + ports.map { $0.withShard(body) } }
     }
 
-    /// Returns the sum over this shard and its workers.
     package func sum(_ count: (Shard) -> Int) -> Int { fromAll(count).reduce(0, +) }
 
-    /// Pauses all workers while `body` runs, so that its visits wait only for the longest tick in progress in total.
+    /// Pauses all worker shards at once while `body` runs, so that accessing each in turn waits for one tick at most.
     package func whileStopped<Value>(_ body: () throws -> Value) rethrows -> Value {
         for port in ports { port.pause() }
         defer { for port in ports { port.resume() } }
@@ -142,7 +141,7 @@ package final class WorkerShards {
             peerLinks[peer]?.marks.received = try PeerLinkMarks.decode(content)
             hasNewMarks = true
             return true
-        // With direct connections, each shard asks its counterpart.
+        // If the worker shards have their own connections, each gets this request directly from its counterpart.
         case .leadershipRequest where peerLinks[peer]?.isDirect ?? false: return false
         case .leadershipRequest, .leadershipDenial, .leaderAnnouncement, .reachableNodes, .logEnds:
             enqueue(.message(kind, content, group: group, from: peer))
@@ -160,7 +159,7 @@ package final class WorkerShards {
         enqueue(.isLive(locations, requestID: requestID))
     }
 
-    // MARK: Links
+    // MARK: Peer links
 
     /// Tells the workers that a peer link has opened. Must be called before `Shard.peerLinkUp`.
     ///
@@ -192,10 +191,10 @@ package final class WorkerShards {
 
     // MARK: The end of a tick
 
-    /// Whether inputs were added after the last `post`.
+    /// Whether inputs have been collected that were not passed to the worker shards yet.
     var hasUnposted: Bool { batches.contains { !$0.inputs.isEmpty } }
 
-    /// Closes the tick's messages on the main connections with a mark.
+    /// Ends the tick's messages on each main connection with a sequence number that workers' messages can wait for.
     func writeMarks() {
         for peer in shard.peerNodes {
             guard let link = peerLinks[peer], link.isDirect, let box = shard.peers.outboxes[peer],
@@ -206,8 +205,8 @@ package final class WorkerShards {
         }
     }
 
-    /// Posts what a tick has collected. It must be called after the tick's records were submitted and its payloads
-    /// sent, so that those of the workers follow them.
+    /// Passes the tick's inputs to the worker shards. Must be called after the tick's records were submitted and its
+    /// payloads sent, so that those of the workers follow them.
     package func post(after output: ShardOutput) {
         guard !isEmpty else { return }
         let present = MainShardState(of: shard)
