@@ -66,22 +66,22 @@ import Testing
         #expect(complete(4, in: &barriers) == [4])
     }
 
-    @Test func factsComeInOrderWithTheirTicket() {
+    @Test func noticesComeInOrderWithTheirTicket() {
         var barriers = DurabilityBarriers()
         barriers.add(.hardState(GroupID(1), HardState(term: Term(3), vote: NodeID(2))))
         barriers.add(.entries(GroupID(2), term: Term(4), through: LogIndex(9)))
         #expect(tick(&barriers, hasRecords: true).ticket == 1)
         barriers.add(.entries(GroupID(2), term: Term(4), through: LogIndex(10)))
         #expect(tick(&barriers, hasRecords: true).ticket == 2)
-        let facts = barriers.complete(through: 1).facts
-        #expect(facts.count == 2)
-        guard case .hardState(GroupID(1), HardState(term: Term(3), vote: NodeID(2)))? = facts.first,
-            case .entries(GroupID(2), term: Term(4), through: LogIndex(9))? = facts.last
+        let notices = barriers.complete(through: 1).notices
+        #expect(notices.count == 2)
+        guard case .hardState(GroupID(1), HardState(term: Term(3), vote: NodeID(2)))? = notices.first,
+            case .entries(GroupID(2), term: Term(4), through: LogIndex(9))? = notices.last
         else {
-            Issue.record("\(facts)")
+            Issue.record("\(notices)")
             return
         }
-        #expect(barriers.complete(through: 2).facts.count == 1)
+        #expect(barriers.complete(through: 2).notices.count == 1)
     }
 
     @Test func entriesCountUntilTheyAreDurable() {
@@ -155,7 +155,7 @@ import Testing
         barriers.forget(GroupID(1))
         let due = barriers.complete(through: tick(&barriers, hasRecords: true).ticket)
         #expect(due.messages.map(\.group.rawValue) == [2, 2])
-        let told: [GroupID?] = due.facts.map { if case .entries(let group, _, _) = $0 { group } else { nil } }
+        let told: [GroupID?] = due.notices.map { if case .entries(let group, _, _) = $0 { group } else { nil } }
         #expect(told == [GroupID(2), GroupID(2)])
     }
 }

@@ -113,7 +113,7 @@ package struct DurabilityBarriers {
     /// Removes and returns the notifications and messages that waited for the log writes up to `ticket`.
     package mutating func complete(
         through ticket: UInt64
-    ) -> (facts: [Notice], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {
+    ) -> (notices: [Notice], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {
         var notices: [Notice] = []
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
         while let first = waiting.first, first.ticket <= ticket {

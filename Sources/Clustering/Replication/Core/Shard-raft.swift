@@ -203,9 +203,9 @@ extension Shard {
         self.now = now
         for completion in completions {
             for location in completion.locations { recordLocation(location) }
-            let (facts, messages) = barriers.complete(through: completion.ticket)
-            for fact in facts {
-                switch fact {
+            let (notices, messages) = barriers.complete(through: completion.ticket)
+            for notice in notices {
+                switch notice {
                 case .entries(let group, let term, let through):
                     guard let replica = replicas[group] else { continue }
                     step(replica) { $0.durable(term: term, through: through, into: &$1) }

@@ -20,9 +20,7 @@ extension Shard {
             sum.failovers = sum.failovers + times.failovers
         }
     }
-}
 
-extension Shard {
     func note(_ event: JournalEvent) {
         if isMain { reports.journal.note(event, at: now) } else { requests.append(.note(event, at: now)) }
     }

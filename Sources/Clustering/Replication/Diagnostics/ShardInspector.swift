@@ -76,7 +76,7 @@ package struct ShardInspector {
         var use = ShardMemoryUse(undurable: shard.barriers.entryBytes, reading: shard.entryLoader.readingBytes)
         for replica in shard.allReplicas {
             use.cached += replica.tail.byteCount
-            for window in replica.readBuffers.values { use.readBuffers += window.byteCount }
+            for buffer in replica.readBuffers.values { use.readBuffers += buffer.byteCount }
         }
         return use
     }

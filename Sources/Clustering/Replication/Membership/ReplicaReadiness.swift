@@ -5,7 +5,6 @@ import Topology
 protocol ReplicaReadinessHost: ShardContext {
     var store: StoreID { get }
     var histories: StartHistoryExchange { get }
-    var balancer: LeadershipBalancer { get }
     var lifecycle: ReplicaLifecycle { get }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool

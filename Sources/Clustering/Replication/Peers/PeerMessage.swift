@@ -131,7 +131,7 @@ package struct PeerPayloadReader {
         return (head.0, head.1, payload[start..<offset])
     }
 
-    private static let headLength = 13
+    static let headLength = 13
 }
 
 /// A peer message for a particular event loop: the loop's number and the content.

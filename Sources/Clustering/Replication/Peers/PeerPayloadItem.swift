@@ -23,7 +23,7 @@ package struct PeerPayloadItem: Sendable {
         var reader = PeerPayloadReader(payload)
         var start = 0
         while let message = try? reader.next() {
-            let end = start + PeerPayloadItem.headLength + message.content.count
+            let end = start + PeerPayloadReader.headLength + message.content.count
             items.append(
                 PeerPayloadItem(
                     kind: message.kind, group: message.group, content: message.content, payload: payload[start..<end]))
@@ -31,6 +31,4 @@ package struct PeerPayloadItem: Sendable {
         }
         return items
     }
-
-    private static let headLength = 13
 }

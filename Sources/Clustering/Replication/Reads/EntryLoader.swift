@@ -40,8 +40,8 @@ package final class EntryLoader {
     /// - Returns: the last index and the size of the read; nil if none was started.
     @discardableResult
     func read(_ replica: Replica, from index: LogIndex, for purpose: ReadPurpose) -> (through: LogIndex, bytes: Int)? {
-        var window = replica.readBuffers[purpose] ?? ReadBackBuffer()
-        guard window.reading == nil, window.retryAt <= shard.now else { return nil }
+        var buffer = replica.readBuffers[purpose] ?? ReadBackBuffer()
+        guard buffer.reading == nil, buffer.retryAt <= shard.now else { return nil }
         // With many readers each reads less, so that they do not evict one another's buffers.
         let readers = budget.bufferCount + reads.count + 1
         let readAhead = max(1, min(shard.configuration.readAhead, halfLimit / readers))
@@ -56,8 +56,8 @@ package final class EntryLoader {
             next = location.index.next
         }
         guard locations.first?.index == index else { return nil }
-        window.reading = request(locations, of: replica.group, for: purpose)
-        replica.readBuffers[purpose] = window
+        buffer.reading = request(locations, of: replica.group, for: purpose)
+        replica.readBuffers[purpose] = buffer
         return (next - 1, size)
     }
 
@@ -94,13 +94,13 @@ package final class EntryLoader {
         guard replica.readBuffers[pending.purpose]?.reading == id else { return }
         switch result {
         case .failure(let failure):
-            var window = ReadBackBuffer()
+            var buffer = ReadBackBuffer()
             // Entries that were relocated are read again at once from their new location.
             let hasMoved = !pending.locations.allSatisfy { replica.needs($0) }
-            window.retryAt = hasMoved ? now : now + Self.retryDelay
-            replica.readBuffers[pending.purpose] = window
+            buffer.retryAt = hasMoved ? now : now + Self.retryDelay
+            replica.readBuffers[pending.purpose] = buffer
             switch pending.purpose {
-            case .apply, .delivery: retries.insert(pending.group, at: window.retryAt)
+            case .apply, .delivery: retries.insert(pending.group, at: buffer.retryAt)
             // Drop the appends that waited for the failed read. The next retransmission sends them again.
             case .follower(let node):
                 replica.leadership?.waitingAppends[node] = nil
@@ -111,11 +111,11 @@ package final class EntryLoader {
             if !hasMoved { shard.output.events.append(.readFailed(pending.group, "\(failure)")) }
             return
         case .success(let entries):
-            var window = ReadBackBuffer()
-            window.fill(entries)
-            replica.readBuffers[pending.purpose] = window
+            var buffer = ReadBackBuffer()
+            buffer.fill(entries)
+            replica.readBuffers[pending.purpose] = buffer
             let key = ReadBudget.BufferKey(group: pending.group, purpose: pending.purpose)
-            budget.bufferFilled(key, read: id, bytes: window.byteCount, now: now)
+            budget.bufferFilled(key, read: id, bytes: buffer.byteCount, now: now)
         }
         switch pending.purpose {
         case .apply, .delivery: shard.enqueue(replica)

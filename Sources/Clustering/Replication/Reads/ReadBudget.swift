@@ -45,14 +45,14 @@ struct ReadBudget {
     /// limit alone, since it can consist of one large entry.
     mutating func evictBuffer(limit: Int, now: Instant) -> BufferKey? {
         while let (key, read, expires) = fills.first {
-            guard let window = buffers[key], window.read == read else {
+            guard let buffer = buffers[key], buffer.read == read else {
                 fills.popFirst()
                 continue
             }
             guard expires <= now || (bufferBytes > limit && buffers.count > 1) else { return nil }
             fills.popFirst()
             buffers[key] = nil
-            bufferBytes -= window.bytes
+            bufferBytes -= buffer.bytes
             return key
         }
         return nil

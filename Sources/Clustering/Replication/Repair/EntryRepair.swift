@@ -18,7 +18,6 @@ protocol EntryRepairHost: ShardContext {
     func eligibilityChanged(_ replica: Replica)
     func writeReplicaMetadata(_ replica: Replica)
     func release(_ location: EntryLocation)
-    func release(_ locations: [EntryLocation])
 }
 
 /// Counts of the damage that a shard has found and repaired since it started.

@@ -23,7 +23,6 @@ protocol ReplicaLifecycleHost: ShardContext {
     func write(_ record: LogRecord, of replica: Replica)
     func writeReplicaMetadata(_ replica: Replica)
     func release(_ location: EntryLocation)
-    func release(_ locations: [EntryLocation])
     func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
     func addReplica(_ replica: Replica)
     func removeReplica(_ group: GroupID, at index: LogIndex)

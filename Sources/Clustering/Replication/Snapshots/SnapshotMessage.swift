@@ -40,22 +40,11 @@ package struct SnapshotOffer: Hashable, Sendable {
     /// The entries at or below the snapshot's index that are still needed; ascending and disjoint.
     package var live: [ClosedRange<LogIndex>]
     /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
-    package var configuration: Configuration?
-
-    /// A Raft configuration and the index of the entry that introduced it.
-    package struct Configuration: Hashable, Sendable {
-        package var index: LogIndex
-        package var descriptor: GroupDescriptor
-
-        package init(index: LogIndex, descriptor: GroupDescriptor) {
-            self.index = index
-            self.descriptor = descriptor
-        }
-    }
+    package var configuration: GroupConfiguration?
 
     package init(
         name: SnapshotName, leaderTerm: Term, byteCount: Int, live: [ClosedRange<LogIndex>],
-        configuration: Configuration? = nil
+        configuration: GroupConfiguration? = nil
     ) {
         self.name = name
         self.leaderTerm = leaderTerm
@@ -157,10 +146,10 @@ extension SnapshotMessage {
 
     private static func configuration(
         _ reader: inout ByteReader, upTo last: LogIndex
-    ) throws(DecodingFailure) -> SnapshotOffer.Configuration {
+    ) throws(DecodingFailure) -> GroupConfiguration {
         let index = LogIndex(try reader.read())
         guard index > .zero, index <= last else { throw .invalid("configuration index") }
-        return SnapshotOffer.Configuration(index: index, descriptor: try GroupDescriptor(lengthPrefixed: &reader))
+        return GroupConfiguration(index: index, descriptor: try GroupDescriptor(lengthPrefixed: &reader))
     }
 
     private static func ranges(

@@ -17,7 +17,6 @@ protocol SnapshotReceiverHost: ShardContext {
     func configurationChanged(_ replica: Replica)
     func writeReplicaMetadata(_ replica: Replica)
     func awaitDisk(_ replica: Replica)
-    func release(_ location: EntryLocation)
     func release(_ locations: [EntryLocation])
     func dropUnneeded(_ replica: Replica)
     func dropCachedEntries(of replica: Replica)

@@ -67,10 +67,10 @@ final class SnapshotSender {
     }
 
     /// Returns the configuration at a snapshot's index; nil if it is the group's initial configuration.
-    private func offeredConfiguration(of replica: Replica, at index: LogIndex) -> SnapshotOffer.Configuration? {
+    private func offeredConfiguration(of replica: Replica, at index: LogIndex) -> GroupConfiguration? {
         let placed = replica.raft.configuration(at: index)
         guard placed.index > .zero, let descriptor = replica.descriptors[placed.index] else { return nil }
-        return SnapshotOffer.Configuration(index: placed.index, descriptor: descriptor)
+        return GroupConfiguration(index: placed.index, descriptor: descriptor)
     }
 
     /// Sends the offer to the followers that waited for the state to be encoded.

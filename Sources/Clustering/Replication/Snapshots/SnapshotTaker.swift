@@ -9,7 +9,6 @@ protocol SnapshotTakerHost: ShardContext {
     var snapshotSender: SnapshotSender { get }
 
     func flushDeferred(_ replica: Replica)
-    func release(_ location: EntryLocation)
     func release(_ locations: [EntryLocation])
     func dropUnneeded(_ replica: Replica)
 }

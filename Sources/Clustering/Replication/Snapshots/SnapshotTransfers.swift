@@ -9,7 +9,7 @@ struct OutgoingSnapshot {
     var state: Bytes?
     let live: [ClosedRange<LogIndex>]
     /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
-    let configuration: SnapshotOffer.Configuration?
+    let configuration: GroupConfiguration?
     /// When the state was encoded, or a follower last requested or was sent a new snapshot part.
     var lastProgress: Instant
     /// The followers that get an offer once the state is encoded.
@@ -34,7 +34,7 @@ struct OutgoingSnapshot {
     static let timeout = Interval.seconds(5)
 
     init(
-        name: SnapshotName, live: [ClosedRange<LogIndex>], configuration: SnapshotOffer.Configuration?,
+        name: SnapshotName, live: [ClosedRange<LogIndex>], configuration: GroupConfiguration?,
         lastProgress: Instant
     ) {
         self.name = name
@@ -71,7 +71,7 @@ package struct IncomingSnapshot {
     let byteCount: Int
     let live: [ClosedRange<LogIndex>]
     /// The configuration at the snapshot's index; nil if it is the group's initial configuration.
-    let configuration: SnapshotOffer.Configuration?
+    let configuration: GroupConfiguration?
     /// All entries up to this index that the snapshot refers to are on the local disk or no longer needed.
     var through: LogIndex
     /// The durable entries that were received with this snapshot or with an earlier offered one, ascending.

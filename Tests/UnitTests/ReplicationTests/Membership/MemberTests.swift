@@ -246,7 +246,7 @@ import Topology
         #expect(catchUp.isStuck(now: .zero + .milliseconds(12_000)))
     }
 
-    // MARK: Notes
+    // MARK: Replica metadata
 
     private static func descriptor(_ stores: UInt64...) -> GroupDescriptor {
         let members = stores.enumerated().map { index, store in
@@ -285,7 +285,7 @@ import Topology
         #expect(try ReplicaMetadata(decoding: Bytes([2, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0])) == old)
     }
 
-    /// What counts of a note is what the log has, and everything that a snapshot covers.
+    /// A stored configuration is valid if the log has its entry or a snapshot covers it.
     @Test func aNoteCountsAsFarAsTheLogHasItsEntries() {
         let metadata = metadata()
         func indices(_ metadata: ReplicaMetadata, base: UInt64, terms: [UInt64: UInt64]) -> [LogIndex] {

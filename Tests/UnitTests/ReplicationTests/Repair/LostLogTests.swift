@@ -87,7 +87,7 @@ import Topology
         #expect(nodes.topology(of: 2)?.isServing == true || nodes.topology(of: 3)?.isServing == true)
     }
 
-    /// An older copy has forgotten more than its note says, and may have had any group before.
+    /// An older copy has forgotten more than its replica metadata says, and may have had any group before.
     @Test func aNodeThatIsHeldBackGetsNoVoteByACommitNorInANewGroup() throws {
         let nodes = nodes()
         nodes[3].rollbacks.suspendVoting(now: nodes.now)
@@ -120,8 +120,7 @@ import Topology
         #expect(nodes[1].inspector.counted(of: NodeID(3), in: .topology) == nodes.topology(of: 1)?.commit)
     }
 
-    /// A log that once was longer than it will be for a long time: an entry of a later term says as much as one so far
-    /// down, and where nothing happens the replica sees to it that there is one.
+    /// A committed entry of a later term also verifies the log, and the replica forces one in an idle group.
     @Test func itVotesInAGroupWhereNothingHappens() throws {
         let nodes = nodes()
         nodes.advance(milliseconds: 500)
@@ -161,8 +160,7 @@ import Topology
         #expect(nodes.topology(of: 3)?.mayVote == true)
     }
 
-    /// With one node gone, one in the middle of a transfer and one whole there is a majority: of what the second
-    /// acknowledged nothing is missing, and the third has it.
+    /// An interrupted transfer loses no acknowledged entry, so that replica and an intact one form a majority.
     @Test func anInterruptedTransferCostsNoVote() {
         let nodes = ToyNodes(groups: [
             NodeID(3): [
@@ -218,8 +216,7 @@ import Topology
         #expect(nodes.topology(of: 3)?.isServing == true)
     }
 
-    /// A crash may come between the snapshot that settles everything and the note of that; nothing else may ever be
-    /// committed again.
+    /// A crash can follow the snapshot that verifies the log before that is recorded, and no commit may come later.
     @Test func whatASnapshotCoversIsNotInDoubt() throws {
         let configuration = ToyNodes.snapshotsOften
         let nodes = ToyNodes(configuration)
@@ -323,10 +320,9 @@ import Topology
         #expect(nodes[3].replicaGroups == [.topology])
     }
 
-    // MARK: Notes
+    // MARK: Replica metadata
 
-    /// It may have said that a transfer was interrupted, or who the members are: what is written in its place must not
-    /// say the opposite.
+    /// The record that replaces damaged metadata must not rule out an interrupted transfer or changed members.
     @Test func aDamagedNoteStaysOneOverStarts() throws {
         var nodes = founded([group(metadata: Bytes(), mayVote: false)])
         #expect(nodes.topology(of: 3)?.mayVote == false)
