@@ -68,7 +68,8 @@ import Testing
         let results: [Result<Int, EntryReadFailure>] = [
             .success(1), .failure(.damaged(locations[1])), .success(1), .success(1),
         ]
-        var (reads, damaged) = ([[UInt64]](), [EntryLocation?]())
+        var reads = [[UInt64]]()
+        var damaged = [EntryLocation?]()
         for result in results {
             reads.append((scrub.beginRead(bytes: 200) + scrub.beginRead(bytes: 200)).map(\.index.rawValue))
             damaged.append(scrub.endRead(result))

@@ -138,7 +138,8 @@ final class ToyNodes {
         let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
         var groups = recovered(of: node)
         if let (group, index) = damaged[node], let position = groups.firstIndex(where: { $0.group == group }) {
-            (groups[position].damaged, groups[position].mayLead) = ([index], false)
+            groups[position].damaged = [index]
+            groups[position].mayLead = false
         }
         shards[Int(node.rawValue) - 1] = makeShard(node, ToyNodes.store(node), incarnation, groups)
     }

@@ -33,7 +33,8 @@ extension Shard {
     }
 
     func perform(_ replica: Replica, incoming: [Entry]) {
-        let (hardState, persisted) = (ready.hardState, ready.persist)
+        let hardState = ready.hardState
+        let persisted = ready.persist
         if let state = hardState {
             write(.hardState(group: replica.group, term: state.term, vote: state.vote), of: replica)
             barriers.add(.hardState(replica.group, state))
@@ -72,7 +73,9 @@ extension Shard {
         for node in ready.snapshotNeeded { snapshotSender.offer(replica, to: node) }
         if let change = ready.leader { leaderChanged(replica, to: change.leader) }
         // Installing a snapshot of the metadata creates replicas, whose steps overwrite `ready`.
-        let (readable, failedReads, violations) = (ready.readable, ready.failedReads, ready.violations)
+        let readable = ready.readable
+        let failedReads = ready.failedReads
+        let violations = ready.violations
         let isCommitNew = ready.commit != nil
         if ready.snapshotInstalled != nil { snapshotReceiver.completeInstallation(replica) }
         if isCommitNew {

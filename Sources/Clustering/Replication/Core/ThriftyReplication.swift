@@ -23,7 +23,10 @@ package struct ThriftyReplication {
         if heldSince == nil { heldSince = now }
     }
 
-    package mutating func release() { (heldSince, heldBytes) = (nil, 0) }
+    package mutating func release() {
+        heldSince = nil
+        heldBytes = 0
+    }
 
     package mutating func quorumWasQuick() { pause = .zero }
 

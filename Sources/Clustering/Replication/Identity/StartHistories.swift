@@ -172,7 +172,8 @@ package struct StartHistories: Hashable, Sendable {
             found: StoreMark(incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
         start.frame = try reader.readVarint()
         let flags = try reader.read(UInt8.self)
-        (start.isFollowed, start.isAccepted) = (flags & 1 != 0, flags & 2 != 0)
+        start.isFollowed = flags & 1 != 0
+        start.isAccepted = flags & 2 != 0
         return start
     }
 }

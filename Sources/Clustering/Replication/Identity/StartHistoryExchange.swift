@@ -71,7 +71,8 @@ package final class StartHistoryExchange {
     func restore(_ recovered: RecoveredStore) {
         let storedMetadata = recovered.groups.first { $0.group == .topology }?.configuration
         if let recorded = storedMetadata.flatMap({ try? ReplicaMetadata(decoding: $0) })?.histories {
-            (known, isRecorded) = (recorded, true)
+            known = recorded
+            isRecorded = true
         }
         let found = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
         let nonce = UInt32(truncatingIfNeeded: shard.random.next())
@@ -162,7 +163,8 @@ package final class StartHistoryExchange {
         guard isNewTerm || shard.now >= nextRecord, !isIsolated else { return }
         let hasPending = known.hasPending || !offered.isEmpty
         if hasPending { followPendingStarts() }
-        (needsRecord, hasNewStarts) = (false, false)
+        needsRecord = false
+        hasNewStarts = false
         nextRecord = shard.now + Self.recordInterval
         write()
     }
@@ -299,10 +301,13 @@ package final class StartHistoryExchange {
         }
         // New node starts are sent to peers and written without delay. Only changes of log positions can wait.
         if !merged.hasSameStarts(as: previous) {
-            (nextMessage, nextRecord, hasNewStarts) = (shard.now, shard.now, true)
+            nextMessage = shard.now
+            nextRecord = shard.now
+            hasNewStarts = true
         }
         if !offered.isEmpty {
-            (needsRecord, nextRecord) = (true, shard.now)
+            needsRecord = true
+            nextRecord = shard.now
         }
         for (peer, offer) in offered.sorted(by: { $0.key < $1.key })
         where merged.followed.dropping(before: offer.acceptances).merged(with: offer) == nil {

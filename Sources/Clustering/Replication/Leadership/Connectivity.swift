@@ -28,7 +28,10 @@ package struct Connectivity {
 
     mutating func report(_ nodes: Set<NodeID>, by peer: NodeID) { reports[peer] = nodes }
 
-    mutating func forget(_ peer: NodeID) { (reports[peer], differences[peer]) = (nil, nil) }
+    mutating func forget(_ peer: NodeID) {
+        reports[peer] = nil
+        differences[peer] = nil
+    }
 
     /// Compares the nodes that each peer reaches with those that this node reaches now.
     /// - Returns: the peers that reached fewer nodes for some time, have recovered, and may get their leaderships back.

@@ -26,7 +26,8 @@ struct Reconciliation {
     /// Whether the leader has yet to start replicating to nodes that have new data directories.
     fileprivate var needsFirstAppend = false
     /// The membership revision that was last reported to the metadata as complete.
-    fileprivate var dismissal = (revision: UInt64(0), again: Instant.zero)
+    fileprivate var reportedRevision: UInt64 = 0
+    fileprivate var nextReport = Instant.zero
 }
 
 /// What a leader has observed of the members that cannot vote yet.
@@ -225,10 +226,11 @@ final class MembershipReconciler {
 
     /// Records in the metadata that the leaving members have left. The command is repeated, because it may be lost.
     private func dismissLeaving(_ replica: Replica, revision: UInt64) {
-        guard let last = replica.leadership?.reconciliation.dismissal,
-            last.revision != revision || shard.now >= last.again
+        guard let last = replica.leadership?.reconciliation,
+            last.reportedRevision != revision || shard.now >= last.nextReport
         else { return }
-        replica.leadership?.reconciliation.dismissal = (revision, shard.now + shard.configuration.topologyTimeout)
+        replica.leadership?.reconciliation.reportedRevision = revision
+        replica.leadership?.reconciliation.nextReport = shard.now + shard.configuration.topologyTimeout
         _ = shard.propose(.queueMembersSettled(replica.group.rawValue, revision: revision), now: shard.now)
     }
 

@@ -17,7 +17,8 @@ final class MetadataProposer {
     private unowned let shard: any MetadataProposerHost
     private var requests = TopologyRequests()
     /// The highest feature level that this node has proposed as the metadata leader in `proposalTerm`.
-    private var proposedLevel = (level: FeatureLevel.first, term: Term.zero)
+    private var proposedLevel = FeatureLevel.first
+    private var proposalTerm = Term.zero
 
     init(_ shard: any MetadataProposerHost) { self.shard = shard }
 
@@ -118,9 +119,10 @@ final class MetadataProposer {
         }
         let term = replica.raft.term
         guard level > shard.topology.featureLevel,
-            proposedLevel.term < term || proposedLevel.level < level
+            proposalTerm < term || proposedLevel < level
         else { return }
-        proposedLevel = (level, term)
+        proposedLevel = level
+        proposalTerm = term
         _ = propose(.raiseFeatureLevel(level))
     }
 }

@@ -52,8 +52,10 @@ final class CatchUpWindow {
 
     /// Drops all batches in flight and all waiting groups, because the peer link was lost.
     func reset() {
-        (batches, byteCount) = ([], 0)
-        (waiting, waitingGroups) = (Ring(), [])
+        batches = []
+        byteCount = 0
+        waiting = Ring()
+        waitingGroups = []
     }
 
     private func isFull(_ limit: Int) -> Bool {

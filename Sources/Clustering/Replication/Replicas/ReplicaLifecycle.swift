@@ -293,7 +293,8 @@ package final class ReplicaLifecycle {
         shard.now = now
         shard.workers.enqueue(.relocated(relocations))
         for relocation in relocations where shard.hosts(relocation.from.group) {
-            let (from, to) = (relocation.from, relocation.to)
+            let from = relocation.from
+            let to = relocation.to
             let isTaken =
                 shard.replicas[from.group]?.move(from, to: to) ?? undescribed[from.group]?.move(from, to: to) ?? false
             shard.release(isTaken ? from : to)

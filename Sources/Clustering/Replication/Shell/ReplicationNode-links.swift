@@ -207,7 +207,7 @@ extension ReplicationNode: PeerLinksDelegate {
         // The next handshake tells the peer to shut down, or to copy all data from the other nodes.
         case .foreignStore(let node, _), .wentBack(let node, _): peerLinks?.reset(node, .closed)
         case .outrun(let known): outrun(by: known)
-        case .copyVerified: renewStamp()
+        case .copyVerified: rollbackFiles.renewStamp()
         case .historyAbandoned:
             setAside("the cluster has continued without this data directory, which may hold confirmed messages")
         default: break

@@ -41,15 +41,12 @@ package final class ReplicationNode {
 
     /// When this instance was created, which is after log recovery.
     package let startedAt = Instant.now
-    /// The notices that are logged only once and have been logged.
-    private var hasLogged = (waiting: false, joiners: false)
+    private var hasLoggedWaiting = false
+    private var hasLoggedJoiners = false
     /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
-    /// The peers' log positions as last read from or submitted to the file `known-stores`.
-    private var knownStores: [StoreID: ProcessFrame]
+    private(set) var rollbackFiles: RollbackFiles
     private var nextKnownStores = Instant.zero
-    /// Whether an operator has accepted an older copy of the data directory, and the metadata is not current yet.
-    private lazy var isAccepted = found == nil
     private var isRestarting = false
     private var majorities = MajorityWatch()
     private var isFlushScheduled = false
@@ -67,7 +64,8 @@ package final class ReplicationNode {
         self.configuration = configuration
         self.opening = opening
         self.found = found
-        self.knownStores = knownStores
+        self.rollbackFiles = RollbackFiles(
+            disk: disk, thread: io.snapshotThread, logger: logger, knownStores: knownStores, isAccepted: found == nil)
         self.disk = disk
         self.eventLoop = eventLoop
         self.otherLoops = otherLoops + workerLoops
@@ -228,8 +226,8 @@ package final class ReplicationNode {
         delegate?.observe(.tick(.now))
         if !workers.isEmpty { shard.histories.noteDurable(frame: io.writer.lastFrame) }
         if configuration.mayHaveJoiners { watchJoiners() }
-        if !hasLogged.waiting, let formation, Instant.now - startedAt >= ReplicationNode.formationNoticeDelay {
-            hasLogged.waiting = true
+        if !hasLoggedWaiting, let formation, Instant.now - startedAt >= ReplicationNode.formationNoticeDelay {
+            hasLoggedWaiting = true
             logger.notice("the cluster is not bootstrapped yet: \(formation.waitingFor)")
         }
         watchMajorities()
@@ -237,15 +235,15 @@ package final class ReplicationNode {
         receiveDigests()
         admitUnknownPeers()
         if nextKnownStores <= .now { noteKnownStores() }
-        endAcceptance()
+        if rollbackFiles.isAccepted, shard.isMetadataCurrent { rollbackFiles.endAcceptance() }
         setNeedsFlush()
     }
 
     /// On a node without configured peers, bootstraps the cluster if no peer connects, and warns if it has peers.
     private func watchJoiners() {
         if let formation { return act(on: formation.decision) }
-        guard !hasLogged.joiners, !shard.peerNodes.isEmpty else { return }
-        hasLogged.joiners = true
+        guard !hasLoggedJoiners, !shard.peerNodes.isEmpty else { return }
+        hasLoggedJoiners = true
         logger.warning(
             """
             the cluster has other nodes, but the configuration lists none: add them to \
@@ -254,53 +252,14 @@ package final class ReplicationNode {
             """)
     }
 
-    /// Clears the operator's acceptance of an older copy once the metadata is current, so the next start is checked.
-    private func endAcceptance() {
-        guard isAccepted, shard.isMetadataCurrent else { return }
-        isAccepted = false
-        let (disk, logger) = (disk, logger)
-        io.snapshotThread.submit { _ in
-            do throws(DiskFailure) {
-                var order = try NextStart(on: disk)
-                order.acceptsOlderCopy = false
-                try order.write(to: disk)
-            } catch {
-                logger.warning("cannot update the file 'next-start': \(error)")
-            }
-        }
-    }
-
-    /// Rewrites the stamp file that marks the data directory as not a copy. If that fails, the next start verifies it.
-    func renewStamp() {
-        let (disk, logger) = (disk, logger)
-        io.snapshotThread.submit { _ in
-            do throws(DiskFailure) {
-                try DirectoryStamp.renew(on: disk)
-            } catch {
-                logger.warning("cannot write the file 'stamp': \(error)")
-            }
-        }
-    }
-
     /// Saves the peers' log positions for the next start.
     /// - Returns: a future that completes when the write has finished or failed.
     @discardableResult
     func noteKnownStores() -> EventLoopFuture<Void> {
         nextKnownStores = .now + KnownStores.interval
         syncPeerFrames()
-        let known = shard.rollbacks.knownStores
-        guard known != knownStores else { return eventLoop.makeSucceededVoidFuture() }
-        knownStores = known
-        // Renew the stamp file: a backup restored over the existing files is detected only if its stamp is outdated.
-        if !shard.histories.isOnUnverifiedCopy { renewStamp() }
-        let (disk, logger) = (disk, logger)
-        return io.snapshotThread.runIfActive(eventLoop: eventLoop) {
-            do throws(DiskFailure) {
-                try KnownStores.write(known, to: disk)
-            } catch {
-                logger.warning("cannot save the peers' log positions: \(error)")
-            }
-        }
+        return rollbackFiles.save(
+            shard.rollbacks.knownStores, isUnverifiedCopy: shard.histories.isOnUnverifiedCopy, on: eventLoop)
     }
 
     private func watchMajorities() {

@@ -63,7 +63,10 @@ struct OutgoingSnapshot {
     }
 
     /// The last snapshot part may not have reached the follower, which has to request it again.
-    mutating func partLost(_ node: NodeID) { (requested[node], sent[node]) = (nil, nil) }
+    mutating func partLost(_ node: NodeID) {
+        requested[node] = nil
+        sent[node] = nil
+    }
 }
 
 package struct IncomingSnapshot {
@@ -158,7 +161,8 @@ struct SnapshotInstall {
     private var heldBytes = 0
 
     /// Appends that exceed these limits during an installation are dropped unacknowledged, so the leader resends them.
-    private static let heldLimit = (bytes: 4 << 20, messages: 256)
+    private static let heldBytesLimit = 4 << 20
+    private static let heldCountLimit = 256
 
     init(leader: NodeID, leaderTerm: Term, state: any GroupState, live: [EntryLocation], keepsSuffix: Bool) {
         self.leader = leader
@@ -170,9 +174,7 @@ struct SnapshotInstall {
 
     mutating func hold(_ message: RaftMessage, _ entries: [Entry], from node: NodeID) {
         heldBytes += entries.reduce(0) { $0 + $1.bytes.count }
-        guard heldBytes <= SnapshotInstall.heldLimit.bytes, held.count < SnapshotInstall.heldLimit.messages else {
-            return
-        }
+        guard heldBytes <= Self.heldBytesLimit, held.count < Self.heldCountLimit else { return }
         held.append((message, entries, node))
     }
 }

@@ -104,7 +104,9 @@ struct MainShardState: Equatable, Sendable {
 
         init(_ node: NodeID, _ state: PeerState) {
             self.node = node
-            (history, isForeign, isDistrusted) = (state.historyCheck, state.isForeign, state.isDistrusted)
+            history = state.historyCheck
+            isForeign = state.isForeign
+            isDistrusted = state.isDistrusted
         }
     }
 

@@ -155,7 +155,8 @@ package final class WorkerShard {
         changedRoutes = []
         if !tick.reads.isEmpty || !tick.snapshotWork.isEmpty {
             var work = ShardOutput()
-            (work.reads, work.snapshotWork) = (tick.reads, tick.snapshotWork)
+            work.reads = tick.reads
+            work.snapshotWork = tick.snapshotWork
             result.work.append(work)
         }
         hold(tick)
@@ -173,7 +174,9 @@ package final class WorkerShard {
     private func hold(_ tick: ShardOutput) {
         var next = Held(answers: answers)
         answers = []
-        (next.work.records, next.work.ticket, next.work.releases) = (tick.records, tick.ticket, tick.releases)
+        next.work.records = tick.records
+        next.work.ticket = tick.ticket
+        next.work.releases = tick.releases
         for (peer, payload) in tick.payloads {
             if let number = peerLinks[peer]?.number { next.payloads.append((peer, number, payload)) }
         }

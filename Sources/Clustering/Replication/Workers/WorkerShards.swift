@@ -185,7 +185,8 @@ package final class WorkerShards {
     /// A backed-up connection still accepts one tick's worth of commands, so that appends cannot starve them.
     func commandBudget(to peer: NodeID) -> Int? {
         guard let link = peerLinks[peer] else { return .max }
-        let (limit, excess) = (shard.configuration.tickBytesLimit, link.backedUp.values.max() ?? 0)
+        let limit = shard.configuration.tickBytesLimit
+        let excess = link.backedUp.values.max() ?? 0
         return excess < limit ? max(0, limit - max(link.commandBytes, excess)) : nil
     }
 
@@ -222,7 +223,9 @@ package final class WorkerShards {
         for position in batches.indices where isForAll || !batches[position].inputs.isEmpty {
             var batch = batches[position]
             batches[position] = WorkerBatch()
-            (batch.mainState, batch.steps, batch.marks) = (changed, output.topologySteps, marks)
+            batch.mainState = changed
+            batch.steps = output.topologySteps
+            batch.marks = marks
             ports[position].post(batch)
         }
     }

@@ -61,7 +61,8 @@ import Testing
     }
 
     @Test func aReplacedDirectoryLeavesBeforeItsSuccessorJoins() {
-        let (current, target) = ([voter(1), voter(2), voter(3)], [voter(1), voter(2), voter(3, store: 9)])
+        let current = [voter(1), voter(2), voter(3)]
+        let target = [voter(1), voter(2), voter(3, store: 9)]
         #expect(
             steps(from: current, to: target, replaced: voter(3)).map(\.members) == [
                 [voter(1), voter(2)], [voter(1), voter(2), learner(3, store: 9)], target,

@@ -196,7 +196,8 @@ import Topology
     @Test func aLogThatALeaderHasGoneOverMayLeadWithoutACommit() throws {
         var found = group(
             metadata: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(1))).encoded(), mayVote: true)
-        (found.term, found.vote) = (.zero, nil)
+        found.term = .zero
+        found.vote = nil
         let nodes = ToyNodes(groups: [NodeID(3): [found]])
         nodes.found()
         nodes.cut(NodeID(1))
