@@ -123,6 +123,7 @@ package struct DurabilityBarriers {
             messageCount -= first.messages.count
             waiting.popFirst()
         }
+        precondition(entryBytes >= 0 && messageCount >= 0, "more was completed than was held")
         return (notices, messages)
     }
 }

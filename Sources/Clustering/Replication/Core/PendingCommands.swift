@@ -55,6 +55,7 @@ package struct PendingCommands {
         }
         commandCount -= commands
         byteCount -= bytes
+        precondition(batches.isEmpty == (commandCount == 0), "the command count disagrees with the batches")
         guard taken.count > 1 else { return (first.headers, first.bodies) }
         var headers = ByteWriter(capacity: taken.reduce(0) { $0 + $1.headers.count })
         var bodies = ByteWriter(capacity: taken.reduce(0) { $0 + $1.bodies.count })

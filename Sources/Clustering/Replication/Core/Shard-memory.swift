@@ -33,6 +33,7 @@ extension Shard {
             cache.dropOldest()
             cache.freed(replica.tail.dropFirst())
         }
+        precondition(cache.used >= 0, "more bytes were freed than were cached")
         cache.sweep { replicas[$0]?.tail[$1] != nil }
     }
 }

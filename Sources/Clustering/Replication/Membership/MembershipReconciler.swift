@@ -146,6 +146,7 @@ final class MembershipReconciler {
     func end(_ replica: Replica) {
         guard replica.isReconciling else { return }
         replica.leadership?.reconciliation.isRunning = false
+        precondition(running > 0, "a membership change ended that was not counted")
         running -= 1
         while running < shard.configuration.reconciliationLimit,
             let group = waiting.popFirst()

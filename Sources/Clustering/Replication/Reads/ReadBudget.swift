@@ -52,6 +52,7 @@ struct ReadBudget {
             guard expires <= now || (bufferBytes > limit && buffers.count > 1) else { return nil }
             fills.popFirst()
             buffers[key] = nil
+            precondition(buffer.bytes <= bufferBytes, "a buffer was not counted")
             bufferBytes -= buffer.bytes
             return key
         }

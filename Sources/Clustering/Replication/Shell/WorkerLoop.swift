@@ -188,6 +188,7 @@ extension WorkerLoop: WorkerPort {
     }
 
     func resume() {
+        precondition(pauses > 0, "the worker is not paused")
         pauses -= 1
         if pauses == 0 { turnstile.unlock() }
     }

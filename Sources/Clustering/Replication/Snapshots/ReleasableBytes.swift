@@ -35,6 +35,7 @@ package struct ReleasableBytes {
         guard let item = items.removeValue(forKey: group) else { return }
         total -= item.bytes
         let sizeClass = Self.sizeClass(of: item.bytes)
+        precondition(sizeClasses[sizeClass][item.position] == group, "a group is not at its recorded position")
         let last = sizeClasses[sizeClass].removeLast()
         guard last != group else { return }
         sizeClasses[sizeClass][item.position] = last
