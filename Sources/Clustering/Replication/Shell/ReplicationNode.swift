@@ -1,7 +1,6 @@
 package import LogStore
 import Logging
 package import NIOCore
-import NIOPosix
 package import PeerLink
 package import Primitives
 import Topology
