@@ -2,11 +2,10 @@ import Gateway
 import NodeRuntime
 import Topology
 
-/// Changes that depend on what is there, made by this node one after the other: each sees what those before it did.
+/// Runs this node's read-modify-write metadata changes one at a time, so that each sees the previous one's result.
 actor ChangeSerializer {
     private var last: Task<Void, Never>?
 
-    /// Waits for the changes that came before, and makes this one.
     func perform<Value: Sendable>(_ change: @escaping @Sendable () async throws -> Value) async throws -> Value {
         let before = last
         let task = Task {
@@ -18,18 +17,18 @@ actor ChangeSerializer {
     }
 }
 
-/// A change of the metadata, and what it was built on.
+/// A metadata command, and the state that must be unchanged for it to apply.
 struct ConditionalChange: Sendable {
     var basis: TopologyBasis
     var command: TopologyCommand
 }
 
 extension NodeView {
-    /// Attempts of a change that others keep coming before.
+    /// The maximum number of attempts at a change that keeps conflicting with concurrent ones.
     private static let attempts = 100
 
-    /// As `propose`, for a change that is built on what is there: behind those that were asked of this node before, and
-    /// built anew when one through another node came first.
+    /// Proposes a read-modify-write change after this node's earlier ones. The change is rebuilt if another node's
+    /// change commits first.
     func amend(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome {
         try await changeSerializer.perform {
             var outcome = try await propose(change)
@@ -38,7 +37,7 @@ extension NodeView {
         }
     }
 
-    /// Makes a change unless somebody has changed its basis.
+    /// Proposes a change that applies only if the state it was built on is unchanged, if the cluster supports that.
     func propose(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome
     {
         try await propose { broker -> TopologyCommand in

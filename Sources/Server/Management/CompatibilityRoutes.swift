@@ -6,7 +6,7 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// What RabbitMQ's tools ask for before they get to their business.
+/// Minor routes that RabbitMQ's tools call first, such as the version, the cluster name and the aliveness test.
 struct CompatibilityRoutes {
     let view: NodeView
     let isOAuthEnabled: Bool
@@ -32,7 +32,7 @@ struct CompatibilityRoutes {
             return try await Parameters(view: view).put(Topology.clusterNameParameter, .string(name), context.principal)
         }
         group.get("auth") { _, _ in LoginSettings(oauth_enabled: isOAuthEnabled) }
-        // There are none.
+        // Warren has no UI extensions or deprecated features.
         for path in ["extensions", "deprecated-features", "deprecated-features/used"] {
             group.get(RouterPath(path)) { _, _ in [String]() }
         }

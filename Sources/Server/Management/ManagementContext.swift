@@ -5,14 +5,14 @@ import NIOCore
 import Primitives
 package import Topology
 
-/// A request's circumstances: who asks, and from where.
+/// A request's user and socket addresses.
 struct ManagementContext: RequestContext {
     var coreContext: CoreRequestContextStorage
-    /// Nil when the transport does not say.
+    /// The client's address, if the transport reports it.
     let peer: SocketAddress?
-    /// Where the request came in.
+    /// The local address at which the request arrived.
     let local: SocketAddress?
-    /// Set by `RequestAuthentication`.
+    /// The logged-in user, set by `RequestAuthentication`.
     var principal = Principal.nobody
     /// Set by `RequestAuthentication`: throws 401 if the user was deleted or changed since the login.
     var confirmPrincipal: @Sendable () async throws -> Void = {}
@@ -42,15 +42,15 @@ struct ManagementContext: RequestContext {
 
     var responseEncoder: AnswerEncoder { AnswerEncoder() }
 
-    /// As RabbitMQ's management has it: messages are the longest.
+    /// RabbitMQ's limit for request bodies. Published messages are the largest ones.
     var maxUploadSize: Int { 20_000_000 }
 
     /// A part of the path, decoded.
     func part(_ name: String) throws -> String { try parameters.require(name).unescaped }
 
-    /// A part of the path that names a queue or exchange.
+    /// A path segment that names a queue or exchange.
     ///
-    /// - Throws: 404 for what is too long to be one's name: AMQP would cut it, and mean another.
+    /// - Throws: 404 for a name over 255 bytes, which AMQP would truncate to a different name.
     func name(_ name: String) throws -> String {
         let part = try part(name)
         guard part.utf8.count <= 255 else { throw HTTPError(.notFound) }

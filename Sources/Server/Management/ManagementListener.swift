@@ -7,9 +7,8 @@ package import NodeRuntime
 
 /// Where the management API is served.
 package struct ManagementListener: Sendable {
-    /// The address that is listened on.
     package var address: ListenAddress
-    /// For HTTPS; nil for plain HTTP.
+    /// The certificates for HTTPS; nil for plain HTTP.
     package var certificates: TLSCertificates?
     /// The local addresses at which other machines may read the metrics. A wildcard stands for all.
     package var metricsHosts: [String]
@@ -20,10 +19,9 @@ package struct ManagementListener: Sendable {
         self.metricsHosts = metricsHosts
     }
 
-    /// As RabbitMQ calls it.
+    /// The listener's protocol name in RabbitMQ's API.
     var protocolName: String { certificates == nil ? "http" : "https" }
 
-    /// What opens the connections that come here.
     var server: HTTPServerBuilder {
         HTTPServerBuilder { [certificates] in
             ManagementChannel(base: HTTP1Channel(responder: $0), certificates: certificates)
@@ -31,10 +29,10 @@ package struct ManagementListener: Sendable {
     }
 }
 
-/// The framework's HTTP/1 with `HTTPConnectionRules`. TLS uses the certificate of the moment, where the framework's own
-/// keeps its first one.
+/// Hummingbird's HTTP/1 channel with `HTTPConnectionRules`. Unlike Hummingbird's TLS, it picks up reloaded
+/// certificates.
 private struct ManagementChannel: ServerChildChannel {
-    /// A connection on which nothing is asked or read for so long is closed.
+    /// A connection is closed after the client has neither sent nor read anything for this long.
     private static let idleLimit = TimeAmount.seconds(120)
 
     let base: HTTP1Channel

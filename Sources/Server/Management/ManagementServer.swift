@@ -7,7 +7,7 @@ import Topology
 
 /// The node's HTTP and HTTPS ports: RabbitMQ's management API and health checks.
 package struct ManagementServer: Sendable {
-    /// An address that is not served.
+    /// A listener could not be served.
     package struct Failure: Error, CustomStringConvertible {
         /// The address and the reason, in one line.
         package let description: String
@@ -18,11 +18,10 @@ package struct ManagementServer: Sendable {
     private let applications: [(listener: ManagementListener, application: any ApplicationProtocol)]
 
     /// - Parameters:
-    ///   - view: the node that is looked into.
-    ///   - certificates: all that the node has.
-    ///   - trustedOrigins: whose pages may ask for changes besides the node's own.
-    ///   - connectionLimit: of all listeners; who comes beyond it waits until another goes.
-    ///   - targetClusterSize: the number of nodes that the health check of the cluster's size expects.
+    ///   - certificates: all of the node's certificates, for the expiry check.
+    ///   - trustedOrigins: the other origins whose pages may make changes.
+    ///   - connectionLimit: divided among the listeners. Further clients wait until a connection closes.
+    ///   - targetClusterSize: the number of nodes that the cluster size check expects.
     package init(
         view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
         logins: ManagementLogins, connectionLimit: Int = .max, targetClusterSize: Int, logger: Logger

@@ -27,7 +27,7 @@ extension MessageStatistic<QueueTraffic> {
 }
 
 extension MessageStatistic<MessageTraffic> {
-    /// Of a channel, a virtual host or the cluster.
+    /// The statistics of a channel, a virtual host or the cluster.
     static let ofClients: [Self] = [
         Self("publish", .published) { $0.received }, Self("confirm", .confirmed) { $0.confirmed },
         Self("return_unroutable", .returned) { $0.returned },
@@ -46,14 +46,14 @@ extension MessageStatistic<MessageTraffic> {
     }
 }
 
-/// A count with what it grows by in a second.
+/// A counter and its rate per second.
 struct RatedCount: Codable, Sendable {
     var name: String
     var count: UInt64
     var rate: Double
 }
 
-/// What an event loop has counted until now, and until a few seconds ago.
+/// An event loop's traffic counters, now and a few seconds ago.
 struct TrafficInterval: Sendable {
     var before: TrafficSample
     var now: TrafficSample
@@ -62,7 +62,7 @@ struct TrafficInterval: Sendable {
 }
 
 extension [TrafficInterval] {
-    /// One count over all event loops.
+    /// Sums one counter and its rate over all event loops.
     func rated(_ name: String, _ value: (TrafficSample) -> UInt64) -> RatedCount {
         reduce(into: RatedCount(name: name, count: 0, rate: 0)) { sum, part in
             let (before, now) = (value(part.before), value(part.now))
@@ -74,7 +74,7 @@ extension [TrafficInterval] {
 }
 
 extension JSON {
-    /// Counts with what they grow by in a second, as RabbitMQ writes them: `publish` and `publish_details`.
+    /// Counters and their rates in RabbitMQ's format, such as `publish` and `publish_details`.
     init(statistics: [(name: String, count: UInt64, rate: Double)]) {
         var members: [String: JSON] = [:]
         for (name, count, rate) in statistics {
@@ -84,7 +84,7 @@ extension JSON {
         self = .object(members)
     }
 
-    /// The same with the counts of equal names added up.
+    /// Like `init(statistics:)`, but sums the counters that have the same name.
     init(summing counts: some Sequence<RatedCount>) {
         var sums: [String: (count: UInt64, rate: Double)] = [:]
         for count in counts {
@@ -94,9 +94,9 @@ extension JSON {
         self.init(statistics: sums.map { ($0.key, $0.value.count, $0.value.rate) })
     }
 
-    /// What something grows by in a second, as RabbitMQ writes it.
+    /// A rate per second in RabbitMQ's `…_details` format.
     init(rate: Double) { self = ["rate": .number((rate * 10).rounded() / 10)] }
 
-    /// The same read again; 0 where there is none.
+    /// The rate in a `…_details` object; 0 if it is missing.
     var rate: Double { self["rate"]?.double ?? 0 }
 }

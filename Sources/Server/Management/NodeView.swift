@@ -5,8 +5,7 @@ package import NodeRuntime
 import Primitives
 import Topology
 
-/// Looks into a node from outside of its event loops: a look is a visit to the main one that returns a value, and to
-/// the others where it is about clients.
+/// Gives HTTP handlers access to the node by running closures on its main event loop, or on all loops for client state.
 package struct NodeView: Sendable {
     private let broker: NIOLoopBound<NodeBroker>
     private let eventLoop: any EventLoop
@@ -17,8 +16,8 @@ package struct NodeView: Sendable {
     let keeper: HistoryKeeper
     let faults: ConfigurationFaults
 
-    /// Called on the node's main event loop.
-    /// - Parameter historyMemory: most bytes of the cluster's history; 0 for none.
+    /// Must be called on the node's main event loop.
+    /// - Parameter historyMemory: the memory limit of the metrics history in bytes; 0 disables it.
     package init(_ broker: NodeBroker, eventLoop: any EventLoop, historyMemory: Int, faults: ConfigurationFaults) {
         self.faults = faults
         keeper = HistoryKeeper(limit: historyMemory)
@@ -26,19 +25,19 @@ package struct NodeView: Sendable {
         self.eventLoop = eventLoop
     }
 
-    /// Runs `look` on the main loop.
+    /// Runs a closure on the main event loop and returns its result.
     func read<Value: Sendable>(_ read: @escaping @Sendable (NodeBroker) throws -> Value) async throws -> Value {
         let broker = self.broker
         return try await eventLoop.submit { try read(broker.value) }.get()
     }
 
-    /// Starts something on the main loop and waits for its end.
+    /// Starts an operation on the main event loop and waits until it completes.
     func wait(_ start: @escaping @Sendable (NodeBroker) -> EventLoopFuture<Void>) async throws {
         let broker = self.broker
         try await eventLoop.flatSubmit { start(broker.value) }.get()
     }
 
-    /// Collects what all loops have of something, and runs `look` on the main one with it.
+    /// Runs `parts` on every event loop, and then `body` on the main loop with the results.
     func read<Part: Sendable, Value: Sendable>(
         at parts: @escaping @Sendable (GatewayLoop) -> [Part],
         _ body: @escaping @Sendable (NodeBroker, [Part]) throws -> Value
@@ -49,7 +48,7 @@ package struct NodeView: Sendable {
         }.get()
     }
 
-    /// Collects what all loops have of something, for the caller to process off the loops.
+    /// Runs `parts` on every event loop, for the caller to process the results off the loops.
     func collect<Part: Sendable>(_ parts: @escaping @Sendable (GatewayLoop) -> [Part]) async throws -> [Part] {
         let broker = self.broker
         return try await eventLoop.flatSubmit { broker.value.mapLoops(parts) }.get().flatMap { $0 }
@@ -82,7 +81,7 @@ package struct NodeView: Sendable {
         try await eventLoop.scheduleTask(in: .nanoseconds(Int64(time.nanoseconds))) {}.futureResult.get()
     }
 
-    /// Nobody answered in time; what was asked for may still happen.
+    /// An operation timed out. It may still take effect.
     struct Timeout: Error {}
 
     /// How long a change may take, elections included.
@@ -91,9 +90,9 @@ package struct NodeView: Sendable {
 }
 
 extension NodeView {
-    /// Proposes a change of the metadata and waits until this node has applied it.
+    /// Proposes a metadata change and waits until this node has applied it.
     ///
-    /// - Throws: `ProposeFailure` when no leader took it in time, `Timeout`, 400 for what the metadata cannot hold.
+    /// - Throws: `ProposeFailure` if no leader accepted it in time, `Timeout`, or 400 for an invalid command.
     func propose(
         _ command: @escaping @Sendable (NodeBroker) throws -> TopologyCommand
     ) async throws -> TopologyOutcome {
@@ -104,9 +103,9 @@ extension NodeView {
         }
     }
 
-    /// Waits until this node's copy of the metadata shows all that any node has answered before this call.
+    /// Waits until this node's metadata includes every change that any node confirmed before this call.
     ///
-    /// - Throws: `ProposeFailure` when nobody could say so in time.
+    /// - Throws: `ProposeFailure` if no leader answered in time.
     func refresh() async throws {
         let isCurrent = try await ask(within: NodeView.changeLimit) { broker, done in
             broker.confirmMetadata { done(.success($0)) }
@@ -114,7 +113,7 @@ extension NodeView {
         guard isCurrent else { throw ProposeFailure.unavailable }
     }
 
-    /// The principal in the form in which other nodes can tell what it may see.
+    /// Adds the list of accessible virtual hosts to a principal, so that other nodes can filter their answers.
     func listed(_ principal: Principal) async throws -> Principal {
         guard principal.authorization != nil else { return principal }
         return principal.listingVirtualHosts(in: try await read { $0.topology })
@@ -141,9 +140,9 @@ extension NodeView {
         }
     }
 
-    /// Has the gateway do something for a user, without a connection.
+    /// Runs a gateway operation for a user, without a connection.
     ///
-    /// - Throws: 404 or 401 for a virtual host that he does not see, the refusal in few words, `Timeout`.
+    /// - Throws: 404 or 401 for a missing or hidden virtual host, the gateway's refusal in short form, or `Timeout`.
     func operate<Value: Sendable>(
         in vhost: String, for principal: Principal,
         _ start: @escaping @Sendable (Operations, NodeBroker, @escaping Operations.Answer<Value>) throws -> Void

@@ -8,10 +8,9 @@ import QueueHost
 import Replication
 import Topology
 
-/// `/api/overview`: what the whole cluster is and does, or as much of it as the user sees.
+/// `/api/overview`: the cluster's totals and rates, limited to what the user may see.
 struct Overview {
     let view: NodeView
-    /// Where this API is.
     let managementListeners: [ManagementListener]
 
     /// The version of RabbitMQ whose behaviour clients may expect.
@@ -30,7 +29,7 @@ struct Overview {
         var object_totals: Objects
         var queue_totals: JSON
         var message_stats: JSON
-        // Only for who sees the nodes.
+        // The fields from `churn_rates` to `contexts` need the `monitoring` or `administrator` tag.
         var churn_rates: JSON?
         var node: String?
         var foreign_nodes: [String]?
@@ -38,13 +37,13 @@ struct Overview {
         var contexts: [ContextView]?
         var cluster_tags: JSON
         var unstarted_links: UnstartedLinks?
-        /// Absent if there are none.
+        /// The field is omitted instead of being an empty list.
         var mqtt_stores: [MQTTStoreHealth]?
-        /// Absent if there are none.
+        /// The field is omitted instead of being an empty list.
         var configuration_faults: [ConfigurationFault]?
         // The configuration's `node_tags` are not kept.
         var node_tags = JSON.object([:])
-        // RabbitMQ's switches, as tools ask for them.
+        // Fixed values of RabbitMQ settings that tools expect.
         var rates_mode = "basic"
         var disable_stats = false
         var enable_queue_totals = false
@@ -134,7 +133,7 @@ struct Overview {
 }
 
 extension Topology {
-    /// RabbitMQ keeps them in a global parameter.
+    /// RabbitMQ stores the cluster's tags in a global parameter.
     fileprivate var clusterTags: JSON {
         guard case .table(let tags)? = parameter("cluster_tags")?.value else { return [:] }
         return JSON(tags)
@@ -156,7 +155,7 @@ extension ExchangeType {
     }
 }
 
-/// Where a node has this API, in RabbitMQ's JSON.
+/// A node's management address in RabbitMQ's JSON.
 struct ContextView: Codable, Sendable {
     var node: String
     var description = "RabbitMQ Management"
@@ -164,7 +163,7 @@ struct ContextView: Codable, Sendable {
     var ip: String
     var port: String
 
-    /// Nil for a node that has not said so.
+    /// Returns nil if the node has not registered a management address.
     init?(_ node: NodeRecord) {
         guard let colon = node.managementAddress.lastIndex(of: ":") else { return nil }
         self.node = node.name
@@ -179,7 +178,7 @@ struct ListenerView: Codable, Sendable {
     var `protocol`: String
     var ip_address: String
     var port: Int
-    /// Nil from an older release.
+    /// Older releases do not report `tls`.
     var tls: Bool?
 
     init(_ node: String, _ protocol: String, _ address: ListenAddress) {
@@ -191,23 +190,22 @@ struct ListenerView: Codable, Sendable {
     }
 }
 
-/// What a node has of clients, and what they do.
+/// One node's contribution to the overview.
 struct NodeTotals: Codable, Sendable {
     var connections: Int
     var channels: Int
     var consumers: Int
-    /// Of the queues that it leads.
+    /// The message counts cover the queues that the node leads.
     var messagesReady: Int
     var messagesUnacknowledged: Int
-    /// Messages a second by which they grow; nil from an older release.
+    /// The growth of the ready count, in messages per second; nil from an older release.
     var readyRate: Double?
     var unacknowledgedRate: Double?
     var messages: [RatedCount]
     var churn: [RatedCount]
     var listeners: [ListenerView]
-    /// Nil from an older release.
+    /// Older releases report neither `protocols` nor `faults`.
     var protocols: [ProtocolTotals]?
-    /// Nil from an older release.
     var faults: [ConfigurationFault]?
 
     var held: HeldMessages {
@@ -217,7 +215,6 @@ struct NodeTotals: Codable, Sendable {
     }
 }
 
-/// Asks a node for its clients.
 struct TotalsRequest: NodeRequest {
     static let name = "totals"
     var visitsManyQueues: Bool { true }

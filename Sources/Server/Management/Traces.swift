@@ -12,7 +12,7 @@ struct Traces {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/traces") { request, context in
-            // A longer name was cut where it was noted.
+            // Trace names are truncated when they are recorded, so the query must be truncated too.
             let name = request.query.get("name")?.clipped(toBytes: TraceRecord.nameLimit)
             let nodes = try await view.askAll(
                 TracesRequest(trace: name, principal: try await view.listed(context.principal)))
@@ -35,11 +35,11 @@ struct TracesRequest: NodeRequest {
         var steps: [TraceStepView]
     }
 
-    /// Nil for all.
+    /// The name of the trace to return; nil for all.
     var trace: String?
     var principal: Principal
 
-    /// Nodes of earlier releases read these names.
+    /// Nodes of earlier releases expect the JSON key `visitor`.
     private enum CodingKeys: String, CodingKey {
         case trace
         case principal = "visitor"
@@ -61,28 +61,26 @@ struct TracesRequest: NodeRequest {
                         Nodes.name(of: $0, in: topology)
                     }
                 })
-            // Whose connections there are is not for everybody.
+            // Only monitoring users and administrators may see connection names.
             if !principal.seesEverything { for index in answer.steps.indices { answer.steps[index].connection = nil } }
             return answer
         }
     }
 }
 
-/// Traced messages in JSON.
 struct TracesView: ResponseEncodable, Sendable {
-    /// The newest first.
+    /// The traces, newest first.
     var traces: [TraceView]
-    /// Nodes that do not answer: what they saw is missing.
+    /// The nodes that did not answer. Their steps are missing from the traces.
     var silent_nodes: [String]
 }
 
-/// A traced message in JSON.
 package struct TraceView: Codable, Hashable, Sendable {
     package var name: String
-    /// In the order of their times.
+    /// The message's steps in time order.
     package var steps: [TraceStepView]
 
-    /// The newest messages first.
+    /// Groups steps by traced message, newest message first.
     package static func list(_ steps: [TraceStepView]) -> [TraceView] {
         Dictionary(grouping: steps, by: \.trace).map { name, steps in
             TraceView(
@@ -91,21 +89,21 @@ package struct TraceView: Codable, Hashable, Sendable {
     }
 }
 
-/// A step of a traced message in JSON; members that say nothing of it are left out.
+/// A step of a traced message in JSON. Fields that do not apply to the step are omitted.
 package struct TraceStepView: Codable, Hashable, Sendable {
     package var trace: String
-    /// Since 1970, by the clock of `node`.
+    /// The time of the step since 1970, by the clock of `node`.
     package var microseconds: UInt64
-    /// The node that noted it.
+    /// The node that recorded the step.
     package var node: String
     package var step: String
     package var vhost: String
     package var queue: String?
-    /// The entry of the queue's log.
+    /// The message's index in the queue's Raft log.
     package var index: UInt64?
-    /// Whose disk has it.
+    /// The member that has written the message to disk.
     package var member: String?
-    /// The client's.
+    /// The name of the client's connection.
     package var connection: String?
 
     package init(_ record: TraceRecord, at microseconds: UInt64, node: String, name: (NodeID) -> String) {
@@ -120,6 +118,6 @@ package struct TraceStepView: Codable, Hashable, Sendable {
         connection = record.connection.isEmpty ? nil : record.connection
     }
 
-    /// Tells the order of steps that fall into one tick of a clock.
+    /// Orders steps that have the same timestamp.
     fileprivate var stepOrder: Int { TraceStep.allCases.firstIndex { $0.rawValue == step } ?? TraceStep.allCases.count }
 }

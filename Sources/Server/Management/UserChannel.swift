@@ -6,8 +6,7 @@ import Primitives
 import Replication
 import Topology
 
-/// A channel of this node's gateway, for a user who asks over HTTP what a client would: it counts as his connection
-/// and channel. One call at a time.
+/// A gateway channel for an HTTP request. It counts as a connection and a channel of the user. Calls must not overlap.
 struct UserChannel: Sendable {
     fileprivate let view: NodeView
     fileprivate let session: NIOLoopBound<HTTPSession>
@@ -20,9 +19,7 @@ struct UserChannel: Sendable {
         try await wait { session, done in start(Operations(on: session.channel) { session.isOpen }, done) }
     }
 
-    /// Publishes a message and waits until its queues have answered.
-    ///
-    /// - Throws: as `ask`.
+    /// Publishes a message and waits until its queues have answered. Throws like `ask`.
     func publish(_ body: Bytes, to exchange: String, key: String, properties: Bytes) async throws -> PublishOutcome {
         try await wait { session, done in
             session.confirmed = { done(.success($0)) }
@@ -32,7 +29,7 @@ struct UserChannel: Sendable {
         }
     }
 
-    /// Says what becomes of all messages that were taken.
+    /// Settles all messages that this channel has fetched.
     func settle(_ settlement: Settlement) async throws {
         try await wait { session, done in done(.success(session.channel.settleHeld(settlement))) }
     }
@@ -87,10 +84,10 @@ extension NodeView {
 final class HTTPSession: AdapterConnection, AdapterChannel {
     let protocolName = "HTTP"
     fileprivate let channel: GatewayChannel
-    /// Wait for the call under way; the first answer counts.
+    /// The completion handlers of the current call. Only the first result counts.
     fileprivate var confirmed: ((PublishOutcome) -> Void)?
     fileprivate var failed: ((any Error) -> Void)?
-    /// Why nothing can be asked any more.
+    /// The error that closed the channel.
     fileprivate private(set) var failure: (any Error)?
 
     fileprivate init(_ connection: GatewayConnection, _ principal: Principal, vhost: String) throws(Refusal) {

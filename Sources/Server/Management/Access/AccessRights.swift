@@ -3,7 +3,7 @@ import Hummingbird
 import ManagementFormat
 package import Topology
 
-/// `/api/permissions` and `/api/topic-permissions`, and those of one user or virtual host.
+/// `/api/permissions` and `/api/topic-permissions`, and their lists by user and by virtual host.
 struct AccessRights {
     let view: NodeView
 
@@ -20,12 +20,11 @@ struct AccessRights {
         addTopicChanges(at: "topic-permissions/:vhost/:user/:exchange", to: group)
     }
 
-    /// Those of one user, or in one virtual host.
     private struct PermissionFilter: Sendable {
         var user: String?
         var vhost: String?
 
-        /// - Throws: 404 where there is no such one.
+        /// - Throws: 404 if the user or the virtual host does not exist.
         func check(_ topology: Topology) throws {
             guard user.map({ topology.user($0) != nil }) ?? true, vhost.map({ topology.virtualHost($0) != nil }) ?? true
             else { throw HTTPError(.notFound) }
@@ -36,7 +35,7 @@ struct AccessRights {
         }
     }
 
-    /// All of a kind, those of a user, and those in a virtual host.
+    /// Adds the routes that list all permissions of one kind, a user's, and a virtual host's.
     private func addLists<Item: ResponseEncodable & Sendable>(
         _ kind: String, to group: RouterGroup<ManagementContext>,
         _ list: @escaping @Sendable (Topology, PermissionFilter) -> [Item]
@@ -123,7 +122,7 @@ struct AccessRights {
         return .changed(isNew: false)
     }
 
-    /// A user in a virtual host, for an administrator.
+    /// The user and the virtual host in a request's path. Only administrators may make such a request.
     private struct PermissionPath: Sendable {
         var user: String
         var vhost: String
@@ -149,7 +148,7 @@ struct AccessRights {
 }
 
 extension JSON {
-    /// A member that is a regular expression.
+    /// Returns a required JSON field that must be a valid regular expression.
     func pattern(_ key: String) throws -> String {
         let pattern = try text(of: key)
         guard PermissionPattern.isValid(pattern) else {

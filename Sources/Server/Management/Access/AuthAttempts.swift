@@ -39,7 +39,6 @@ struct AuthAttemptsView: ResponseCodable, Sendable {
     var auth_attempts_succeeded: UInt64
 }
 
-/// Asks a node for its counts of logins.
 struct AuthAttemptsRequest: NodeRequest {
     static let name = "auth-attempts"
 

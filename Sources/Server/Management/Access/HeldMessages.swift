@@ -6,15 +6,14 @@ import QueueHost
 import Replication
 import Topology
 
-/// What the queues of a virtual host hold, and what its clients do. Optional members are missing in the answer of an
-/// older release.
+/// A virtual host's queue lengths and client traffic. Older releases omit the optional fields.
 struct HeldMessages: Codable, Sendable {
     var ready = 0
     var unacknowledged = 0
-    /// Messages a second by which they grow.
+    /// The growth of the ready count, in messages per second.
     var readyRate: Double?
     var unacknowledgedRate: Double?
-    /// Its `message_stats` and its bytes, once for each node.
+    /// The virtual host's `message_stats` and byte counts, with one set of entries per node.
     var messages: [RatedCount]?
     var bytes: [RatedCount]?
 
@@ -50,7 +49,7 @@ extension HeldMessages {
     }
 }
 
-/// Asks a node for what the queues that it leads hold, and what its clients do, by virtual host.
+/// Asks a node for the lengths of the queues that it leads and for its client traffic, by virtual host.
 struct HeldMessagesRequest: NodeRequest {
     static let name = "held-messages"
     var visitsManyQueues: Bool { true }
@@ -75,7 +74,7 @@ struct HeldMessagesRequest: NodeRequest {
 }
 
 extension NodeView {
-    /// - Parameter isIncluded: whether the queues count that a node leads; given this one and the leader, if there is one.
+    /// - Parameter isIncluded: selects queues, given this node's ID and the queue's leader, if any.
     fileprivate func heldMessages(
         _ isIncluded: @escaping @Sendable (NodeID, NodeID?) -> Bool
     ) async throws -> [HeldMessagesRequest.Part] {
@@ -92,13 +91,13 @@ extension NodeView {
         Dictionary(parts.map { (Bytes($0.vhost), $0.held) }, uniquingKeysWith: +)
     }
 
-    /// What queues hold that nobody leads, as this node has them: their messages are still there.
+    /// Counts the messages of leaderless queues from the local replicas, because no leader reports them.
     func messagesWithoutLeader() async throws -> [HeldMessagesRequest.Part] {
         guard try await read({ $0.shard.campaigns.leaderlessGroups > 0 }) else { return [] }
         return try await heldMessages { $1 == nil }
     }
 
-    /// What all queues hold, by the bytes of their virtual hosts' names.
+    /// The queue lengths and traffic of the whole cluster, by virtual host name.
     func messagesOfVirtualHosts() async throws -> [Bytes: HeldMessages] {
         sum(try await askAll(HeldMessagesRequest()).flatMap { $0 } + messagesWithoutLeader())
     }

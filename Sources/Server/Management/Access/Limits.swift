@@ -80,7 +80,7 @@ struct Limits {
         }
     }
 
-    /// Sets the limit that the path names, or takes it away.
+    /// Sets the limit that the path names, or clears it if `value` is nil.
     private func set(_ owner: UsageOwner, _ context: ManagementContext, _ value: JSON?) async throws -> Response {
         try context.principal.checkAdministrator()
         let name = try context.part("name")
@@ -89,7 +89,7 @@ struct Limits {
         return .changed(isNew: false)
     }
 
-    /// Sets all limits of an owner; those that are not named go.
+    /// Replaces all limits of a user or virtual host. Limits that `value` omits are cleared.
     func replace(_ owner: UsageOwner, by value: JSON, _ principal: Principal) async throws -> Response {
         try principal.checkAdministrator()
         guard case .object(let members) = value == [] ? [:] : value else {
@@ -121,7 +121,6 @@ struct Limits {
 }
 
 extension JSON {
-    /// Limits by RabbitMQ's names.
     init(_ limits: UsageLimits) {
         self = .object(Dictionary(uniqueKeysWithValues: limits.all.map { ($0.limit.rawValue, .integer($0.value)) }))
     }

@@ -25,7 +25,7 @@ package struct ManagementLogins: Sendable {
 
 /// `/api/warren/login` and the redirect URI: the console's login at an identity provider. They need no credentials.
 struct LoginRoutes {
-    /// The same as RabbitMQ's, so that a client's registration at the provider stays valid.
+    /// The redirect path is RabbitMQ's, so that a client's registration at the identity provider stays valid.
     private static let callback = "/js/oidc-oauth/login-callback.html"
     private static let bodyLimit = 64 << 10
 
@@ -70,7 +70,7 @@ struct LoginRoutes {
             }
         }
         router.get(RouterPath(LoginRoutes.callback)) { request, _ in
-            // The page takes over. A browser sends a fragment to no server.
+            // The console continues the login. Its parameters go in the fragment, which browsers send to no server.
             let parameters = ["code", "state", "error"].compactMap { name in
                 request.query[name[...]].map { "\(name)=\(String($0).escaped)" }
             }

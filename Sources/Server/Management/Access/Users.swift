@@ -64,8 +64,7 @@ struct Users {
 }
 
 extension UserRecord {
-    /// Reads what RabbitMQ's tools send: a `password`, or the `password_hash` of definitions; without either the user
-    /// cannot log in with a password.
+    /// Parses a user's JSON. Without `password` or `password_hash`, the user cannot log in with a password.
     init(name: String, _ body: JSON, rule: PasswordRule = .any) throws {
         let tags: [String]
         switch body["tags"] {
@@ -96,9 +95,7 @@ extension UserRecord {
 }
 
 extension JSON {
-    /// A password, or the hash of one; nil when it is not there.
-    ///
-    /// - Throws: 400 when it is no text.
+    /// Returns an optional password or hash field. Throws 400 if it is not a string.
     fileprivate func password(_ key: String) throws -> String? {
         switch self[key] {
         case nil, .null?: nil

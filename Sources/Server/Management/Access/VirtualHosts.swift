@@ -41,7 +41,7 @@ struct VirtualHosts {
             let body = try await request.json(context)
             let isCopied = try body.flag("tracing")
             let current = try await view.read { $0.topology.virtualHost(name) }
-            // What the body leaves out stays as the change before this one left it.
+            // Fields that the body omits keep their latest values, even under concurrent updates.
             try await view.amend {
                 let current = $0.topology.virtualHost(name)
                 return ConditionalChange(
@@ -67,7 +67,7 @@ struct VirtualHosts {
                 return Response.changed(isNew: false)
             }
         }
-        // Every one runs on all nodes.
+        // Starting is a no-op, because every virtual host runs on all nodes.
         group.post("vhosts/:vhost/start/:node") { _, context in
             try context.principal.checkAdministrator()
             _ = try await view.virtualHost(context)
@@ -88,7 +88,7 @@ struct VirtualHosts {
                     basis: .parameter(name: protected, broker.topology.parameter(protected)?.value),
                     command: .deleteVirtualHost(name))
             }.check()
-            // Another of this name begins anew.
+            // A later virtual host of the same name must not inherit this one's settings.
             for change in try await view.read({ KeptDefinitions(in: $0.topology).removal(of: name) }) {
                 try await view.propose { _ in change }.check()
             }
@@ -99,7 +99,7 @@ struct VirtualHosts {
         }
     }
 
-    /// - Parameter given: a list, or a text with commas.
+    /// - Parameter given: the tags, as an array or a comma-separated string.
     private func set(tags given: JSON, of vhost: String) async throws {
         let words = given.array?.compactMap(\.string) ?? given.string?.split(separator: ",").map(String.init) ?? []
         let tags = words.map { $0.trimmingCharacters(in: .whitespaces) }.filter { !$0.isEmpty }
@@ -111,7 +111,7 @@ struct VirtualHosts {
         try await view.propose { _ in command }.check()
     }
 
-    /// Has a parameter that lists virtual hosts name one, or name it no more.
+    /// Adds a virtual host to, or removes it from, the list in a global parameter.
     private func set(_ parameter: String, of vhost: String, _ isOn: Bool) async throws {
         try await view.amend { broker in
             let others = broker.topology.names(in: parameter).filter { !$0.hasSameBytes(as: vhost) }
@@ -122,9 +122,7 @@ struct VirtualHosts {
         }.check()
     }
 
-    /// The virtual host that a path names.
-    ///
-    /// - Throws: 404 when there is none, 401 for who does not see it: he does not learn whether it is there.
+    /// - Throws: 401 if the user may not see the virtual host, whether or not it exists; else 404 if it is missing.
     static func find(_ name: String, _ principal: Principal, _ broker: NodeBroker) throws -> VirtualHostRecord {
         try find(name, principal, broker.topology)
     }
@@ -167,9 +165,7 @@ struct VirtualHosts {
 }
 
 extension NodeView {
-    /// The virtual host that a path names, and the metadata that have it.
-    ///
-    /// - Throws: as `VirtualHosts.find`.
+    /// Returns the path's virtual host and the metadata in which it was found. Throws like `VirtualHosts.find`.
     func virtualHost(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
         let name = try context.part("vhost")
         let topology = try await read { $0.topology }
@@ -177,7 +173,7 @@ extension NodeView {
         return (name, topology)
     }
 
-    /// The same for a list that is empty, and not an error, if the virtual host does not exist.
+    /// Like `virtualHost(_:)`, but accepts a missing virtual host, for routes that then return an empty list.
     func virtualHostFilter(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
         let name = try context.part("vhost")
         let topology = try await read { $0.topology }
@@ -194,7 +190,7 @@ extension JSON {
 }
 
 extension Topology {
-    /// The names in a global parameter that lists some.
+    /// The strings in a global parameter whose value is a list.
     fileprivate func names(in parameter: String) -> [String] {
         guard case .list(let names)? = self.parameter(parameter)?.value else { return [] }
         return names.compactMap { if case .string(let name) = $0 { name } else { nil } }
@@ -206,7 +202,7 @@ extension Topology {
 }
 
 extension VirtualHostRecord {
-    /// Reads what RabbitMQ's tools send; what they leave out stays as it is.
+    /// Parses a virtual host's JSON. Omitted fields keep their values from `current`.
     init(_ name: String, _ body: JSON, _ current: VirtualHostRecord?) throws {
         self = current ?? VirtualHostRecord(name: name)
         if let description = body["description"]?.string { text = description }
@@ -227,7 +223,7 @@ package struct VirtualHostView: ResponseEncodable, Sendable {
     package var default_queue_type: String
     package var tracing = false
     package var protected_from_deletion = false
-    /// Much of it once more, where RabbitMQ's tools look for it.
+    /// Repeats several top-level fields, because RabbitMQ's tools read them from `metadata`.
     package var metadata: JSON?
     package var cluster_state: [String: String] = [:]
 

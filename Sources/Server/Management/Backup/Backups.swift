@@ -9,14 +9,13 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// What `warren backup` and `warren restore` ask for, of administrators: the messages of a quorum queue as they are at
-/// one moment, a part at a time, and the way back.
+/// The routes through which `warren backup` and `warren restore` copy quorum queues. They are for administrators.
 ///
-/// `POST /api/queues/VHOST/NAME/image` holds the messages; the queue's leader has to be asked, others answer 421.
-/// `GET …/image/ID?from=PLACE` gives a part: the next place as a little-endian u64, 0 behind the last part, and the
-/// messages (`BackupMessages`); 503 when it may succeed later, 410 when the image is gone. `POST
-/// …/restore?publisher=ID&first=NUMBER` takes such messages and answers when a majority has them on disk. They are
-/// numbered from there on (`PublishingID`), so the same request again stores nothing twice.
+/// `POST /api/queues/VHOST/NAME/image` pins a point-in-time image of the messages; nodes other than the leader answer
+/// 421. `GET …/image/ID?from=POSITION` returns the next position as a little-endian u64 (0 after the last part) and
+/// `BackupMessages`; 503 if a retry may succeed, 410 if the image is gone. `POST …/restore?publisher=ID&first=NUMBER`
+/// stores such messages and answers when a majority has them on disk. Their `PublishingID`s count up from `first`, so a
+/// repeated request stores nothing twice.
 struct Backups {
     let view: NodeView
 

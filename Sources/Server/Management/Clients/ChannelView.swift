@@ -20,12 +20,12 @@ package struct ChannelView: ResponseCodable, Sendable {
     package var state: String
     package var confirm: Bool
     package var transactional: Bool
-    /// What its transaction holds back; nil from an older release.
+    /// The publishes in the channel's open transaction; nil from an older release.
     package var messages_uncommitted: Int?
     package var acks_uncommitted: Int?
-    /// The user once more; nil from an older release.
+    /// A copy of `user`; nil from an older release.
     package var user_who_performed_action: String?
-    /// Where one channel is asked for.
+    /// Consumers are listed only in the response about a single channel.
     package var consumer_details: [ConsumerView]?
     package var prefetch_count: Int
     package var consumer_count: Int

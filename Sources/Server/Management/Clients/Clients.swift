@@ -10,7 +10,7 @@ import Topology
 struct Clients {
     let view: NodeView
 
-    /// The only protocol of the releases whose channels and consumers do not name theirs.
+    /// Releases that report no protocol for channels and consumers support only AMQP 0-9-1.
     private static let olderProtocol = "AMQP 0-9-1"
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -134,17 +134,16 @@ extension Principal {
         return ClientFilter(connection: filter.connection, vhost: filter.vhost, user: name)
     }
 
-    /// Whether the consumer is shown to the user. An older release does not say whose it is.
+    /// Whether the user may see a consumer. Older releases do not report the consumer's user.
     func sees(_ consumer: ConsumerView) -> Bool {
         seesEverything || consumer.channel_details.user.map(isNamed) ?? false
     }
 }
 
-/// Which connections a node has.
 struct ConnectionsRequest: NodeRequest {
     static let name = "connections"
 
-    /// Nil from an older release.
+    /// Older releases send no filter.
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConnectionView] {
@@ -158,11 +157,10 @@ struct ConnectionsRequest: NodeRequest {
     }
 }
 
-/// Which channels a node has.
 struct ChannelsRequest: NodeRequest {
     static let name = "channels"
 
-    /// Nil from an older release.
+    /// Older releases send no filter.
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ChannelView] {
@@ -172,13 +170,12 @@ struct ChannelsRequest: NodeRequest {
     }
 }
 
-/// Which consumers a node has.
 struct ConsumersRequest: NodeRequest {
     static let name = "consumers"
 
-    /// Nil for all. An older release does not know it, and answers with all.
+    /// The queue to report on; nil for all. Older releases ignore it and return all consumers.
     var queue: ConsumerView.Queue?
-    /// Nil from an older release.
+    /// Older releases send no filter.
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConsumerView] {
@@ -194,12 +191,11 @@ struct ConsumersRequest: NodeRequest {
     }
 }
 
-/// Has a node close its connection of a name.
 struct CloseConnectionRequest: NodeRequest {
     static let name = "close-connection"
 
     var connection: String
-    /// Whose it is: clients of several nodes may have the same addresses. Nil from an older release, which means all.
+    /// The connection's node, since names are unique only per node. Older releases send nil, which means all nodes.
     var node: String?
     var reason: String
 
@@ -237,12 +233,11 @@ package struct ConnectionView: ResponseCodable, Sendable {
     package var recv_oct: UInt64
     package var send_oct: UInt64
     package var client_properties: JSON
-    /// What the client calls itself.
     package var user_provided_name: String?
-    /// The user once more; nil from an older release.
+    /// A copy of `user`; nil from an older release.
     package var user_who_performed_action: String?
     package var mqtt: MQTTClientView?
-    /// Only AMQP 1.0 clients have one.
+    /// Only AMQP 1.0 clients have a container ID.
     package var container_id: String?
 
     package init(_ snapshot: ConnectionSnapshot, node: String) {

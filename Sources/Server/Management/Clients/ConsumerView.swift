@@ -23,7 +23,6 @@ package struct ConsumerView: ResponseCodable, Sendable {
         /// The client's address; nil from an older release.
         package var peer_host: String?
         package var peer_port: Int?
-        /// What the client calls its connection.
         package var user_provided_name: String?
     }
 
@@ -32,7 +31,7 @@ package struct ConsumerView: ResponseCodable, Sendable {
         package var next_offset: UInt64
         package var offset_lag: UInt64
         package var consumed: UInt64
-        /// These three are set only for the stream protocol.
+        /// The subscription ID, credits and properties are set only for the stream protocol.
         package var subscription_id: UInt8?
         package var credits: Int?
         package var properties: [String: String]?
@@ -46,23 +45,23 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var ack_required: Bool
     package var exclusive: Bool
     package var prefetch_count: Int
-    /// False while it waits for a single active consumer to go.
+    /// False while the consumer waits to become the single active consumer.
     package var active: Bool
     /// `up`, `blocked` by its prefetch count at a classic queue, `single_active` or `waiting`.
     package var activity_status: String
-    /// Its name at a queue with a single active consumer. Tags need not be unique there.
+    /// Identifies the consumer at a queue with a single active consumer, where tags need not be unique.
     package var consumer_id: String?
-    /// Nil from an older release.
+    /// Older releases do not report the arguments.
     package var arguments: JSON?
-    /// Milliseconds that it has to acknowledge a delivery, 0 for ever; nil from an older release.
+    /// The acknowledgement timeout in milliseconds, 0 for none; nil from an older release.
     package var consumer_timeout: UInt64?
-    /// Nil from an older release, as the next.
+    /// Older releases report neither the unacknowledged count nor `ack_rate`.
     package var messages_unacknowledged: Int?
-    /// Acknowledgements a second.
+    /// Acknowledgements per second.
     package var ack_rate: Double?
-    /// Since when it holds messages and has answered none, in milliseconds since 1970.
+    /// Since when the consumer has held messages without settling any, in milliseconds since 1970.
     package var quiet_since: UInt64?
-    /// Set if it reads a stream, or the history of a queue.
+    /// The read position, if the consumer reads a stream or a queue's history.
     package var stream: Stream?
 
     package init(_ snapshot: ConsumerSnapshot, node: String) {
@@ -94,7 +93,7 @@ package struct ConsumerView: ResponseCodable, Sendable {
             })
     }
 
-    /// - Parameter id: the single active consumer of its queue.
+    /// Marks this consumer as active if `id`, its queue's single active consumer, is its own ID.
     package func marked(active id: String?) -> ConsumerView {
         guard id != nil, id == consumer_id else { return self }
         var view = self

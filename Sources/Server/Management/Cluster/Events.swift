@@ -7,9 +7,8 @@ package import Primitives
 package import Replication
 import Topology
 
-/// `/api/warren/events`: what the node that is asked lately learned of its peers and of who leads. `after=N` leaves out
-/// the events up to the one of this number. `/api/warren/timeline` has the same of all nodes, with
-/// `after=NODE:N,NODE:N`.
+/// `/api/warren/events`: this node's recent peer and leadership events. `after=N` omits those up to sequence number N.
+/// `/api/warren/timeline` returns the events of all nodes, and takes `after=NODE:N,NODE:N`.
 struct Events {
     let view: NodeView
 
@@ -38,7 +37,7 @@ struct Events {
                 leaderless: shard.campaigns.leaderlessGroups)
             return (result, shard.journal.records(after: sequence))
         }
-        // Both clocks are read at one moment; the events keep their distance from it.
+        // One clock reading converts all monotonic times to wall time, which preserves the intervals between events.
         let clock = WallClock()
         result.microseconds = clock.microseconds(at: .now)
         result.events = try await view.inSlices(records) { Events.view(of: $0, clock, $1, principal) }.compactMap {
@@ -64,15 +63,14 @@ struct Events {
     }
 }
 
-/// Asks a node for its events.
 struct EventsRequest: NodeRequest {
     static let name = "events"
 
-    /// Numbers of events that are known, by node.
+    /// The last sequence number that the client has seen, by node name.
     var after: [String: UInt64]
     var principal: Principal
 
-    /// Nodes of earlier releases read these names.
+    /// Nodes of earlier releases expect the JSON key `visitor`.
     private enum CodingKeys: String, CodingKey {
         case after
         case principal = "visitor"
@@ -105,30 +103,29 @@ package struct JournalView: ResponseCodable, Sendable {
     }
 }
 
-/// An event in JSON; members that say nothing of it are left out.
+/// An event in JSON. Fields that do not apply to its kind are omitted.
 package struct EventView: Codable, Sendable {
     package var sequence: UInt64
-    /// Since 1970.
+    /// The time of the event, since 1970.
     package var microseconds: UInt64
     package var event: String
     /// The peer that is up or suspected, or that led before an election.
     package var node: String?
     package var incarnation: UInt32?
-    /// Why it is suspected; or why it leads no more: `lost` or `stepped_down`.
+    /// Why the peer is suspected, or why it stopped leading: `lost` or `stepped_down`.
     package var reason: String?
-    /// The queue of a campaign or a leadership; left out for the cluster's metadata, which are group 0, and for a
-    /// queue that was deleted since.
+    /// The queue that the event is about; omitted for the metadata group (group 0) and for a deleted queue.
     package var queue: String?
     package var vhost: String?
     package var group: UInt64?
     package var term: UInt64?
     /// The nodes that have the queue now.
     package var members: [String]?
-    /// What a node lacks: `memory` or `disk`.
+    /// The resource of an alarm: `memory` or `disk`.
     package var resource: String?
     /// How many groups know a leader again.
     package var groups: Int?
-    /// A silence, a reported stall, or the time that something took.
+    /// The length of a peer's silence, of a stall, or of the wait until all groups had leaders.
     package var duration_microseconds: UInt64?
     /// How long the node that was elected knew no leader: the log's `gap_ms`.
     package var gap_microseconds: UInt64?

@@ -4,8 +4,8 @@ import NodeRuntime
 import Replication
 package import Topology
 
-/// `/api/feature-flags`: what a cluster can do once every node knows it. It begins by itself, so that to enable a
-/// feature changes nothing, and says what is in the way.
+/// `/api/feature-flags`. A feature is enabled automatically once all nodes support it, so a request to enable one
+/// changes nothing and only reports what prevents it.
 struct FeatureFlags {
     let view: NodeView
 

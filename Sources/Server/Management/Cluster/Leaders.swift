@@ -4,8 +4,8 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// `/api/warren/leaders`: who leads how many queues, and which have nobody. Whoever judges all of ten thousand queues
-/// need not read them all for that.
+/// `/api/warren/leaders`: the number of queues that each node leads, and the leaderless queues. It saves clients from
+/// fetching the whole queue list.
 struct Leaders {
     let view: NodeView
 
@@ -13,7 +13,7 @@ struct Leaders {
         var queues: Int
         /// How many queues each node leads, by its name.
         var leaders: [String: Int] = [:]
-        /// The names of replicated queues without a leader that runs.
+        /// The names of replicated queues without a reachable leader.
         var without_leader: [String] = []
     }
 
@@ -46,7 +46,7 @@ struct Leaders {
 }
 
 extension NodeBroker {
-    /// Nil where this node could only guess: it has heard of no term of a replicated queue.
+    /// Returns nil instead of a guess at the leader if this node has seen no term of a replicated queue.
     func knownLeader(of queue: QueueRecord) -> NodeID? {
         let known = leader(of: queue.group)
         return queue.isTransient || known.term > .zero ? known.node : nil

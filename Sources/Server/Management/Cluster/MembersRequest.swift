@@ -16,7 +16,7 @@ struct MemberView: ResponseCodable {
     /// `leader`, `follower`, `candidate`, or `noproc` for one that does not answer.
     var state: String
     var membership = "unknown"
-    // Of one that answers.
+    // The log indexes and the term are nil for a member that does not answer.
     var last: UInt64?
     var written: UInt64?
     var applied: UInt64?
@@ -26,7 +26,7 @@ struct MemberView: ResponseCodable {
     var version = 0
 }
 
-/// Asks a node for its replica of a queue; nil without one.
+/// Asks a node for the Raft state of its replica of a queue. The answer is nil if it has no replica.
 struct MembersRequest: NodeRequest {
     static let name = "members"
 

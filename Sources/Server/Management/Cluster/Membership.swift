@@ -152,15 +152,15 @@ struct Membership {
 
     // MARK: Many queues
 
-    /// Proposals on their way at once.
+    /// The maximum number of proposals in flight.
     private static let window = 64
 
-    /// Plans made before others may go on changing the same queues.
+    /// The maximum number of planning rounds when concurrent changes keep invalidating moves.
     private static let plans = 10
 
     private struct Plan {
         var moves: [QueueRebalancer.Move]
-        /// See `Count.short`.
+        /// The number of queues that stay under-replicated because there are too few nodes.
         var short: Int?
         /// The nodes that are to have no replicas.
         var vacated: [NodeID] = []
@@ -176,8 +176,8 @@ struct Membership {
         }
     }
 
-    /// Makes the moves of a plan, and of another one where queues were deleted or got other members meanwhile. Plans
-    /// are made off the loop, from the records of all groups.
+    /// Applies a plan's replica moves, and plans again if queues were deleted or changed members meanwhile. Planning
+    /// runs off the event loop.
     ///
     /// - Parameters:
     ///   - check: nil if no plan removes a replica.
@@ -207,7 +207,7 @@ struct Membership {
         }
     }
 
-    /// - Returns: how many were made; the others were built on members that their queue has no more.
+    /// - Returns: the number of moves applied. The others were based on an outdated membership.
     private func make(_ moves: [QueueRebalancer.Move]) async throws -> Int {
         var made = 0
         var rest = moves[...]
@@ -231,12 +231,12 @@ struct Membership {
     private struct Count: ResponseEncodable {
         /// Queues that get other members or another leader.
         var queues: Int
-        /// Queues that have fewer copies than they should have, as there are too few nodes.
+        /// The number of queues that stay under-replicated because there are too few nodes.
         var short: Int?
     }
 
-    /// Spreads copies and leaderships over the nodes, but for those named. Queues that lost copies get them back. A
-    /// node that is down keeps its copies, as it may be back in a moment.
+    /// Spreads replicas and leaderships over all nodes except `avoided`, and replaces lost replicas. A node that is
+    /// down keeps its replicas, because it may return soon.
     private func rebalance(
         without avoided: [String], _ check: RemovalCheck, _ principal: Principal
     ) async throws -> Count {
@@ -277,12 +277,12 @@ struct Membership {
         }
     }
 
-    /// Everything, where the request does not say.
+    /// An omitted pattern matches every name.
     private static func pattern(_ key: String, of body: JSON) throws -> PermissionPattern {
         PermissionPattern(body[key] == nil ? ".*" : try body.pattern(key))
     }
 
-    /// Removes the members on a node. A queue that has no other keeps it.
+    /// Removes all replicas on a node, except those that are their queue's only one.
     private func shrink(on name: String, _ check: RemovalCheck, _ principal: Principal) async throws -> Count {
         try principal.checkAdministrator()
         return try await perform(check) { records in

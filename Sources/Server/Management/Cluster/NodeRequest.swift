@@ -6,8 +6,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Something that each node knows of itself only, and that any node is asked for. In JSON: releases differ in what they
-/// know.
+/// A request to a node for state that only it knows. The encoding is JSON, so that releases can add fields.
 protocol NodeRequest: Codable, Sendable {
     associatedtype Answer: Codable & Sendable
 
@@ -15,17 +14,17 @@ protocol NodeRequest: Codable, Sendable {
     /// Whether the time for an answer grows with the number of queues.
     var visitsManyQueues: Bool { get }
 
-    /// What the node that is asked says of itself.
+    /// Computes the answer on the node that receives the request.
     func answer(_ view: NodeView) async throws -> Answer
 }
 
-/// A question as it travels.
+/// The wire format of a request. Other releases depend on its field names.
 private struct NamedRequest<Question: NodeRequest>: Codable {
     var name = Question.name
     var question: Question
 }
 
-/// What is read of a question first.
+/// A request's name, which is decoded first to select the request's type.
 private struct RequestName: Decodable {
     var name: String
 
@@ -39,14 +38,14 @@ private struct RequestName: Decodable {
         FailedLinksRequest.self,
     ]
 
-    /// The kind of question that this is; nil for one of another release.
+    /// The request type with this name; nil if this release does not know it.
     var type: (any NodeRequest.Type)? { RequestName.known.first { $0.name == name } }
 }
 
 extension NodeRequest {
     var visitsManyQueues: Bool { false }
 
-    /// - Parameter text: a question of this kind.
+    /// Decodes a request of this type and returns the encoded answer.
     fileprivate static func answer(_ text: Data, _ view: NodeView) async throws -> Data {
         let asked = try JSONDecoder().decode(NamedRequest<Self>.self, from: text)
         func answer() async throws -> Data { try JSONEncoder().encode(try await asked.question.answer(view)) }
@@ -56,13 +55,11 @@ extension NodeRequest {
 }
 
 extension NodeView {
-    /// How long a node that is up and does not answer holds up the others.
+    /// How long to wait for the answer of a reachable node.
     static let peerTimeout = Interval.milliseconds(900)
-    /// The additional time for each queue of a large cluster, if a question visits many. Totals would be wrong without
-    /// the answer.
+    /// Extra timeout per queue for a request that scans a large cluster. A missing answer would falsify totals.
     private static let microsecondsPerQueue = 200
 
-    /// Answers what other nodes ask.
     func answerPeers() async throws {
         let view = self
         try await read { broker in
@@ -96,7 +93,7 @@ extension NodeView {
         }
     }
 
-    /// Another node's answer; nil when it does not come in time.
+    /// Returns another node's answer, or nil on timeout.
     func ask<Question: NodeRequest>(
         _ node: NodeID, _ request: Question, within timeout: Interval
     ) async throws -> Question.Answer? {
@@ -108,7 +105,7 @@ extension NodeView {
             guard let loop = broker.loop else { return done(.success(nil)) }
             loop.ask(node, text, within: timeout + .microseconds(UInt64(scanTime))) { done(.success($0)) }
         }
-        // One that runs another release may say less than is needed here.
+        // An answer from another release may lack required fields, and then counts as no answer.
         return answer.flatMap { try? JSONDecoder().decode(Question.Answer.self, from: Data($0.toArray())) }
     }
 }

@@ -12,12 +12,12 @@ package struct BootDefinitions: Sendable {
     private let definitions: ImportedDefinitions
     private let file: DefinitionsRecord.File
 
-    /// How long the founding of a cluster waits for all of its nodes, so that queues have their replicas on them.
+    /// How long a new cluster's import waits for all nodes to join, so that queues get replicas on them.
     private static let clusterTimeout = Duration.seconds(60)
 
-    /// Reads a file, or the files of a directory whose names end in `.json`, in order of their names.
+    /// Reads a file, or a directory's `.json` files in name order.
     ///
-    /// - Throws: with the file, and the first item that cannot be taken.
+    /// - Throws: an error that names the first file that cannot be read or is not a JSON object.
     package init(_ path: String) throws(ConfigurationError) {
         self.path = path
         var sum = "0"
@@ -60,16 +60,16 @@ package struct BootDefinitions: Sendable {
         ConfigurationError("load_definitions = \(path): \((error as? HTTPError)?.body ?? "\(error)")")
     }
 
-    /// What a new cluster begins with in place of the default user; nil when the definitions let nobody in.
+    /// The user that replaces the default user in a new cluster; nil if the definitions grant nobody access.
     package var founder: TopologyBootstrap? { definitions.founder }
 
-    /// Waits until it is for this node to load them, or until they are there; then lets clients in.
+    /// Imports the definitions, or waits until another node has done so, and then admits clients.
     ///
     /// - Parameters:
-    ///   - nodes: how many the cluster is to have.
-    ///   - skipsKnown: whether to leave those alone that were loaded before; what operators changed since stays then.
-    ///   - skipsUnsupported: whether to leave out what cannot be taken, and load the rest.
-    /// - Throws: with all items that cannot be taken; `CancellationError`.
+    ///   - nodes: the expected cluster size.
+    ///   - skipsKnown: skips a file that was imported before, which preserves later changes by operators.
+    ///   - skipsUnsupported: skips unsupported items and imports the rest.
+    /// - Throws: an error that lists all rejected items, or `CancellationError`.
     package func load(
         into view: NodeView, nodes: Int, skipsKnown: Bool, skipsUnsupported: Bool, logger: Logger
     ) async throws {
@@ -80,7 +80,7 @@ package struct BootDefinitions: Sendable {
                 guard broker.loadsDefinitions == true, !broker.topology.isBootstrapped else {
                     return broker.loadsDefinitions
                 }
-                // A new cluster enables its features once all nodes are linked. Until then, links would be paused.
+                // Shovels and federation would be imported paused until all nodes connect and enable the feature.
                 let isComplete =
                     broker.topology.nodes.count >= nodes && (!hasLinks || broker.topology.isEnabled(.links))
                 return isComplete || ContinuousClock.now > start + BootDefinitions.clusterTimeout ? true : nil
@@ -90,7 +90,7 @@ package struct BootDefinitions: Sendable {
                     if isOurs {
                         try await load(importer, skipsKnown: skipsKnown, logger)
                     } else if try await verdict(view) == .known {
-                        // Another node loaded them. From then on it shows when this node's file changes.
+                        // Another node imported the file. Record this node's checksum, to detect later changes.
                         try await change(view) { [file] in $0.changes(noting: file, isNewest: false) }
                     }
                     return try await view.read { $0.awaitsDefinitions = false }
@@ -139,13 +139,13 @@ package struct BootDefinitions: Sendable {
     private func verdict(_ view: NodeView) async throws -> DefinitionsRecord.Verdict {
         try await view.read { [file, definitions] broker in
             let topology = broker.topology
-            // What a new cluster has of them came from another attempt to found it.
+            // Objects that exist before the bootstrap completes come from an earlier attempt at this import.
             let isPartlyThere = topology.isBootstrapped && definitions.isPartlyThere(in: topology)
             return DefinitionsRecord(of: broker.nodeID, in: topology).verdict(on: file, isPartlyThere: isPartlyThere)
         }
     }
 
-    /// Has the metadata remember something for later starts.
+    /// Updates the metadata's record of imported files, which later starts consult.
     private func change(
         _ view: NodeView, _ changes: @escaping @Sendable (DefinitionsRecord) -> [TopologyCommand]
     ) async throws {

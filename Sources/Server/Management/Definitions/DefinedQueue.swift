@@ -3,13 +3,12 @@ import Gateway
 import Primitives
 package import Topology
 
-/// A queue that is to be declared.
 package struct DefinedQueue: Hashable, Sendable {
     package var vhost: String
     package var name: String
     package var durable = true
     package var autoDelete = false
-    /// As RabbitMQ writes it beside the arguments, which need not have it; nil where it does not say.
+    /// The queue's `type` field, if given. The arguments need not repeat it as `x-queue-type`.
     package var type: QueueType?
     /// The member `classic_defaults` of Warren's exports.
     package var hasClassicDefaults = false
@@ -18,10 +17,10 @@ package struct DefinedQueue: Hashable, Sendable {
 }
 
 extension DefinedQueue {
-    /// As a client's declaration.
+    /// Validates the queue like a client's declaration.
     ///
-    /// - Returns: the declaration with those of its arguments that a queue takes, and why it does not take the others.
-    /// - Throws: when there cannot be such a queue with any arguments.
+    /// - Returns: the declaration with its valid arguments, and a refusal for each invalid one.
+    /// - Throws: if dropping arguments cannot make the declaration valid.
     func declaration(_ loop: GatewayLoop) throws(Refusal) -> (QueueDeclaration, [Refusal]) {
         func declare(_ arguments: FieldTable) throws(Refusal) -> QueueDeclaration {
             try loop.declaration(
@@ -34,7 +33,7 @@ extension DefinedQueue {
         } catch {
             whole = error
         }
-        // No queue has so many, and each is tried with those before it.
+        // Checking arguments one by one is quadratic, so their number is bounded.
         let limit = 100
         var taken = FieldTable(arguments.fields.filter { $0.name == "x-queue-type" })
         guard arguments.fields.count <= limit, var declaration = try? declare(taken) else { throw whole }
@@ -56,8 +55,7 @@ extension DefinedQueue {
         return (declaration, problems)
     }
 
-    /// Has the nodes lead such queues in turn, where the arguments do not say otherwise: there is no client to be close
-    /// to.
+    /// Assigns leaders round-robin unless `x-queue-leader-locator` is set, because an import has no client to be near.
     func lead(_ declaration: QueueDeclaration, by isUp: (NodeID) -> Bool, _ number: Int) -> QueueDeclaration {
         guard arguments["x-queue-leader-locator"] == nil, case .quorum(let members, _) = declaration.placement else {
             return declaration
@@ -71,7 +69,7 @@ extension DefinedQueue {
 }
 
 extension FieldValue {
-    /// The number or truth value that a text is, as tables of texts write them.
+    /// Converts a string that spells an integer or a Boolean, for tools that write all arguments as strings.
     fileprivate var written: FieldValue {
         guard let text else { return self }
         return Int64(text).map { .int64($0) } ?? Bool(text.lowercased()).map { .bool($0) } ?? self

@@ -6,7 +6,7 @@ import ManagementFormat
 import NIOCore
 import NodeRuntime
 
-/// `/api/definitions`: users, virtual hosts and what is in them as one document, out and in.
+/// `/api/definitions`: exports and imports users, virtual hosts and their contents as one document.
 struct Definitions {
     let view: NodeView
     let passwordRule: PasswordRule
@@ -40,7 +40,7 @@ struct Definitions {
         }
     }
 
-    /// The document, with numbers of the kind that they are; with `?download=NAME` as a file for a browser.
+    /// Renders an export, keeping `2.0` distinct from `2`. `?download=NAME` makes a browser save it as a file.
     private func answer(_ document: JSON, _ request: Request, _ context: ManagementContext) throws -> Response {
         let isWhole = try ListQuery(request).isPlain
         var response =
@@ -82,7 +82,7 @@ struct Definitions {
         do {
             report = try await DefinitionsImport(view: view, skipsUnsupported: skips == "true").run(definitions)
         } catch let refused as DefinitionsRefused {
-            // A single thing is soon mended. Whoever names the parameter may have done so by the command line's option.
+            // Suggest skipping only for several errors. A client that sent the parameter may be the CLI, not a URL.
             let option = skips == nil ? "?\(Queries.skipping)=true" : Queries.skipping
             let advice = refused.refusals.count > 1 ? ". Use \(option) to import everything else" : ""
             throw HTTPError(.badRequest, message: "\(refused)\(advice)")

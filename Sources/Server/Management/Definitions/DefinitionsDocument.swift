@@ -2,10 +2,10 @@ import Gateway
 package import ManagementFormat
 package import Topology
 
-/// The cluster's metadata as RabbitMQ's definitions. What every virtual host has, what belongs to a connection and what
-/// clients cannot declare by its name is left out, so that the document can be taken in elsewhere.
+/// Exports the metadata as RabbitMQ definitions. Built-in exchanges, exclusive queues and reserved names are omitted,
+/// so that another cluster can import the document.
 package enum DefinitionsDocument {
-    /// Everything, in order of names: equal metadata make equal documents.
+    /// Exports the whole cluster in name order, so that equal metadata gives equal documents.
     package static func cluster(_ topology: Topology, name: String) -> JSON {
         let hosts = topology.virtualHosts
         let kept = KeptDefinitions(in: topology)
@@ -31,7 +31,7 @@ package enum DefinitionsDocument {
             ])
     }
 
-    /// What is in one virtual host. The items do not name it, so that they can be taken into another.
+    /// Exports one virtual host. The items omit `vhost`, so that they can be imported into another one.
     package static func virtualHost(_ record: VirtualHostRecord, _ topology: Topology) -> JSON {
         func bare(_ items: [JSON]) -> JSON {
             .array(
@@ -57,10 +57,10 @@ package enum DefinitionsDocument {
         return document(format: "single_virtual_host", of: "virtual host '\(record.name)'", members)
     }
 
-    /// Parameters that a cluster keeps for itself, as RabbitMQ names them.
+    /// Whether a global parameter is internal to the cluster, by RabbitMQ's naming convention.
     static func isInternal(_ name: String) -> Bool { name.hasPrefix("internal_") }
 
-    /// What the document says of itself, and the members of virtual hosts that one for a single one has.
+    /// The known top-level fields besides the item lists: version information, and a single virtual host's settings.
     static let members: Set<String> = [
         "rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
         "explanation", "original_cluster_name", "original_vhost_name", "description", "default_queue_type", "metadata",
@@ -94,7 +94,7 @@ package enum DefinitionsDocument {
 
     private static func host(_ record: VirtualHostRecord, _ topology: Topology, _ kept: KeptDefinitions) -> JSON {
         var members: [String: JSON] = ["description": .string(record.text), "tags": []]
-        // Where none is set, the default is the configuration's.
+        // A virtual host without a default queue type uses the one in the node's configuration.
         if !record.defaultQueueType.isEmpty { members["default_queue_type"] = .string(record.defaultQueueType) }
         members.merge(kept.members(of: record.name)) { _, kept in kept }
         members["metadata"] = .object(members)

@@ -4,21 +4,19 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// Makes a cluster have what a document defines. Nothing is deleted, and a queue or exchange that exists stays as it
-/// is, so that a document can be taken in again.
+/// Imports definitions. Nothing is deleted and existing queues and exchanges are unchanged, so it can be repeated.
 struct DefinitionsImport {
     let view: NodeView
-    /// Whether to leave out what cannot be taken, and take the rest.
+    /// Whether to skip unsupported items and import the rest.
     let skipsUnsupported: Bool
 
-    /// Steps taken together.
+    /// The number of import steps that are proposed concurrently.
     private static let batchSize = 128
 
-    /// Checks everything as the metadata are now, then takes one step after the other.
+    /// Validates the whole document against the current metadata, and then applies it.
     ///
-    /// - Throws: `DefinitionsRefused` with all that cannot be taken: nothing of the document is there. An `HTTPError`
-    ///   for what somebody else's changes of the metadata made impossible meanwhile. `ProposeFailure` or
-    ///   `NodeView.Timeout` when the cluster did not answer in time: it can be done again.
+    /// - Throws: `DefinitionsRefused` with all rejected items, before any change. `HTTPError` if a concurrent change
+    ///   made an item invalid. `ProposeFailure` or `NodeView.Timeout` on a timeout, after which a retry is safe.
     func run(_ definitions: ImportedDefinitions) async throws -> DefinitionsReport {
         let dryRun = try await simulate(definitions)
         guard skipsUnsupported || dryRun.refusals.isEmpty else {
@@ -39,12 +37,11 @@ struct DefinitionsImport {
         return DefinitionsReport(kept: definitions.kept + definitions.unknownFields, skipped: skipped)
     }
 
-    /// What would become of steps.
     private struct DryRun {
-        /// Those that can be taken.
+        /// The import steps that would succeed.
         var batches: [[DefinitionStep]] = []
         var refusals: [DefinitionsRefusal]
-        /// What needs something that was refused.
+        /// Items that fail only because they depend on a rejected item.
         var consequences: [DefinitionsRefusal] = []
 
         var skipped: [String] { (refusals + consequences).map(\.description) }
@@ -56,7 +53,7 @@ struct DefinitionsImport {
                 Array(stage[$0..<min($0 + DefinitionsImport.batchSize, stage.count)])
             }
         }
-        // When this node knows of a command, it knows of all before it: here one that changes nothing.
+        // A no-op command is a read barrier: once it is applied, this node has all earlier metadata changes.
         _ = try await view.propose { .nodeIncarnation($0.nodeID, $0.incarnation) }
         var dryRun = DryRun(refusals: definitions.refusals)
         var changes: [Change] = []
@@ -89,14 +86,13 @@ struct DefinitionsImport {
         return dryRun
     }
 
-    /// A step, and the command that takes it.
     private struct Change {
         var step: DefinitionStep
         var batch: Int
         var command: TopologyCommand
     }
 
-    /// The changes to propose for steps; none for those that are taken already.
+    /// Converts import steps to metadata commands, skipping queues that already exist.
     private static func changes(
         for steps: [DefinitionStep], in batch: Int = 0, _ broker: NodeBroker, _ refusals: inout [DefinitionsRefusal]
     ) -> [Change] {
@@ -117,7 +113,7 @@ struct DefinitionsImport {
     private func apply(_ steps: [DefinitionStep]) async throws {
         try await view.ask(within: NodeView.changeLimit) {
             (broker, done: @escaping (Result<Void, any Error>) -> Void) in
-            // They were said before.
+            // The dry run has already reported these refusals.
             var refusals: [DefinitionsRefusal] = []
             let changes = DefinitionsImport.changes(for: steps, broker, &refusals)
             guard !changes.isEmpty else { return done(.success(())) }
@@ -135,7 +131,7 @@ struct DefinitionsImport {
                         }
                         if missing == 0 { done(.success(())) }
                     } catch {
-                        // The first one counts.
+                        // Only the first error reaches the caller.
                         done(.failure(error))
                     }
                 }
@@ -145,11 +141,11 @@ struct DefinitionsImport {
 }
 
 extension DefinitionStep {
-    /// The change to propose; nil when there is nothing to do.
+    /// Returns the command to propose, or nil if there is nothing to do.
     ///
     /// - Parameters:
-    ///   - number: of the step among those that are taken together.
-    ///   - refusals: gets what the change leaves out of the item.
+    ///   - number: the step's index in its batch.
+    ///   - refusals: receives the parts of the item that the command omits.
     fileprivate func command(
         _ broker: NodeBroker, number: Int, _ refusals: inout [DefinitionsRefusal]
     ) throws -> TopologyCommand? {
@@ -172,7 +168,7 @@ extension DefinitionStep {
 }
 
 extension TopologyCommand {
-    /// Whether the cluster's nodes can read it: names and values have bounds.
+    /// Whether nodes can decode the command, which fails if a name or value exceeds its size limit.
     var isReadable: Bool {
         var writer = ByteWriter()
         TopologyRequest(id: .none, command: self).encode(into: &writer)
@@ -181,7 +177,7 @@ extension TopologyCommand {
 }
 
 extension TopologyOutcome {
-    /// Nothing when the cluster has the item, be it with other properties.
+    /// Throws unless the cluster now has the item, even if with other properties.
     fileprivate func checkImported() throws {
         switch self {
         case .inequivalent, .locked: return

@@ -4,18 +4,18 @@ import Hummingbird
 import ManagementFormat
 import Topology
 
-// What is in virtual hosts.
+// Parses the contents of virtual hosts.
 
 extension DefinitionsReader {
     // MARK: Policies and parameters
 
-    /// What RabbitMQ 3 had for mirrored queues. Every queue is replicated, so nothing is lost without it.
+    /// RabbitMQ 3's policy keys for mirrored queues. They can be dropped, because Warren replicates queues anyway.
     private static let mirroring: Set<String> = [
         "ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown",
         "ha-promote-on-failure", "queue-master-locator",
     ]
 
-    /// A policy without any setting that means something stays, as those of lower priority do not apply beside it.
+    /// A policy with no effective setting is still imported, because it shadows policies of lower priority.
     mutating func policy(_ kind: PolicyKind, _ item: JSON, _ vhost: String) throws -> [Change] {
         let target = Policies.PolicyPath(kind: kind, vhost: vhost, name: try item.text(of: "name"))
         var record = try PolicyRecord(target, item)
@@ -48,7 +48,7 @@ extension DefinitionsReader {
         return [.put(.putPolicy(record))]
     }
 
-    /// Of RabbitMQ's own, which it writes by mistake or in some versions.
+    /// Internal parameter components that some RabbitMQ versions leak into exports.
     private static let internals: Set<String> = ["exchange-delete-in-progress", "imported_definition_hash_value"]
 
     mutating func parameter(_ item: JSON) throws -> [Change] {
@@ -113,7 +113,7 @@ extension DefinitionsReader {
         return [.put(.declareExchange(record))]
     }
 
-    /// Queues with names of the server's are their clients', who declare new ones.
+    /// Server-named queues are skipped, because their clients declare new ones.
     func queue(_ item: JSON) throws -> [Change] {
         let name = try item.text(of: "name")
         guard !ExchangeRecord.isReserved(name) || name.isEmpty else { return [] }
@@ -143,7 +143,7 @@ extension DefinitionsReader {
         case "exchange": destination = .exchange(name)
         case let other: throw HTTPError(.badRequest, message: "unknown destination_type '\(other)'")
         }
-        // The default exchange binds by itself, and queues with names of the server's were left out.
+        // The default exchange's bindings are implicit, and server-named queues are not imported.
         if source.isEmpty || (destination == .queue(name) && ExchangeRecord.isReserved(name)) { return [] }
         let key = item["routing_key"] ?? .null
         return [

@@ -6,25 +6,23 @@ package import Topology
 
 /// Reads the sections of a document, as RabbitMQ from 3.0 on writes them.
 struct DefinitionsReader {
-    /// Takes the place of the items' own.
+    /// The target virtual host, which overrides each item's `vhost`.
     let vhost: String?
     let user: String
     var passwordRule = PasswordRule.any
 
-    /// What cannot be taken.
     private(set) var refusals: [DefinitionsRefusal] = []
-    /// What has no effect here and is kept.
+    /// Warnings about items that are stored but have no effect.
     private(set) var kept: [String] = []
-    /// Members of items that mean nothing.
     private(set) var unknownFields: Set<String> = []
 
-    /// Shovels and federation, which are no steps of the stages.
+    /// Shovels and federation definitions, which are imported after all other items.
     var links: [ImportedLink] = []
 
     private var document: [String: JSON]
     /// How refusals name the item that is being read.
     private(set) var title = ""
-    /// Limits, which can be set when their owners are there.
+    /// Limits are deferred until their user or virtual host has been created.
     private var limits: [DefinitionStep] = []
 
     typealias Change = DefinitionStep.Change
@@ -75,7 +73,7 @@ struct DefinitionsReader {
             return []
         }
         return items.enumerated().flatMap { index, given -> [DefinitionStep] in
-            // A headers exchange tells 2.0 from 2; nothing else does.
+            // Only bindings keep 2.0 distinct from 2, because headers exchanges compare types.
             let (item, others) = section.form(section == .bindings ? given : given.withWholeNumbers)
             title = section.title(of: item, in: vhost ?? item["vhost"]?.string)
             if title.contains(" ''") { title += " (number \(index + 1) of \(section.rawValue))" }
@@ -93,15 +91,13 @@ struct DefinitionsReader {
         }
     }
 
-    /// Names what is wrong with the item that is being read.
+    /// Records an error for the current item.
     mutating func refuse(_ error: any Error) { refusals.append(DefinitionsRefusal(title, error)) }
 
-    /// Notes that something of the item that is being read has no effect.
     mutating func warnNoEffect(_ what: String) { warn("\(what) has no effect in Warren") }
 
     mutating func warn(_ sentence: String) { kept.append("\(title): \(sentence)") }
 
-    /// The virtual host that an item belongs to.
     func host(_ item: JSON) throws -> String {
         if let name = vhost ?? item["vhost"]?.string { return name }
         throw HTTPError(
@@ -139,7 +135,7 @@ struct DefinitionsReader {
         }
     }
 
-    /// What a document for a single virtual host says of that itself.
+    /// Reads the description and the default queue type from a single virtual host's export.
     private mutating func describe(_ vhost: String) -> [DefinitionStep] {
         title = "vhost '\(vhost)'"
         let members = ["description", "default_queue_type"]
@@ -153,7 +149,7 @@ struct DefinitionsReader {
         }
     }
 
-    /// Keeps what a virtual host has besides: tags, and what only some versions know.
+    /// Stores a virtual host's tags and unknown fields for the next export.
     private mutating func keep(_ others: [String: JSON], _ item: JSON) throws -> DefinitionStep? {
         var members = others
         if case .object(let metadata)? = item["metadata"] { members.merge(metadata) { first, _ in first } }
@@ -176,7 +172,7 @@ struct DefinitionsReader {
             write: try item.pattern("write"), read: try item.pattern("read"))
     }
 
-    /// RabbitMQ writes an empty list for none.
+    /// Anything but an object is ignored, because RabbitMQ writes `[]` for no limits.
     mutating func readLimits(_ value: JSON?, of owner: UsageOwner) {
         guard case .object(let members)? = value else { return }
         for (name, value) in members.sorted(by: { $0.key < $1.key }) where value != .null {
@@ -200,7 +196,7 @@ struct DefinitionsReader {
         return [.put(.setParameter(name: name, parameter.value))]
     }
 
-    /// Members of the document itself that nobody knows here. What is too long is left out.
+    /// Stores unknown top-level fields for the next export, unless they are too large.
     private mutating func members() -> [DefinitionStep] {
         let known = DefinitionsDocument.members.union(DefinitionsSection.allCases.map(\.rawValue))
         return document.filter { !known.contains($0.key) }.sorted { $0.key < $1.key }.compactMap { name, value in
@@ -215,7 +211,7 @@ struct DefinitionsReader {
 }
 
 extension VirtualHostRecord {
-    /// Reads an item of `vhosts`, whose metadata say the same as its members, in some versions alone.
+    /// Parses an item of `vhosts`. Some RabbitMQ versions write its settings only under `metadata`.
     package init(_ name: String, definition item: JSON, _ current: VirtualHostRecord?) throws {
         let known = try VirtualHostRecord(name, item["metadata"] ?? .object([:]), current)
         try self.init(name, item, known)

@@ -1,15 +1,15 @@
 package import Primitives
 package import Topology
 
-/// Which files of definitions a cluster has taken in, as its metadata remember it: a start leaves those alone, since
-/// operators may have changed since what they define.
+/// The metadata's record of imported definitions files. A starting node skips these files, because operators may have
+/// changed the objects since.
 package struct DefinitionsRecord: Hashable, Sendable {
     /// A file, or a directory of files, as a node found it at a start.
     package struct File: Hashable, Sendable {
         fileprivate var path: String
         fileprivate var checksum: String
 
-        /// - Parameter checksum: of all that it holds.
+        /// - Parameter checksum: covers the contents of the file or directory.
         package init(path: String, checksum: String) {
             self.path = "\(CRC32C.checksum(Bytes(path)))"
             self.checksum = checksum
@@ -24,28 +24,26 @@ package struct DefinitionsRecord: Hashable, Sendable {
         fileprivate var text: TopologyValue { .string("\(path) \(checksum)") }
     }
 
-    /// What a start makes of a file.
     package enum Verdict: Hashable, Sendable {
-        /// It was taken in, and is as it was.
+        /// The file was imported before and is unchanged.
         case known
-        /// It changed, or is named for the first time.
+        /// The file has changed or was never imported.
         case new
-        /// The cluster has something of it, and nobody noted from where: an older release did not.
+        /// Some of the file's objects exist, but no import is on record. Older releases recorded none.
         case unclear
     }
 
-    /// Files that are remembered of each node.
+    /// The maximum number of files recorded per node.
     private static let limit = 16
     private static let newestName = "internal_definitions_checksum"
 
     private let ownName: String
-    /// What the file held that was taken in last, by whichever node.
+    /// The checksum of the latest file that any node imported.
     private let newest: TopologyValue?
-    /// The files that the node started with, each path once, the last one last. One that is still as it was then says
-    /// nothing new, whatever other nodes have taken in since: theirs may be newer.
+    /// The files that this node started with, one per path, oldest first. An unchanged one is not imported again,
+    /// because other nodes may have imported newer files since.
     private let own: [File]
 
-    /// What is remembered for a node.
     package init(of node: NodeID, in topology: Topology) {
         ownName = "\(DefinitionsRecord.newestName)_\(node.rawValue)"
         newest = topology.parameter(DefinitionsRecord.newestName)?.value
@@ -56,16 +54,13 @@ package struct DefinitionsRecord: Hashable, Sendable {
         }
     }
 
-    /// What a start of the node makes of its file.
-    ///
-    /// - Parameter isPartlyThere: whether the cluster has something that the file defines.
+    /// - Parameter isPartlyThere: whether the cluster has any object that the file defines.
     package func verdict(on file: File, isPartlyThere: Bool) -> Verdict {
         if own.contains(file) || newest == .string(file.checksum) { return .known }
         return newest == nil && own.isEmpty && isPartlyThere ? .unclear : .new
     }
 
-    /// The changes of the metadata that come before a file is taken in: should that be interrupted, the next attempt
-    /// must not find part of it there and no record.
+    /// The commands that record the start of an import, so that an interrupted import is retried and not skipped.
     package func changes(beginning file: File) -> [TopologyCommand] {
         guard newest == nil, own.isEmpty else { return [] }
         var begun = file
@@ -73,9 +68,9 @@ package struct DefinitionsRecord: Hashable, Sendable {
         return changes(noting: begun, isNewest: false)
     }
 
-    /// The changes of the metadata that note a file as one that the cluster knows.
+    /// The commands that record a file as imported.
     ///
-    /// - Parameter isNewest: no node has taken in a newer one.
+    /// - Parameter isNewest: no node has imported a newer file.
     package func changes(noting file: File, isNewest: Bool) -> [TopologyCommand] {
         var changes: [TopologyCommand] = []
         if isNewest, newest != .string(file.checksum) {
@@ -90,8 +85,8 @@ package struct DefinitionsRecord: Hashable, Sendable {
 }
 
 extension ImportedDefinitions {
-    /// Whether a cluster has a user, policy, exchange or queue of these names. Virtual hosts say little: every cluster
-    /// has one, and most documents name it.
+    /// Whether the cluster has any of the document's users, policies, exchanges or queues. Virtual hosts do not count,
+    /// because most documents name the default one.
     package func isPartlyThere(in topology: Topology) -> Bool {
         stages.joined().contains { step in
             switch step.change {

@@ -1,9 +1,9 @@
 import Gateway
 import Hummingbird
 
-/// An item of definitions that cannot be taken, or not all of it.
+/// An item that cannot be imported, in whole or in part.
 package struct DefinitionsRefusal: Hashable, Sendable, CustomStringConvertible {
-    /// Such as `queue 'q' in vhost '/'`.
+    /// The item's display name, such as `queue 'q' in vhost '/'`.
     package var item: String
     private var reason: String
 
@@ -12,7 +12,6 @@ package struct DefinitionsRefusal: Hashable, Sendable, CustomStringConvertible {
         self.reason = reason
     }
 
-    /// What a check of the item threw.
     package init(_ item: String, _ error: any Error) {
         let text =
             switch error {
@@ -30,22 +29,20 @@ package struct DefinitionsRefusal: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Definitions of which something cannot be taken. Nothing of them was.
+/// The error for a document with rejected items. Nothing has been imported.
 struct DefinitionsRefused: Error, CustomStringConvertible {
-    /// One at least.
+    /// The list of refusals is never empty.
     var refusals: [DefinitionsRefusal]
 
-    /// One line that names all.
     var description: String {
         let lines = refusals.map(\.description).joined(separator: "; ")
         return refusals.count == 1 ? lines : "\(refusals.count) items cannot be imported: \(lines)"
     }
 }
 
-/// What became of definitions that were taken in.
+/// The result of an import.
 struct DefinitionsReport: ResponseEncodable {
-    /// What is kept for the next export and has no effect.
+    /// Items that are stored for the next export but have no effect.
     var kept: [String]
-    /// What was left out.
     var skipped: [String]
 }

@@ -1,19 +1,19 @@
 import ManagementFormat
 
-/// The lists of a document.
+/// The top-level lists of a definitions document.
 enum DefinitionsSection: String, CaseIterable {
     case users, vhosts, permissions, parameters, policies, queues, exchanges, bindings
     case topicPermissions = "topic_permissions"
     case globalParameters = "global_parameters"
 
-    /// What a member of an item holds.
+    /// The expected type of an item's field.
     private enum Content {
         case text, flag, number, other
     }
 
     private static let members = Dictionary(uniqueKeysWithValues: allCases.map { ($0, $0.members) })
 
-    /// The members that RabbitMQ's versions write for the items.
+    /// The fields that any RabbitMQ version writes for this section's items.
     private var members: [String: Content] {
         switch self {
         case .users:
@@ -50,10 +50,8 @@ enum DefinitionsSection: String, CaseIterable {
         }
     }
 
-    /// An item with members of RabbitMQ's names, and values of the kinds that they have there, where people or their
-    /// tools wrote `"Durable": "true"` or `"routing_key": 5`.
-    ///
-    /// - Returns: the members without a meaning besides.
+    /// Normalizes an item's field names and types to RabbitMQ's, such as `"Durable": "true"` or `"routing_key": 5`.
+    /// Unknown fields are returned in `others`.
     func form(_ item: JSON) -> (item: JSON, others: [String: JSON]) {
         guard case .object(let given) = item, let known = DefinitionsSection.members[self] else { return (item, [:]) }
         var form: [String: JSON] = [:]
@@ -106,12 +104,12 @@ enum DefinitionsSection: String, CaseIterable {
 }
 
 extension JSON {
-    /// A whole number, or one as text.
+    /// The value of an integer, or of a string that spells one.
     var writtenInteger: Int64? { integer ?? string.flatMap { Int64($0) } }
 }
 
 extension String {
-    /// The name among `names` that this one stands for, with other capitals and signs between the words.
+    /// Finds this string in `names`, ignoring case, underscores, hyphens and spaces.
     func spelled(as names: some Sequence<String>) -> String? {
         let letters = self.letters
         return names.first { $0.letters == letters }

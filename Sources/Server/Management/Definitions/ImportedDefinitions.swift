@@ -4,28 +4,26 @@ import Hummingbird
 package import ManagementFormat
 package import Topology
 
-/// A document of definitions as the changes that bring it about.
+/// A parsed definitions document, as a sequence of metadata changes.
 package struct ImportedDefinitions: Hashable, Sendable {
-    /// In the order in which they build on each other; those of one stage need nothing of each other.
+    /// The import steps in dependency order. The steps of one stage are independent of each other.
     package private(set) var stages: [[DefinitionStep]]
-    /// Imported after all stages, because a link that starts would declare its missing queues with other arguments.
+    /// Shovels and federation are imported last, or they would declare their missing queues with other arguments.
     package private(set) var links: [ImportedLink]
-    /// What cannot be taken. Where a part of an item can, there is a step for that part.
+    /// The rejected items. A partly valid item also has an import step for its valid part.
     package private(set) var refusals: [DefinitionsRefusal]
-    /// What comes in and has no effect, for people.
+    /// Warnings about items that are imported but have no effect.
     package private(set) var kept: [String]
-    /// What means nothing and is left out, for people.
+    /// Descriptions of the unknown fields that are ignored.
     package private(set) var unknownFields: [String]
 
-    /// The largest document taken, in bytes.
+    /// The maximum size of a document, in bytes.
     package static let sizeLimit = 64 << 20
 
-    /// Reads a document.
-    ///
     /// - Parameters:
-    ///   - vhost: takes the place of the items' own virtual hosts; what belongs to none is then left alone.
-    ///   - user: who asks for it.
-    /// - Throws: an `HTTPError` that says where the document is no JSON object.
+    ///   - vhost: overrides each item's virtual host. Cluster-wide items are then ignored.
+    ///   - user: the user who requests the import.
+    /// - Throws: an `HTTPError` if the document is not a valid JSON object.
     package init(
         _ content: Data, into vhost: String? = nil, by user: String = "", passwordRule: PasswordRule = .any
     ) throws {
@@ -47,7 +45,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         unknownFields = reader.unknownFields.sorted()
     }
 
-    /// Several documents, one after the other.
+    /// Concatenates documents.
     package init(_ documents: [ImportedDefinitions]) {
         stages = documents.flatMap(\.stages)
         links = documents.flatMap(\.links)
@@ -56,8 +54,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         unknownFields = documents.flatMap(\.unknownFields)
     }
 
-    /// What a new cluster begins with in place of the default user: the first user who is given access to a virtual
-    /// host. Nil when nobody is.
+    /// The first user who is granted access to a virtual host, if any. It replaces a new cluster's default user.
     package var founder: TopologyBootstrap? {
         var users: [String: UserRecord] = [:]
         for step in stages.joined() {
@@ -75,31 +72,30 @@ package struct ImportedDefinitions: Hashable, Sendable {
 
 /// A shovel, a federation upstream or an upstream set in a document.
 package struct ImportedLink: Hashable, Sendable {
-    /// How the import's report names it.
+    /// The display name in the import's report.
     package var item: String
     package var id: LinkName
     package var value: TopologyValue
     package var isValid: Bool
-    /// Applies only if the cluster does not have the link yet.
+    /// The paused flag applies only if the cluster does not have the link yet.
     package var isPaused: Bool
     package var user: String
 }
 
-/// One change, and what it is about.
+/// One metadata change of an import.
 package struct DefinitionStep: Hashable, Sendable {
-    /// What a document can ask for.
     package enum Change: Hashable, Sendable {
-        /// The same whatever there is already.
+        /// A command that does not depend on the existing metadata.
         case put(TopologyCommand)
-        /// A user whose password nobody knows here; one who is there keeps his.
+        /// A user whose password hash is unusable. An existing user keeps the current password.
         case user(UserRecord)
-        /// A virtual host by its JSON; what that leaves out stays as it is.
+        /// A virtual host and its JSON. Omitted fields keep their values.
         case virtualHost(String, JSON)
-        /// A queue, unless there is one of its name.
+        /// A queue, which is declared unless it exists.
         case queue(DefinedQueue)
     }
 
-    /// For people, such as `queue 'q' in vhost '/'`.
+    /// The item's display name, such as `queue 'q' in vhost '/'`.
     package var item: String
     package var change: Change
 

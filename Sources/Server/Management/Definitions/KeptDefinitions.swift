@@ -7,14 +7,14 @@ package import Topology
 /// global parameters.
 package struct KeptDefinitions: Sendable {
     private enum Kind: String {
-        /// A parameter of a component that is not there.
+        /// A parameter of an unsupported component.
         case parameter
-        /// Members of a virtual host.
+        /// The extra fields of a virtual host.
         case virtualHost = "vhost"
-        /// A member of the document itself.
+        /// An unknown top-level field of the document.
         case member
 
-        /// - Parameter names: together unique among those of the kind.
+        /// Builds the global parameter's name from `names`, which must identify the item within its kind.
         func name(_ names: [String]) -> String {
             let name = "\(KeptDefinitions.prefix)\(rawValue)_" + names.map(\.escaped).joined(separator: "/")
             let limit = 255
@@ -28,9 +28,9 @@ package struct KeptDefinitions: Sendable {
 
     private(set) var parameters: [ParameterView] = []
     private(set) var members: [String: JSON] = [:]
-    /// By the bytes of the virtual hosts' names.
+    /// The extra fields of each virtual host, by its name.
     private var hosts: [Bytes: [String: JSON]] = [:]
-    /// Of all that belongs to virtual hosts, by the names of the global parameters.
+    /// The hidden global parameters that belong to a virtual host, and are deleted with it.
     private var owners: [(name: String, vhost: String)] = []
 
     package init(in topology: Topology) {
@@ -51,7 +51,7 @@ package struct KeptDefinitions: Sendable {
         }
     }
 
-    /// Whether a global parameter is one of these.
+    /// Whether a global parameter stores a kept definition.
     static func isKept(_ name: String) -> Bool { name.hasPrefix(prefix) }
 
     /// Returns the kept parameter with the same component, virtual host and name.
@@ -59,12 +59,12 @@ package struct KeptDefinitions: Sendable {
         topology.parameter(name(of: parameter)).map { ParameterView(stored: JSON($0.value)) }
     }
 
-    /// The members that a virtual host has besides those which mean something.
+    /// A virtual host's imported fields that have no effect, such as its tags.
     func members(of vhost: String) -> [String: JSON] { hosts[Bytes(vhost)] ?? [:] }
 
     // MARK: Changes
 
-    /// Takes away what is kept of a virtual host.
+    /// The commands that delete a virtual host's kept definitions.
     package func removal(of vhost: String) -> [TopologyCommand] {
         owners.filter { $0.vhost.hasSameBytes(as: vhost) }.map { .setParameter(name: $0.name, nil) }
     }

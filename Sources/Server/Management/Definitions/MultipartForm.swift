@@ -4,14 +4,14 @@ package import Foundation
 package struct MultipartForm: Sendable {
     private let boundary: String
 
-    /// Nil when the content type is another one, or names no boundary.
+    /// Returns nil unless the content type is `multipart/form-data` with a valid boundary.
     package init?(contentType: String) {
         let parts = contentType.split(separator: ";").map { $0.trimmingCharacters(in: .whitespaces) }
         guard parts.first?.lowercased() == "multipart/form-data",
             let parameter = parts.first(where: { $0.lowercased().hasPrefix("boundary=") })
         else { return nil }
         boundary = parameter.dropFirst("boundary=".count).trimmingCharacters(in: ["\""])
-        // RFC 2046, 5.1.1.
+        // RFC 2046, section 5.1.1, limits the boundary's length.
         guard (1...70).contains(boundary.utf8.count) else { return nil }
     }
 

@@ -20,9 +20,9 @@ package struct Finding: Hashable, Sendable {
     }
 
     package var cause: Cause
-    /// Without a full stop, so that "since" and a time in the reader's zone can follow.
+    /// The sentence has no full stop, so that a client can append "since" and a local time.
     package var sentence: String
-    /// Seconds since 1970; nil where it is not known.
+    /// When the condition began, in seconds since 1970; nil if unknown.
     package var since: Int?
 
     init(_ cause: Cause, _ sentence: String, since: Int? = nil) {

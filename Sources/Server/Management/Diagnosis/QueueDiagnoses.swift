@@ -22,7 +22,7 @@ struct QueueDiagnoses {
         var sentence: String
         /// Milliseconds since 1970.
         var since: Int?
-        /// Only at the top level: all findings, this one first.
+        /// All findings, most serious first. Only the top-level object has this field.
         var findings: [FindingView]?
 
         init(_ finding: Finding) {
@@ -125,7 +125,7 @@ struct QueueDiagnoses {
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
             guard let last = history.marks.last(where: { $0.node == node && $0.name == name }), last.kind == kind
             else { return nil }
-            // A process that ends during an alarm leaves no mark for the alarm's end.
+            // A process that exits during an alarm never records that the alarm cleared.
             let hasRestarted = history.marks.contains { $0.node == node && $0.kind == .started && $0.time > last.time }
             return hasRestarted ? nil : last.time
         }
@@ -133,7 +133,7 @@ struct QueueDiagnoses {
         let voters = topology.voters(among: record.members)
         facts.members = voters.count
         facts.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
-        // The history learns of a loss seconds later. Until then its last mark may be that of an earlier outage.
+        // Prefer the event journal: the metrics history lags by seconds, and may still show an earlier outage.
         facts.down = voters.compactMap { node in
             shared.down[node].map { (name(node), $0 ?? since(.lost, node)) }
         }
@@ -160,7 +160,7 @@ struct QueueDiagnoses {
         return blockage
     }
 
-    /// Of the exchanges that a queue is bound to; for one without bindings, of all in its virtual host.
+    /// Recent unroutable traffic at the queue's source exchanges, or in its whole virtual host if it has no bindings.
     private static func losses(
         around queue: QueueRecord, in topology: Topology, _ history: ClusterHistory, for principal: Principal
     ) -> [QueueFacts.Loss] {
@@ -179,7 +179,7 @@ struct QueueDiagnoses {
             guard let run = points.lastRun(of: .unroutable, pause: 60), end - run.end <= 60 else { return nil }
             let rate = points.rate(of: .unroutable, at: end)
             let name = String(decoding: exchange)
-            // A routing key is part of a message: it is for who could bind a queue to get that.
+            // A routing key is message data, so only users who could bind a queue to it may see it.
             let mayRead = principal.mayRead(key: key, exchange: name, vhost: queue.vhost, topology)
             return QueueFacts.Loss(
                 exchange: name,

@@ -2,20 +2,20 @@ import History
 
 // Why messages stay in a queue.
 extension QueueFacts {
-    /// A consumer that has answered nothing for so many seconds is named.
+    /// A consumer that has settled nothing for this long is reported.
     private static let quietSeconds = 10
-    /// Messages that wait are a backlog when they are so many, and more than consumers take in so many seconds.
+    /// A backlog has at least this many ready messages, and takes consumers at least `minBacklogSeconds` to clear.
     private static let backlogLeast = (messages: 10, seconds: 2.0)
 
     var backlog: [Finding] {
-        // Whoever has not answered at all while a backlog grows is not just slow.
+        // Consumers that settle nothing despite a backlog are stuck rather than slow, and are reported sooner.
         let isStuck = ready >= QueueFacts.backlogLeast.messages && rates.acknowledged == 0 && rates.redelivered == 0
         let quiet = consumers.filter {
             $0.held > 0 && now - ($0.quietSince ?? now) >= (isStuck ? 2 : QueueFacts.quietSeconds)
         }
         let holding = [holders(quiet), unknownHolders].compactMap { $0 }
         guard ready > 0, quiet.isEmpty || quiet.count < consumers.count(where: { $0.held > 0 }) else { return holding }
-        // Rates lag: what a consumer acknowledged that has just left were no gets. Nor is a look one.
+        // Rates lag, so acks by a consumer that just left must not pass for `basic.get` traffic. Nor must peeks.
         let hadConsumers = history.map { $0.points.values(of: .consumers, at: [$0.end - 10, $0.end - 5, $0.end]) }
         if consumerCount == 0, rates.acknowledged == 0 || hadConsumers?.contains(where: { $0 > 0 }) == true {
             let many = Words.count(ready, "message is", "messages are")

@@ -1,7 +1,7 @@
 import Primitives
 
 extension QueueFacts {
-    /// The most serious first, and ongoing conditions before past ones. Never empty.
+    /// The queue's findings, at least one: the most serious first, and ongoing conditions before past ones.
     package var findings: [Finding] {
         if let outage { return [outage] + alarmFindings }
         if let lags = consumerLags {

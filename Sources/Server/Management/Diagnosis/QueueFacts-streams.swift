@@ -1,6 +1,6 @@
 // Reading does not remove messages from a stream, so its length is no backlog. The lag of its consumers is.
 extension QueueFacts {
-    /// A consumer is behind if it lags by this many messages, and by what is published in this many seconds.
+    /// A consumer is behind if it lags by this many messages, and by what is published in `minLagSeconds`.
     private static let lagThreshold: (messages: UInt64, seconds: Double) = (100, 5)
 
     /// Consumers that are far from the end of a stream.

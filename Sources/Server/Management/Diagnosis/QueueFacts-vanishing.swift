@@ -2,18 +2,18 @@ import History
 
 // Why messages leave a queue without an acknowledgement, or do not get in.
 extension QueueFacts {
-    /// What has happened within so many seconds goes on.
+    /// An event within this many seconds counts as ongoing.
     private static let recentSeconds = 30
-    /// What is older than so many seconds is not told.
+    /// Removals older than this many seconds are not reported.
     private static let memory = 3_600
 
-    /// How messages have lately left in one way.
+    /// The recent removals of messages for one reason.
     private struct Outflow {
         /// `15 messages/s` or `3 messages`.
         var amount: String
         var since: Int?
         var goesOn: Bool
-        /// At a rate, so that it is told in the present tense.
+        /// Whether the removals continue steadily, and are therefore reported as a rate.
         var isSteady: Bool
     }
 
@@ -88,7 +88,7 @@ extension QueueFacts {
         "exceeded the delivery limit" + (deliveryLimit.map { " (\(Words.number($0.value)))" } ?? "")
     }
 
-    /// A full queue that keeps what it has.
+    /// The finding for a full queue that rejects new publishes.
     private var refusal: Finding? {
         guard refusesWhenFull else { return nil }
         let letters = deadLetterExchange == nil ? 0 : deadLetters
@@ -97,7 +97,7 @@ extension QueueFacts {
                 .lengthLimit, "\(author(of: maxLength)) has been rejecting new messages at \(lengths)",
                 since: history?.points.start { $0[.ready] >= maxLength.value })
         }
-        // Nobody tells how many bytes count, but what is published and does not arrive was refused.
+        // The byte count that the limit uses is unknown here, so rejections are inferred from the rates.
         let missing = rates.published - rates.ready - rates.delivered
         guard let maxLengthBytes, bytes >= maxLengthBytes.value / 2, ready > 0, delayed == 0,
             missing >= max(1, rates.published / 10), outflow(.expired)?.goesOn != true, outflow(.purged)?.goesOn != true
@@ -105,7 +105,7 @@ extension QueueFacts {
         return Finding(.lengthLimit, "\(author(of: maxLengthBytes)) is rejecting \(Words.rate(missing)) at \(lengths)")
     }
 
-    /// Messages that go round between the queue and its consumers. One that restarts gives back what it held, once.
+    /// The finding for messages that are requeued repeatedly. A consumer's restart requeues only once, and is ignored.
     private var returns: Finding? {
         guard let (points, end) = history else {
             guard rates.redelivered > 0, rates.redelivered >= rates.delivered / 2 else { return nil }
@@ -135,7 +135,7 @@ extension QueueFacts {
             .deadLettersWait, causes.isEmpty ? sentence : "\(sentence): \(causes.joined(separator: ", and "))")
     }
 
-    /// More dead letters than have lately died are not just on their way.
+    /// Dead letters count as stuck if more are waiting than were dead-lettered recently.
     private var stuckLetters: Finding? {
         guard deadLetterExchange != nil, deadLetters > 0, let (points, end) = history else { return nil }
         let measures: [Measure] = [.expired, .rejected, .beyondLimit, .failedTooOften]

@@ -1,15 +1,15 @@
 package import History
 
-/// What is known of a queue at one moment, as far as it tells why messages pile up or vanish. Times are seconds since
-/// 1970, rates are messages a second.
+/// The inputs for diagnosing why a queue's messages pile up or vanish. Times are seconds since 1970, and rates are
+/// messages per second.
 package struct QueueFacts: Sendable {
     package struct Consumer: Sendable {
         package var held: Int
-        /// 0 for no limit of its own.
+        /// The consumer's own prefetch limit; 0 for none.
         package var prefetch: Int
-        /// Since when it holds messages and has answered none.
+        /// Since when the consumer has held messages without settling any.
         package var quietSince: Int?
-        /// Otherwise a message is settled when the socket has taken it.
+        /// False for auto-ack, where a message is settled once it is written to the socket.
         package var acknowledges: Bool
 
         package init(held: Int, prefetch: Int, quietSince: Int?, acknowledges: Bool = true) {
@@ -20,10 +20,9 @@ package struct QueueFacts: Sendable {
         }
     }
 
-    /// A limit of the queue.
     package struct Limit: Sendable {
         package var value: Int
-        /// The policy that sets it; nil for an argument, or the default.
+        /// The policy that sets the limit; nil if it comes from a queue argument or the default.
         package var policy: String?
 
         package init(_ value: Int, policy: String? = nil) {
@@ -32,20 +31,20 @@ package struct QueueFacts: Sendable {
         }
     }
 
-    /// An exchange that should feed the queue, and has lately found no queue for messages.
+    /// An exchange that may be meant to feed the queue, and has recently had unroutable messages.
     package struct Loss: Sendable {
         package var exchange: String
         package var rate: Double
         package var since: Int
         package var lostKey: String?
-        /// Those that the queue is bound to it with.
+        /// The routing keys of the queue's bindings to the exchange.
         package var keys: [String]
     }
 
     /// Dead letters that cannot be stored at present.
     struct Blockage: Codable, Sendable {
         var count: Int
-        /// A queue that does not take its letters.
+        /// A target queue that does not accept the dead letters.
         var queue: String?
         /// A routing key that matches no queue.
         var key: String?
@@ -56,32 +55,32 @@ package struct QueueFacts: Sendable {
         package var delivered = 0.0
         package var redelivered = 0.0
         package var acknowledged = 0.0
-        /// By how much the messages that wait become more, or fewer.
+        /// The net growth of the ready count; negative while the queue drains.
         package var ready = 0.0
     }
 
     package var now: Int
     package var members = 1
-    /// Members that are not heard, and since when.
+    /// The unreachable members, and when contact was lost.
     package var down: [(node: String, since: Int?)] = []
     /// The name of the node that makes the diagnosis, if it cannot reach a majority of the cluster.
     package var minorityNode: String?
     /// The nodes whose replicas were in data directories that have been replaced.
     package var lostReplicas: [String] = []
     package var hasLeader = true
-    /// Of all nodes: `resource` is `disk` or `memory`.
+    /// The alarms of all nodes. `resource` is `disk` or `memory`.
     package var alarms: [(node: String, resource: String, since: Int?)] = []
 
     package var ready = 0
     package var unacknowledged = 0
     package var delayed = 0
-    /// Of the entries that hold its messages: at least those of their bodies.
+    /// The size of the log entries that hold the queue's messages, which is at least that of the bodies.
     package var bytes = 0
-    /// On their way to a dead letter exchange, or set aside where there is none.
+    /// Messages that wait to be dead-lettered, or are parked because there is no dead-letter exchange.
     package var deadLetters = 0
     var blockedLetters: Blockage?
     package var rates = Rates()
-    /// As the queue counts them; those of a node that does not answer are not in `consumers`.
+    /// The queue's own consumer count. `consumers` lacks those on nodes that do not answer.
     package var consumerCount = 0
     package var consumers: [Consumer] = []
 
@@ -96,15 +95,15 @@ package struct QueueFacts: Sendable {
     package var maxLengthBytes: Limit?
     package var messageTTL: Limit?
     package var deliveryLimit: Limit?
-    /// A full queue refuses what is published, and drops nothing.
+    /// Whether a full queue rejects publishes instead of dropping its oldest messages.
     package var refusesWhenFull = false
     package var deadLetterExchange: String?
-    /// There is no exchange of that name: dead letters are dropped.
+    /// Whether the configured dead-letter exchange is missing, so that dead letters are dropped.
     package var lacksDeadLetterExchange = false
 
-    /// Its history, and up to when that goes; nil where there is none.
+    /// The queue's metrics history and its end time, if available.
     package var history: (points: [Point], end: Int)?
-    /// What left it without an acknowledgement since its node started; looked at where there is no history.
+    /// Messages removed without an ack since the queue's node started. Used only without a metrics history.
     package var removals = Readings()
     package var losses: [Loss] = []
 

@@ -1,9 +1,8 @@
 import Hummingbird
 
-/// What a path says to methods that it does not take, as RabbitMQ: 405, with those that it does. `OPTIONS` asks for
-/// them.
+/// Answers `OPTIONS`, and unsupported methods with 405. As in RabbitMQ, both list the path's methods in `Allow`.
 enum AllowedMethods {
-    /// To be called when all routes are there.
+    /// Must be called after all other routes have been registered.
     static func addRoutes(to router: Router<ManagementContext>) {
         let known: [HTTPRequest.Method] = [.get, .put, .post, .delete, .patch]
         for routes in Dictionary(grouping: router.routes, by: \.path.description).values {

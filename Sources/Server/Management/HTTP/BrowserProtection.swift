@@ -1,7 +1,6 @@
 package import Hummingbird
 
-/// Keeps other sites from using the API through a browser that remembers its user's password: no change comes from
-/// their pages, and none of ours is shown inside of theirs.
+/// Adds the response headers that forbid framing by other sites and content-type sniffing.
 struct BrowserProtection: RouterMiddleware {
     func handle(
         _ request: Request, context: ManagementContext,
@@ -16,20 +15,17 @@ struct BrowserProtection: RouterMiddleware {
     }
 }
 
-/// Which pages may have a browser ask for changes: the node's own, and those of other origins that are named.
+/// Protects against cross-site request forgery: only the node's own pages and configured origins may make changes.
 package struct TrustedOrigins: Sendable {
     private let names: Set<String>
 
-    /// - Parameter names: origins such as `https://console.example.com`: those of proxies that give the node another
-    ///   name than browsers know.
+    /// - Parameter names: public origins, such as `https://console.example.com`, of proxies that rewrite `Host`.
     package init(_ names: [String] = []) { self.names = Set(names.map { $0.lowercased() }) }
 
-    /// Lets changes pass that no page of another site asks for. Browsers say where a request comes from, over plain
-    /// HTTP with `Origin` alone (Fetch Metadata, Fetch 3.2); other programs do not.
-    ///
-    /// - Throws: 403 for the others.
+    /// Throws 403 for a change requested by another site's page. Browsers identify the source with Fetch Metadata, or
+    /// over plain HTTP only with `Origin` (Fetch 3.2). Other clients send neither and are accepted.
     func check(_ request: Request) throws {
-        // To try a queue out is a change, whatever the method.
+        // The aliveness test declares a queue and publishes, although it is a GET.
         let isChange =
             ![.get, .head, .options].contains(request.method) || request.uri.path.contains("/aliveness-test/")
         guard isChange,

@@ -1,7 +1,6 @@
 import Hummingbird
 
-/// Answers a request with `?current=true` by the metadata of the cluster and not by those that this node has heard of:
-/// 503 when nobody can say what they are.
+/// For a request with `?current=true`, first syncs this node's metadata with the leader. Answers 503 if that fails.
 struct CurrentMetadata: RouterMiddleware {
     let view: NodeView
 

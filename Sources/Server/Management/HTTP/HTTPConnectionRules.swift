@@ -38,7 +38,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
 
     private func watch(_ context: ChannelHandlerContext) {
         timer = context.eventLoop.assumeIsolated().scheduleTask(deadline: lastActivity + idleLimit) {
-            // While a response is being worked out, it is not the client that is idle.
+            // The client does not count as idle while the server is computing a response.
             if !self.exchanges.isEmpty && !self.isReadingRequest && self.unwritten == 0 {
                 self.lastActivity = context.eventLoop.now
             }
@@ -54,7 +54,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
             // The parser stops behind a request that offers an upgrade, even if the offer is ignored.
             let offersUpgrade = head.headers.contains(name: "upgrade") || head.method == .CONNECT
             let isLast = offersUpgrade || head.version == .http1_0 || !head.isKeepAlive
-            // The framework knows only this spelling.
+            // Hummingbird recognizes only the exact value `close`.
             if isLast { head.headers.replaceOrAdd(name: "connection", value: "close") }
             let expects = head.headers[canonicalForm: "expect"].contains { $0.lowercased() == "100-continue" }
             exchanges.append(Exchange(isLast: isLast, awaitsContinue: expects && head.version != .http1_0))

@@ -5,7 +5,7 @@ import Primitives
 package import Topology
 
 extension JSON {
-    /// Arguments as RabbitMQ shows them; bytes that are no text are shown as text all the same.
+    /// Converts arguments to RabbitMQ's JSON. Binary values become strings, even if they are not valid UTF-8.
     package init(_ arguments: TopologyArguments) {
         self = .object(Dictionary(arguments.fields.map { ($0.name, JSON($0.value)) }) { first, _ in first })
     }
@@ -46,19 +46,19 @@ extension JSON {
     }
 
     private static func decimal(_ value: UInt32, scale: UInt8) -> Double {
-        // One division, so that the result is the nearest there is.
+        // Dividing only once avoids accumulating rounding errors.
         Double(value) / (0..<scale).reduce(1.0) { power, _ in power * 10 }
     }
 
-    /// The field table that an object of arguments stands for, as RabbitMQ takes it; nil for what is no object. Members
-    /// are in order of their names. Null and the empty list, which PHP and Erlang write for it, are the empty table.
+    /// Converts a JSON object to a field table sorted by name; nil for other values. As in RabbitMQ, null and `[]` also
+    /// mean an empty table, because PHP and Erlang encode it that way.
     package var fieldTable: FieldTable? {
         if self == .null || self == [] { return FieldTable() }
         guard case .object(let members) = self else { return nil }
         return FieldTable(members.sorted { $0.key < $1.key }.map { FieldTable.Field($0.key, $0.value.fieldValue) })
     }
 
-    /// Whether the names in it are short enough for AMQP, which would cut them.
+    /// Whether all object keys fit AMQP's 255 bytes. Encoding would truncate longer ones.
     var hasNames: Bool {
         switch self {
         case .object(let members): members.allSatisfy { $0.key.utf8.count <= 255 && $0.value.hasNames }
@@ -67,7 +67,6 @@ extension JSON {
         }
     }
 
-    /// The value as the topology keeps it.
     var topologyValue: TopologyValue { TopologyValue(fieldValue) }
 
     private var fieldValue: FieldValue {

@@ -29,7 +29,7 @@ extension JSON {
 }
 
 extension BasicProperties {
-    /// Reads what RabbitMQ's tools send. An empty list stands for no properties, as some of them write it.
+    /// Parses message properties. Some of RabbitMQ's tools send `[]` for none.
     ///
     /// - Throws: 400 for an unknown name or a value that the property cannot have.
     package init(_ json: JSON) throws {

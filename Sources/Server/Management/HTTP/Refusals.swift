@@ -61,21 +61,21 @@ struct Refusals: RouterMiddleware {
         }
     }
 
-    /// What the user's permissions do not allow; RabbitMQ says 401 here.
+    /// The error for a missing permission. RabbitMQ uses 401 for it, not 403.
     static var accessRefused: HTTPError { HTTPError(.unauthorized, message: "Access refused.") }
 
     static var backendUnavailable: HTTPError {
         HTTPError(.serviceUnavailable, message: "a login backend did not answer; see the node's log")
     }
 
-    /// What a policy, parameter or limit must not be.
+    /// The error for an invalid policy, parameter or limit.
     static func validationFailed(_ reason: String) -> HTTPError {
         HTTPError(.badRequest, message: "Validation failed\n\n\(reason)\n")
     }
 }
 
 extension HTTPError {
-    /// A refusal of the gateway as RabbitMQ's API passes on those of a channel.
+    /// Formats a gateway refusal as RabbitMQ's API formats a channel error.
     init(_ refusal: Refusal) {
         let (status, word): (HTTPResponse.Status, String) =
             switch refusal {
@@ -93,7 +93,7 @@ extension HTTPError {
 }
 
 extension Refusal {
-    /// As the routes word it that need no channel.
+    /// The shorter error that routes without a channel return for this refusal.
     var terse: any Error {
         switch self {
         case .noMetadata: ProposeFailure.unavailable
@@ -117,19 +117,19 @@ extension Principal {
         guard isAdministrator else { throw HTTPError(.unauthorized, message: "Not administrator user") }
     }
 
-    /// - Throws: 401 for who sees no more than his own virtual hosts and connections.
+    /// - Throws: 401 unless the user has the `monitoring` or `administrator` tag.
     func checkMonitor() throws {
         guard seesEverything else {
             throw HTTPError(.unauthorized, message: "Not monitor user: the monitoring or administrator tag is required")
         }
     }
 
-    /// - Throws: 401 for who may not set policies anywhere.
+    /// - Throws: 401 unless the user has the `policymaker` or `administrator` tag.
     func checkPolicymaker() throws {
         guard isPolicymaker else { throw Refusals.accessRefused }
     }
 
-    /// - Throws: 404 when there is no such virtual host, 401 for who may not set its policies.
+    /// - Throws: 404 if the virtual host does not exist, 401 if the user may not set its policies.
     func checkPolicies(vhost: String, _ broker: NodeBroker) throws {
         guard broker.topology.virtualHost(vhost) != nil else { throw HTTPError(.notFound) }
         guard makesPolicies(vhost: vhost, in: broker.topology) else { throw Refusals.accessRefused }
@@ -137,9 +137,7 @@ extension Principal {
 }
 
 extension TopologyOutcome {
-    /// Nothing when the change was made.
-    ///
-    /// - Throws: why it was not.
+    /// Throws the matching HTTP error unless the metadata change succeeded.
     func check() throws {
         switch self {
         case .done, .queue, .exchange: return

@@ -7,9 +7,9 @@ import ManagementFormat
 import NIOCore
 
 extension Request {
-    /// The whole body. It may come long after the head, so the user's rights are looked at again.
+    /// Reads the whole body. The user is checked again, because the body may arrive long after the headers.
     ///
-    /// - Throws: 413 for what is too long, 401 for a user who has changed since.
+    /// - Throws: 413 if the body is too large, 401 if the user has been changed or deleted.
     func bytes(
         _ context: ManagementContext, upTo limit: Int, refusal: String = "the request body is larger than"
     ) async throws -> ByteBuffer {
@@ -23,13 +23,12 @@ extension Request {
         return bytes
     }
 
-    /// The body as JSON; an empty one, or an empty list, stands for an object without members. Whole numbers are
-    /// integers, however they are written.
+    /// Parses the body as a JSON object. An empty body or `[]` means `{}`, and `2.0` becomes the integer 2.
     ///
-    /// - Throws: 400 for what is no JSON object, and as `bytes`.
+    /// - Throws: 400 if the body is not a JSON object, and the errors of `bytes`.
     func json(_ context: ManagementContext) async throws -> JSON { try await exactJSON(context).withWholeNumbers }
 
-    /// The same with numbers of the kind that they are written as: `2.0` is none of the integers.
+    /// Like `json(_:)`, but `2.0` stays a floating-point number.
     func exactJSON(_ context: ManagementContext) async throws -> JSON {
         let bytes = try await bytes(context, upTo: context.maxUploadSize)
         guard bytes.readableBytes > 0 else { return .object([:]) }
@@ -47,17 +46,13 @@ extension Request {
 }
 
 extension JSON {
-    /// A member that has to be there.
-    ///
-    /// - Throws: 400 when it is not, or is no text.
+    /// Returns a required string field. Throws 400 if it is missing or has another type.
     func text(of key: String) throws -> String {
         guard let text = self[key]?.string else { throw HTTPError(.badRequest, message: "'\(key)' must be a string") }
         return text
     }
 
-    /// A member that is a truth value, or one as text, as some tools send it.
-    ///
-    /// - Throws: 400 when it is anything else.
+    /// Returns an optional Boolean field, which some tools send as a string. Throws 400 for any other value.
     func flag(_ key: String) throws -> Bool? {
         switch self[key] {
         case nil, .null?: return nil
@@ -69,10 +64,9 @@ extension JSON {
 }
 
 extension Response {
-    /// What a change of something by its name is answered with.
     static func changed(isNew: Bool) -> Response { Response(status: isNew ? .created : .noContent) }
 
-    /// The same for a change of which parts have no effect. RabbitMQ's tools expect no body, so the warnings go to the
+    /// The response to a change that partly has no effect. RabbitMQ's tools expect no body, so the warnings go to the
     /// log, and the first ones into `Warning` headers.
     static func changed(isNew: Bool, warnings: [String], _ context: ManagementContext) -> Response {
         var response = changed(isNew: isNew)

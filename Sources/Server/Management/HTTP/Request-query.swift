@@ -3,7 +3,7 @@ import HummingbirdCore
 import ManagementFormat
 
 extension Request {
-    /// What stands behind the path's `?`. A `+` is a blank, as forms and the libraries of most languages write it.
+    /// The query parameters. `+` decodes to a space, as forms and most HTTP libraries expect.
     var query: FlatDictionary<Substring, Substring> {
         guard let text = uri.query, text.utf8.contains(UInt8(ascii: "+")) else { return uri.queryParameters }
         return URI("/?" + text.replacing("+", with: "%20")).queryParameters

@@ -70,21 +70,21 @@ struct RequestAuthentication: RouterMiddleware {
         }
     }
 
-    /// What `Refusals` makes of an error.
+    /// The HTTP status of an error, for the audit log.
     private static func status(of error: any Error) -> String {
         switch error {
         case let error as HTTPError: "\(error.status.code)"
         case let refusal as Refusal: "\(HTTPError(refusal).status.code)"
         case is NIOTooManyBytesError: "413"
-        // What was not answered in time may still happen.
+        // A request that timed out may still take effect.
         default: "unknown"
         }
     }
 
-    /// What is done with messages, which are no changes of the cluster: `/api/queues/VHOST/NAME/get`.
+    /// Operations on messages, such as `/api/queues/VHOST/NAME/get`, are logged only at debug level.
     private static let messageActions: Set<Substring> = ["publish", "get", "move", "image", "restore"]
 
-    /// Who has changed what.
+    /// Writes an audit log line for each request other than GET and HEAD.
     private func log(_ request: Request, _ status: String, _ context: ManagementContext) {
         guard ![.get, .head].contains(request.method) else { return }
         let parts = request.uri.path.split(separator: "/")
@@ -103,7 +103,7 @@ struct RequestAuthentication: RouterMiddleware {
         let (host, isLoopback) = (context.host, context.isLoopback)
         return try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-            // Otherwise the throttle would tell a remote client whether it has guessed such a user's password.
+            // Otherwise the throttle would tell a remote client that it has guessed a loopback user's password.
             guard isLoopback || !loop.configuration.logins.loopbackUsers.contains(credentials.user) else {
                 throw LoginRefusal.notLoopback
             }

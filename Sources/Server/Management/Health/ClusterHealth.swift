@@ -34,7 +34,7 @@ struct ClusterHealth {
         var alarms: [Alarm]
         /// How many more nodes can fail before the cluster loses its majority.
         var fault_tolerance: Int
-        /// The same for the replicated queues that tolerate the fewest failures, and their number.
+        /// The lowest fault tolerance of any replicated queue; `least_tolerant_queues` counts the queues that have it.
         var queue_fault_tolerance: Int?
         var least_tolerant_queues: Int
         var leaderless_count: Int
@@ -51,7 +51,7 @@ struct ClusterHealth {
         var vhost: String
         var node: String
         var missing_messages: UInt64
-        /// The first and the last offset of the first few ranges.
+        /// The first and last offsets of the first few missing ranges.
         var missing_offsets: [[UInt64]]?
     }
 
@@ -69,7 +69,7 @@ struct ClusterHealth {
         var name: Name
         var hasLeader: Bool
         var tolerance: Int
-        /// Set for a stream, and for a queue that keeps a history.
+        /// The Raft group, if this is a stream or a queue that keeps a history.
         var streamGroup: GroupID?
     }
 

@@ -11,9 +11,9 @@ package struct ConfigurationFault: Codable, Hashable, Sendable {
     }
 
     var node: String
-    /// A `Kind`. It is text because a newer peer may know more kinds.
+    /// The raw value of a `Kind`, as a string because a newer peer may know more kinds.
     var kind: String
-    /// Nil for a user who may not see the nodes.
+    /// The reason is hidden from users who may not see the nodes.
     var reason: String?
 }
 
@@ -22,7 +22,7 @@ package struct ConfigurationFaults: Sendable {
     private let listeners: [(kind: ListenerKind, address: ListenAddress)]
     private let known: [ConfigurationFault.Kind: [String]]
 
-    /// - Parameter listeners: those that the node tries to open. The other parameters have a line for each fault.
+    /// - Parameter listeners: the listeners that the node tries to open. The other parameters have a line per fault.
     package init(
         listeners: [(kind: ListenerKind, address: ListenAddress)], closed: [String], misspelt: [String],
         ignored: [String]
@@ -49,7 +49,7 @@ package struct ConfigurationFaults: Sendable {
         // The readiness check covers a node that is starting, drained or stopping.
         guard broker.isReady, !broker.isDrained, let loop = broker.loop, !loop.isShuttingDown else { return [] }
         return listeners.filter { kind, address in
-            // A socket has the resolved host, so it counts unless it has exactly another listener's address.
+            // Sockets report resolved hosts, so match by kind and port, excluding other listeners' exact addresses.
             let others = listeners.map(\.address).filter { $0 != address }
             return !loop.listeners.contains {
                 $0.kind == kind && [0, $0.address.port].contains(address.port) && !others.contains($0.address)

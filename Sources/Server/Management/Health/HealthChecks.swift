@@ -10,19 +10,17 @@ package import Topology
 /// RabbitMQ's health checks: 200 `{"status":"ok"}`, or 503 with the reason.
 struct HealthChecks {
     let view: NodeView
-    /// For HTTP and HTTPS.
     let managementListeners: [ManagementListener]
-    /// All that the node has.
     let certificates: [TLSCertificates]
 
-    /// The checks that tell nothing but whether all is well: load balancers and probes need no password.
+    /// Adds the checks that need no login, for load balancers and probes.
     func addOpenRoutes(to group: RouterGroup<ManagementContext>) {
         let checks = group.group("health/checks")
         checks.get("is-in-service") { _, _ in
             try await view.read { HealthVerdict($0.isDrained ? "the node is out of service for maintenance" : nil) }
         }
         checks.get("ready-to-serve-clients") { _, _ in
-            // This stops a rolling upgrade before it closes the other nodes too.
+            // Failing readiness stops a rolling upgrade before it closes the other nodes' listeners too.
             if view.faults.closesAllListeners {
                 return HealthVerdict("all client listeners are closed; 'warren status' shows why")
             }
@@ -46,7 +44,7 @@ struct HealthChecks {
                 HealthVerdict(broker.loop?.hasReachedConnectionLimit == true ? "connection limit is reached" : nil)
             }
         }
-        // The two checks of the quorum in one, without the names of queues.
+        // Combines the leaderless and quorum-critical checks, without revealing queue names.
         checks.get("quorum") { _, _ in
             try await view.scan(in: view.lanes.health) { () async throws -> HealthVerdict in
                 let led = try await leaders { _, _ in true }
@@ -82,12 +80,12 @@ struct HealthChecks {
         }
     }
 
-    /// How long an election may take.
+    /// How long the readiness check waits for an election to finish.
     private static let electionLimit = Interval.milliseconds(900)
-    /// How long other nodes may take to say whom they are linked with: whoever asks waits for a second.
+    /// How long peers may take to report their peer links. Probes time out after one second.
     private static let peerLinksTimeout = Interval.milliseconds(500)
 
-    /// The check that older tools know, of this node or the one that is named.
+    /// Adds the legacy `/api/healthchecks/node` routes.
     private func addOldRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("healthchecks/node") { _, _ in
             let own = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
@@ -102,7 +100,7 @@ struct HealthChecks {
         return HealthVerdict(on: node)
     }
 
-    /// The checks that name queues and files.
+    /// Adds the checks that need a login, because they name queues and files.
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         addOldRoutes(to: group)
         let checks = group.group("health/checks")
@@ -168,7 +166,7 @@ struct HealthChecks {
         return verdict
     }
 
-    /// What would lose its majority if this node stopped.
+    /// Fails if a queue or the metadata group would lose its majority when this node stops.
     ///
     /// - Parameter principal: the answer names only the queues that it may see.
     private func quorum(for principal: Principal) async throws -> HealthVerdict {
@@ -202,9 +200,9 @@ struct HealthChecks {
     }
 }
 
-/// What a health check says, in RabbitMQ's JSON.
+/// The result of a health check in RabbitMQ's JSON.
 package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
-    /// Something that a check names.
+    /// A queue, or the metadata store, that makes a check fail.
     package struct Component: Codable, Hashable, Sendable {
         package var readable_name: String
         package var name: String
@@ -261,11 +259,11 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
     package var alarms: [Alarm]?
     package var port: Int?
     package var ports: [Int]?
-    /// Numbers of nodes.
+    /// The online and the expected number of nodes, for the cluster size check.
     package var online: Int?
     package var target: Int?
     package var protocols: [String]?
-    /// A port, or a list of protocols.
+    /// The port, or the list of protocols, that has no listener.
     package var missing: JSON?
     package var expired: [Certificate]?
 
@@ -275,7 +273,7 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         reason = failure
     }
 
-    /// Whether a node runs, serves clients and has enough of everything.
+    /// Passes if the node is running, is ready and has no resource alarm.
     package init(on node: NodeStatus) {
         let alarms = [(node.mem_alarm, "memory"), (node.disk_free_alarm, "disk")].filter { $0.0 == true }.map(\.1)
         if !node.running {
@@ -288,13 +286,13 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         }
     }
 
-    /// Fails when there are alarms; `scope` is where they were looked for.
+    /// Fails if there are alarms. `scope` is `node` or `cluster`.
     package init(alarms: [Alarm], in scope: String) {
         self.init(alarms.isEmpty ? nil : "There are alarms in effect in the \(scope)")
         if !alarms.isEmpty { self.alarms = alarms }
     }
 
-    /// Whether `port` is among those listened at.
+    /// Passes if `port` has a listener.
     package init(port: Int, ports: [Int]) {
         if ports.contains(port) {
             self.init()
@@ -306,7 +304,7 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         }
     }
 
-    /// What a listener for a protocol is called, which has many names.
+    /// Maps a protocol's aliases to its canonical listener name.
     private static func listener(of protocol: String) -> String {
         switch `protocol` {
         case "amqp091", "amqp0.9.1", "amqp0-9-1", "amqp0_9_1", "amqp10", "amqp1.0", "amqp1-0", "amqp1_0": "amqp"
@@ -327,7 +325,7 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         }
     }
 
-    /// Whether somebody listens for a protocol, or for each of several with commas between them.
+    /// Passes if each protocol in a comma-separated list has a listener.
     package init(protocol name: String, protocols: [String]) {
         let missing = name.split(separator: ",").map { HealthVerdict.listener(of: $0.lowercased()) }
             .filter { !protocols.contains($0) }
@@ -336,7 +334,7 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         self.protocols = protocols
     }
 
-    /// Fails when certificates do not hold any more, or soon will not.
+    /// Fails if any certificate has expired or is about to.
     package init(expired: [Certificate]) {
         self.init(expired.isEmpty ? nil : "Certificates expiring")
         if !expired.isEmpty { self.expired = expired }

@@ -1,9 +1,9 @@
 package import Primitives
 
-// Nodes that run and do not reach each other. Heartbeats have ways of their own: a node can be heard and take part in
-// nothing, for a wrong address or a certificate that others do not know.
+// Finds running nodes that have no peer link to each other. Heartbeats travel separately, so a node with a wrong
+// address or an untrusted certificate can seem alive and still replicate nothing.
 extension [NodeStatus] {
-    /// Notes for each node that runs which others that run it is not linked with.
+    /// Sets each running node's `not_linked` to the running nodes to which it has no peer link.
     package mutating func markMissingPeerLinks() {
         let running = indices.filter { self[$0].running }
         for index in running {
@@ -11,7 +11,7 @@ extension [NodeStatus] {
         }
     }
 
-    /// Whether one of two nodes says so. Where neither says anything nothing is known against it.
+    /// Whether either node reports the peer link. The link is assumed to exist if neither node has answered.
     private func isLinked(_ one: Int, _ other: Int) -> Bool {
         let said = [(one, other), (other, one)].compactMap { from, to in
             self[from].cluster_links?.contains { $0.name == self[to].name }
@@ -19,9 +19,8 @@ extension [NodeStatus] {
         return said.isEmpty || said.contains(true)
     }
 
-    /// The nodes that lack a link, each with those that it lacks. Who has copies without a vote, or without what others
-    /// have confirmed, is taken for one that reaches nobody: which groups could do without is not known here. So is who
-    /// does not say.
+    /// For each node, the peers that it cannot count on for a quorum. A node that is silent, or has non-voting or
+    /// lagging replicas, counts as disconnected from all others, because the affected groups are unknown here.
     package var unlinkedPeers: [NodeID: Set<NodeID>] {
         var unlinkedPeers: [NodeID: Set<NodeID>] = [:]
         for node in self {
@@ -45,13 +44,13 @@ extension [NodeStatus] {
         flatMap { node in (node.not_linked ?? []).filter { node.name < $0 }.map { [node.name, $0] } }
     }
 
-    /// The same pairs as text.
+    /// The pairs of disconnected nodes, as text.
     var missingPeerLinks: [String] { unlinkedPairs.map { $0.joined(separator: " with ") } }
 
-    /// Nodes with copies that lack what others have confirmed.
+    /// The nodes with replicas that lack confirmed entries.
     var lateNodes: [String] { filter(\.isLate).map(\.name) }
 
-    /// Nodes that run and have not said how they are.
+    /// The running nodes that did not report their status.
     var silentNodes: [String] { filter(\.isSilent).map(\.name) }
 }
 

@@ -4,13 +4,12 @@ import Primitives
 package import Replication
 import Topology
 
-/// Why clients had better go to other nodes than this one, in words.
+/// Why this node fails its readiness check.
 package struct NotReadyReason: Hashable, Sendable {
-    /// What is in the way.
     package var obstacle: ServiceObstacle
-    /// Nodes that there is no link with.
+    /// The nodes to which this node has no peer link.
     package var unlinked: [String]
-    /// Nodes that are linked, and that nothing is heard of.
+    /// The nodes that have a peer link but whose heartbeats do not arrive.
     package var silent: [String]
 
     package init(_ obstacle: ServiceObstacle, unlinked: [String] = [], silent: [String] = []) {
@@ -19,8 +18,7 @@ package struct NotReadyReason: Hashable, Sendable {
         self.silent = silent
     }
 
-    /// What keeps a node from serving as it should; nil when nothing does. Being out of service on purpose is another
-    /// matter.
+    /// Returns nil if the node is ready. Maintenance mode is not considered here.
     init?(_ broker: NodeBroker) {
         let shard = broker.shard
         let isTelling = broker.isReady || shard.histories.obstacle != nil
@@ -35,7 +33,7 @@ package struct NotReadyReason: Hashable, Sendable {
 }
 
 extension NotReadyReason: CustomStringConvertible {
-    /// One sentence: the reason, how far the node is or what to do, and the nodes that it misses.
+    /// One sentence with the reason, the progress or remedy, and the unreachable nodes.
     package var description: String {
         let missing = [("not connected to ", unlinked), ("no heartbeats from ", silent)].filter { !$0.1.isEmpty }
             .map { $0.0 + $0.1.joined(separator: ", ") }
@@ -83,10 +81,10 @@ extension NotReadyReason: CustomStringConvertible {
 }
 
 extension HealthVerdict {
-    /// Queues that are named where nobody has to log in.
+    /// The maximum number of queues that the unauthenticated readiness check names.
     private static let namedQueues = 10
 
-    /// Whether clients should come to a node. Whoever comes nevertheless is served as well as can be.
+    /// The result of the readiness check. A node that fails it still serves its clients as well as it can.
     init(readinessOf broker: NodeBroker) {
         if broker.isDrained {
             self.init("the node is out of service for maintenance")

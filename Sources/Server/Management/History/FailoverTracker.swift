@@ -27,7 +27,7 @@ package struct FailoverTracker: Sendable {
 
     /// The sequence number of the last event that was processed.
     package private(set) var lastEvent: UInt64 = 0
-    /// Oldest first.
+    /// The recent suspicions of node failure, oldest first.
     private var suspicions: [Suspicion] = []
     /// Elections whose first entry is not committed yet. An entry goes when its leadership commits or ends.
     private var pending: [GroupID: Election] = [:]
@@ -73,10 +73,10 @@ package struct FailoverTracker: Sendable {
         return FailoverLog(observed: found)
     }
 
-    /// Nil for an orderly handover.
+    /// Splits a failover into its stages. Returns nil for an orderly handover.
     private func analyze(_ election: Election, endedAt: Instant) -> (reason: String, stages: Failover.Stages)? {
         let lost = election.lost
-        // In microseconds before the election, which keeps the arithmetic signed.
+        // Times are signed microseconds before the election, because `Instant` differences cannot be negative.
         func lead(_ instant: Instant) -> Int {
             Int((election.at - instant).nanoseconds / 1_000) - Int((instant - election.at).nanoseconds / 1_000)
         }

@@ -6,12 +6,12 @@ import Primitives
 import Replication
 import Topology
 
-/// Keeps the cluster's history on this node: reports what the node sees, takes what the others report, and gathers from
-/// them what happened before it started.
+/// Maintains this node's copy of the cluster's metrics history. It broadcasts local samples, records those of other
+/// nodes, and fetches the period before this node started from a peer.
 actor HistoryKeeper {
-    /// How long the others' reports are waited for, in milliseconds.
+    /// How long to wait for the other nodes' reports, in milliseconds.
     private static let reportTimeout = 1_500
-    /// Bytes of the history that are asked for at once: queues share the link.
+    /// The bytes of metrics history to fetch per request. Replication shares the peer link.
     private static let partSize = 512 << 10
 
     /// How often the journal is checked for failovers. A new leader may fail before its next regular report.
@@ -26,7 +26,7 @@ actor HistoryKeeper {
     /// The node whose history goes furthest back, if further than this one's.
     private var oldestPeer: ReportRequest.Sender?
 
-    /// This node, from its first report on. It receives its own reports too.
+    /// This node's ID, set at its first report. It identifies the reports that the node receives from itself.
     private var own: NodeID?
 
     nonisolated let isOn: Bool
@@ -37,7 +37,7 @@ actor HistoryKeeper {
         isOn = limit > 0
     }
 
-    /// Until the task is cancelled.
+    /// Samples and reports at every interval, until the task is cancelled.
     func run(_ view: NodeView) async throws {
         guard isOn else { return }
         let interval = ClusterHistory.interval * 1_000
@@ -53,11 +53,11 @@ actor HistoryKeeper {
             history.record(own)
             var request = ReportRequest(report: Data(shared.encoded), sender: sender(reading.node))
             if round % HistoryKeeper.failoverRounds == 0 { request.failovers = Data(history.failovers.encoded) }
-            // After this process has stood still, time limits are over: the next round is like any other.
+            // A process stall makes the request time out, which must not end the sampling loop.
             _ = try? await view.askAll(request)
             let timeout = HistoryKeeper.reportTimeout
             try await Task.sleep(for: .milliseconds(min(end + timeout - now(), timeout)))
-            // First, or a node that has just started would note that the queues at rest hold nothing.
+            // Backfill before closing the interval, or a newly started node would record idle queues as empty.
             await backfill(view)
             pruneDeletedSubjects(reading)
             history.close(at: end / 1_000)
@@ -145,7 +145,7 @@ actor HistoryKeeper {
         }
     }
 
-    /// Where a part does not come, the elder's next report has it tried again.
+    /// Fetches older samples from the peer with the longest history. Its next report triggers a retry on failure.
     private func backfill(_ view: NodeView) async {
         defer { oldestPeer = nil }
         guard let oldestPeer, oldestPeer.began < history.times?.lowerBound ?? .max else { return }
@@ -167,17 +167,17 @@ actor HistoryKeeper {
 struct ReportRequest: NodeRequest {
     static let name = "history-report"
 
-    /// What a node's history is like.
+    /// The extent of the sender's metrics history.
     struct Sender: Codable, Sendable {
         var node: UInt16
-        /// Seconds since 1970.
+        /// The start of the history, in seconds since 1970.
         var began: Int
         /// In bytes.
         var size: Int
     }
 
     var report: Data
-    /// Nil while its history is empty.
+    /// The sender is omitted while its metrics history is empty.
     var sender: Sender?
     /// The sender's encoded `FailoverLog`. Older releases ignore this field and the next.
     var failovers: Data?
@@ -186,7 +186,7 @@ struct ReportRequest: NodeRequest {
 
     func answer(_ view: NodeView) async throws -> Bool {
         guard view.keeper.isOn else { return false }
-        // A log in a later release's format must not cost the report.
+        // An undecodable failover log from a later release must not discard the report.
         let log = failovers.flatMap { try? FailoverLog(decoding: Bytes([UInt8]($0))) }
         await view.keeper.receive(try Report(decoding: Bytes([UInt8](report))), log, from: sender)
         if let starting, try await view.read({ $0.nodeID.rawValue }) != starting { await view.keeper.share(view) }
@@ -194,7 +194,6 @@ struct ReportRequest: NodeRequest {
     }
 }
 
-/// Asks a node for a part of its history.
 struct HistoryPartRequest: NodeRequest {
     static let name = "history-part"
 
@@ -206,7 +205,7 @@ struct HistoryPartRequest: NodeRequest {
     }
 }
 
-/// Asks a node for the history of those of these connections that it has.
+/// Asks a node for the metrics history of those named connections that it serves.
 struct ConnectionHistoryRequest: NodeRequest {
     static let name = "history-connections"
 

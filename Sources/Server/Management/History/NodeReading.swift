@@ -5,9 +5,9 @@ import QueueHost
 import Replication
 import Topology
 
-/// What a node has at one moment, of all that has a history.
+/// A snapshot of the node's counters and gauges that the metrics history records.
 struct NodeReading: Sendable {
-    /// What one event loop has.
+    /// The client statistics of one event loop.
     struct Clients: Sendable {
         var traffic: MessageTraffic
         var virtualHosts: [Bytes: VirtualHostTraffic]
@@ -32,12 +32,10 @@ struct NodeReading: Sendable {
 }
 
 extension NodeView {
-    /// A queue at rest is reported once in so many rounds, for nodes that have missed its last change.
+    /// An idle queue is reported once in this many rounds, for nodes that have missed its last change.
     private static let restingRounds: UInt64 = 12
 
-    /// - Parameters:
-    ///   - moment: of the reading before.
-    ///   - sequence: of the last event that it had.
+    /// Samples the node. `moment` is the time of the previous sample, and `sequence` is its last journal event.
     func reading(since moment: Instant, after sequence: UInt64, round: UInt64) async throws -> NodeReading {
         var reading = try await read(at: { loop in
             [

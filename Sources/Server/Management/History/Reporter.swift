@@ -7,7 +7,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Makes reports of what has changed from one reading of a node to the next.
+/// Builds metrics reports from the differences between consecutive samples of a node.
 struct Reporter: Sendable {
     private(set) var lastReading = Instant.zero
     private(set) var lastEvent: UInt64 = 0
@@ -15,18 +15,18 @@ struct Reporter: Sendable {
     private var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
     private var bytesWritten: UInt64 = 0
     private var times = (confirms: BucketHistogram.times, commits: BucketHistogram.times)
-    /// Also of queues that others lead: whoever leads one next goes on where they have ended.
+    /// The previous counters of each queue. Followers track them too, so that a new leader continues the series.
     private var queues: [GroupID: QueueTraffic] = [:]
     private(set) var connections: [String: (received: UInt64, sent: UInt64)] = [:]
-    /// Nil until the first reading with current metadata, because what a start replays is no change.
+    /// The previous policies. Nil until the metadata is current, so that log replay does not count as a change.
     private var policies: Set<PolicyRecord>?
     private var generation: UInt64?
 
-    /// - Parameter seconds: a moment as the history's time.
-    /// - Returns: what all nodes are told, and what this one keeps to itself.
+    /// - Parameter seconds: converts an instant to the metrics history's time.
+    /// - Returns: the report to broadcast, and the report that stays on this node.
     mutating func report(_ reading: NodeReading, seconds: (Instant) -> Int) -> (shared: Report, own: Report) {
         var (shared, own) = (Report(), Report(connectionEntries(reading)))
-        // More than once, as not all links are up with the first report.
+        // The node's start is reported repeatedly, because some peer links are not up at the first report.
         if reading.at - reading.startedAt < .seconds(30) || lastReading == .zero {
             shared.marks.append(Mark(.started, at: seconds(reading.startedAt), node: reading.node))
         }
@@ -101,9 +101,9 @@ struct Reporter: Sendable {
             ]))
     }
 
-    /// Nil for a queue that another node leads.
+    /// Returns no report entry for a queue that another node leads.
     private mutating func entry(_ queue: QueueActivity, elections: UInt64) -> Report.Entry? {
-        // What a copy has fetched on its way to being elected was counted by the leader before.
+        // The previous leader has already counted the entries that this replica caught up on before its election.
         let before = queues[queue.group] ?? (elections == 0 ? queue.earlierTraffic : nil) ?? queue.traffic
         if queue.earlierTraffic != nil { queues[queue.group] = queue.traffic }
         guard queue.role != .follower else { return nil }
@@ -168,7 +168,7 @@ extension JournalEvent {
 }
 
 extension Mark {
-    /// Nil for an event that gets none.
+    /// Returns nil for an event that charts do not annotate.
     fileprivate init?(_ event: JournalEvent, of observer: NodeID, at time: Int) {
         switch event {
         case .nodeSuspected(let node, _) where event.lostNode != nil: self.init(.lost, at: time, node: node)
@@ -180,6 +180,6 @@ extension Mark {
 }
 
 extension UInt64 {
-    /// By how much a count has grown; 0 where it has begun anew.
+    /// The increase of a counter; 0 if the counter was reset.
     fileprivate func beyond(_ earlier: UInt64) -> UInt64 { self - Swift.min(self, earlier) }
 }

@@ -1,15 +1,15 @@
 import History
 package import ManagementFormat
 
-/// The times that a request wants samples of, as RabbitMQ's `NAME_age` and `NAME_incr` say them in seconds.
+/// The sample times that a request selects with RabbitMQ's `NAME_age` and `NAME_incr`, both in seconds.
 package struct SampleRange: Hashable, Sendable {
-    /// Of one figure.
+    /// The maximum number of samples per statistic.
     package static let mostSamples = 500
 
     private var age: Int
     private var step: Int
 
-    /// Nil unless both are numbers above 0.
+    /// Returns nil unless the age and the increment are positive integers.
     package init?(age: String?, increment: String?) {
         guard let age = age.flatMap({ Int($0) }), let step = increment.flatMap({ Int($0) }), age > 0, step > 0 else {
             return nil
@@ -18,17 +18,17 @@ package struct SampleRange: Hashable, Sendable {
         self.step = min(step, ClusterHistory.span)
     }
 
-    /// Multiples of the increment within `known`, ascending, up to the last one there; every second or third of them,
-    /// and so on, where there would be more than `limit` behind the first.
+    /// The sample times within `known`: ascending multiples of the increment, up to the latest one. The step is widened
+    /// if more than `limit` samples would follow the first.
     package func times(within known: ClosedRange<Int>, limit: Int = mostSamples) -> [Int] {
         let step = step(limit: limit)
         let last = known.upperBound / step * step
         return stride(from: last, through: max(last - age, known.lowerBound), by: -step).reversed()
     }
 
-    /// The times of the whole range as RabbitMQ has them, whether or not anything is known of them.
+    /// The sample times of the whole range, including those without data, as in RabbitMQ.
     ///
-    /// - Parameter roundsUp: the last one is the next multiple of the increment, not the one that has passed.
+    /// - Parameter roundsUp: ends at the next multiple of the increment instead of the previous one.
     package func times(endingAt now: Int, roundsUp: Bool, limit: Int = mostSamples) -> [Int] {
         times(within: 0...now + (roundsUp ? step(limit: limit) - 1 : 0), limit: limit)
     }
@@ -37,9 +37,9 @@ package struct SampleRange: Hashable, Sendable {
 }
 
 extension JSON {
-    /// RabbitMQ's `…_details` with samples, the newest first (`rabbit_mgmt_stats.erl`).
+    /// RabbitMQ's `…_details` with samples, newest first (`rabbit_mgmt_stats.erl`).
     ///
-    /// - Parameter rate: what it grows by in a second now; nil for what it did between the last two samples.
+    /// - Parameter rate: the current rate per second; nil to derive it from the last two samples.
     package init(samples: [(time: Int, value: UInt64)], rate: JSON?) {
         func growth(_ some: ArraySlice<(time: Int, value: UInt64)>) -> Double {
             guard let first = some.first, let last = some.last, last.time > first.time else { return 0 }

@@ -25,7 +25,7 @@ enum SampledAnswer<Value: Encodable & Sendable>: ResponseEncodable, QueriedAnswe
 }
 
 extension NodeView {
-    /// Of one answer; a long list gets fewer for each figure.
+    /// The maximum number of samples per response. A long list gets fewer per statistic.
     private static let mostSamples = 100_000
 
     /// - Parameters:
@@ -45,7 +45,7 @@ extension NodeView {
             }
         }.filter { figure, _ in figure.isAmong(columns) }
         guard keeper.isOn, !wanted.isEmpty else { return .plain(try await make(query)) }
-        // Names say whose samples they are, so they stay until those are there.
+        // Samples are looked up by name, so the columns are selected only after adding them.
         query.columns = []
         let value = try await make(query)
         var answer = try JSON(of: value)
@@ -91,13 +91,13 @@ extension NodeView {
     /// The series whose sums are the samples of one item.
     private struct Source {
         var series: [Series]
-        /// Where the lengths come from instead, for virtual hosts.
+        /// For virtual hosts, the per-queue series from which the queue lengths are summed.
         var queues: [Series]?
         /// When the item came into being, in seconds since 1970.
         var began = 0
     }
 
-    /// Nil for an item that is gone.
+    /// Finds the time series of each item; nil for an item that no longer exists.
     private func sources(
         of items: [JSON], _ owner: SampledFigure.Owner, vhosts: [String]?, in history: ClusterHistory
     ) async throws -> [Source?] {
@@ -137,7 +137,7 @@ extension NodeView {
 }
 
 extension SampledFigure {
-    /// Whether a request with these `columns` gets to see its details.
+    /// Whether `columns` selects this statistic's `…_details` field.
     fileprivate func isAmong(_ columns: [[String]]) -> Bool {
         let path = (group.map { [$0] } ?? []) + [name + "_details"]
         return columns.isEmpty || columns.contains { path.starts(with: $0) || $0.starts(with: path) }
@@ -154,7 +154,7 @@ extension SampledFigure {
         }
         let details = JSON(samples: zip(times, values).map { ($0, $1) }, rate: members[name + "_details"]?["rate"])
         members = members.setting(name + "_details", to: details)
-        // A level that is missing is that of a node that is down.
+        // Only counters are filled in from samples. A missing gauge means that its node is down.
         if members[name] == nil, !measures.contains(where: \.isLevel) {
             members = members.setting(name, to: .integer(Int64(clamping: values.last ?? 0)))
         }

@@ -1,8 +1,8 @@
 import History
 
-/// A member of an answer that can have samples.
+/// A response field that can have historical samples.
 struct SampledFigure: Sendable {
-    /// Which parameters ask for them: `lengths_age`, `lengths_incr` and so on.
+    /// The prefix of the query parameters that request samples, as in `lengths_age` and `lengths_incr`.
     enum Family: String, CaseIterable {
         case lengths
         case messageRates = "msg_rates"
@@ -10,16 +10,16 @@ struct SampledFigure: Sendable {
         case nodeStatistics = "node_stats"
     }
 
-    /// What an answer is about.
+    /// The kind of object that a response describes.
     enum Owner: Sendable {
         case cluster, virtualHost, queue, exchange, node, connection
     }
 
     var family: Family
-    /// The member that it is in; nil for the object itself.
+    /// The key of the enclosing JSON object; nil for a top-level field.
     var group: String?
     var name: String
-    /// It is their sum.
+    /// The measures whose sum is the field's value.
     var measures: [Measure]
 }
 

@@ -8,7 +8,7 @@ struct FailedLinks: Encodable, Sendable {
     var shovels: Int
     var federation_links: Int
 
-    /// Nil if the virtual hosts that the user sees have none.
+    /// Returns nil if no link has failed in the virtual hosts that the user can see.
     init?(_ view: NodeView, for principal: Principal, within timeout: Interval) async throws {
         let topology = try await view.read { $0.topology }
         guard topology.parameter(LinkParameter.placementKey) != nil else { return nil }
@@ -21,7 +21,6 @@ struct FailedLinks: Encodable, Sendable {
     }
 }
 
-/// Asks a node which of its links have failed.
 struct FailedLinksRequest: NodeRequest {
     static let name = "failed-links"
 

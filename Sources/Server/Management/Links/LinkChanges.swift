@@ -11,7 +11,7 @@ struct LinkChanges {
     /// How often a change is built again because another node changed the same definition first.
     private static let attempts = 100
 
-    /// Stores a definition. A kept definition of the same name is replaced, and so starts.
+    /// Stores a definition. This replaces, and thereby starts, an inactive imported definition of the same name.
     ///
     /// - Parameter isPaused: nil to keep the current state.
     func put(_ id: LinkName, _ json: JSON, isPaused: Bool?, by principal: Principal) async throws -> Response {
@@ -102,7 +102,7 @@ struct LinkChanges {
                 guard !principal.hasBackendFailed else { throw Refusals.backendUnavailable }
                 throw Refusals.validationFailed("user '\(principal.name)' may not connect to vhost '\(vhost)'")
             }
-            // Such a link runs as the stored user of that name.
+            // A local URI with a user and no password runs as that stored user.
             if let user = uri.user, uri.password == nil, !principal.isStoredUser(user), !principal.isAdministrator {
                 throw Refusals.validationFailed("a URI that names another user needs that user's password")
             }

@@ -9,7 +9,7 @@ import Topology
 
 /// A link's status, and the node that reports it.
 struct LinkReport: Codable, Sendable {
-    /// Empty if no node reports the link.
+    /// The node's name; empty if no node reports the link.
     var node: String
     var status: LinkStatus
 
@@ -55,7 +55,7 @@ struct LinkReports: Sendable {
     private var reports: [LinkID: LinkReport] = [:]
     private let now: UInt64
 
-    /// - Parameter vhost: nil for all.
+    /// - Parameter vhost: nil for all virtual hosts.
     init(_ view: NodeView, vhost: String?, ofShovels: Bool) async throws {
         now = try await view.read { $0.wallTime.milliseconds }
         for report in try await view.askAll(LinksRequest(vhost: vhost, ofShovels: ofShovels)).joined() {

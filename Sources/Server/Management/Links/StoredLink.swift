@@ -52,7 +52,7 @@ extension LinkName {
 struct StoredLink: Sendable {
     let id: LinkName
     let value: TopologyValue
-    /// Nil for a kept definition.
+    /// The runnable parameter; nil for a definition that was imported but never activated.
     let parameter: LinkParameter?
 
     private init(_ parameter: LinkParameter) {
@@ -123,7 +123,7 @@ struct UnstartedLinks: Encodable, Sendable {
     var shovels: Int
     var upstreams: Int
 
-    /// Nil if the virtual hosts that the user sees have none.
+    /// Returns nil if the virtual hosts that the user can see have no unstarted shovels or upstreams.
     init?(in topology: Topology, for principal: Principal) {
         let kept = StoredLink.kept(in: topology).filter { principal.sees(vhost: $0.id.vhost, in: topology) }
         shovels = kept.count { $0.id.component == .shovel }

@@ -2,10 +2,9 @@ import Foundation
 import Hummingbird
 import ManagementFormat
 
-/// Writes answers as JSON, members in order of their names, so that equal answers are equal texts. The request gets
-/// what it asks for of them; see `ListQuery`.
+/// Encodes responses as JSON with sorted keys, so that the output is deterministic. Applies the request's `ListQuery`.
 struct AnswerEncoder: ResponseEncoder {
-    /// For what is the same whatever the request asks for.
+    /// The encoder for responses that ignore column selection, sorting and paging.
     static var plain: JSONEncoder {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
@@ -29,12 +28,11 @@ struct AnswerEncoder: ResponseEncoder {
     }
 }
 
-/// A list that may have been made as the request wants it: then nothing is looked at twice.
+/// A response to which the `ListQuery` may already have been applied. If `isFinal`, the encoder does not apply it.
 protocol QueriedAnswer {
     var isFinal: Bool { get }
 }
 
-/// JSON as an answer.
 struct JSONAnswer: ResponseEncodable {
     let value: JSON
 
@@ -42,7 +40,6 @@ struct JSONAnswer: ResponseEncodable {
 }
 
 extension JSON {
-    /// What a value is as JSON.
     init(of value: some Encodable) throws {
         self = try JSONText.value(in: try JSONEncoder().encode(value))
     }

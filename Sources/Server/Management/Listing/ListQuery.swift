@@ -2,18 +2,16 @@ import Hummingbird
 package import ManagementFormat
 import Topology
 
-/// What a request wants of a list, as RabbitMQ's API takes it: `columns`, `sort`, `sort_reverse`, and pages by `page`,
-/// `page_size`, `name` and `use_regex`.
+/// RabbitMQ's list parameters: `columns`, `sort`, `sort_reverse`, `page`, `page_size`, `name` and `use_regex`.
 package struct ListQuery: Sendable {
-    /// One page of what has a name.
     package struct Page: Sendable {
         package static let defaultSize = 100
         package static let largestSize = 500
 
-        /// From 1.
+        /// Page numbers start at 1.
         package var number: Int
         package var size: Int
-        /// What has to be in the name; nil for everything.
+        /// The filter on item names; nil for all items.
         var name: Filter?
     }
 
@@ -29,22 +27,22 @@ package struct ListQuery: Sendable {
         }
     }
 
-    /// Paths of members to leave in; empty for all.
+    /// The paths of the JSON fields to return; empty for all.
     package var columns: [[String]] = []
-    /// The path of the member to sort by; nil for the order of virtual hosts and names.
+    /// The path of the JSON field to sort by; nil to sort by virtual host and name.
     package var sort: [String]?
     package var isReversed = false
-    /// Warren's own order, in place of the two above: the largest sum of the members at these paths first, and equal
-    /// ones by their names. `sort` takes one member only, and `sort_reverse` turns the names round, too.
+    /// Warren's own order, which overrides `sort` and `sort_reverse`: descending by the sum of these fields, then by
+    /// name. `sort` takes only one field, and `sort_reverse` also reverses the names.
     package var most: [[String]] = []
     package var page: Page?
 
-    /// The whole list as it is.
+    /// Whether the query leaves the list unchanged.
     package var isPlain: Bool { columns.isEmpty && sort == nil && most.isEmpty && !isReversed && page == nil }
-    /// Whether what is on a page shows in the names alone.
+    /// Whether names alone determine which items are on a page.
     var isInOrderOfNames: Bool { most.isEmpty && (sort == nil || sort == ["name"]) }
 
-    /// - Throws: 400 for pages that there are not, and for what is no regular expression.
+    /// - Throws: 400 for an invalid page number, page size or regular expression.
     package init(_ parameter: (String) -> String?) throws {
         func path(_ text: Substring) -> [String] { text.split(separator: ".").map { String($0) } }
         var known: Set<Substring> = []
@@ -78,18 +76,16 @@ package struct ListQuery: Sendable {
 
     // MARK: Applying
 
-    /// What the request gets of a whole list.
-    ///
-    /// - Throws: 400 for a page behind the last.
+    /// Sorts, filters and pages a list, and selects its columns. Throws 400 for a page out of range.
     package func apply(_ items: [JSON]) throws -> JSON {
         try apply(items, name: { $0["name"]?.string ?? "" }, value: { $0[path: $1] }, json: { $0 })
     }
 
-    /// The same of a list that is not JSON yet.
+    /// Applies the query to items that are not JSON yet.
     ///
     /// - Parameters:
-    ///   - value: what an item's JSON has at a path.
-    ///   - json: asked for the items only that the request gets.
+    ///   - value: returns the JSON value of an item's field.
+    ///   - json: converts an item. It is called only for the items in the response.
     func apply<Item>(
         _ items: [Item], name: (Item) -> String, value: (Item, [String]) -> JSON, json: (Item) throws -> JSON
     ) throws -> JSON {
@@ -113,10 +109,8 @@ package struct ListQuery: Sendable {
 }
 
 extension ListQuery.Page {
-    /// The places that are on the page: none on that which follows a full last one, where somebody ends who reads on
-    /// while pages are full.
-    ///
-    /// - Throws: 400 for pages behind that.
+    /// The indexes on this page. The page after a full last page is empty, for clients that read until a page is short.
+    /// Later pages throw 400.
     func range(of count: Int) throws -> Range<Int> {
         let (start, isBeyond) = (number - 1).multipliedReportingOverflow(by: size)
         guard !isBeyond, start <= count else {
@@ -126,11 +120,7 @@ extension ListQuery.Page {
         return start..<min(start + size, count)
     }
 
-    /// A page as RabbitMQ answers it.
-    ///
-    /// - Parameters:
-    ///   - found: items with such a name.
-    ///   - total: all items.
+    /// - Parameter found: the number of items that match the name filter, out of `total`.
     func answer<Item: Encodable & Sendable>(_ items: [Item], found: Int, of total: Int) -> PageView<Item> {
         PageView(
             items: items, item_count: items.count, filtered_count: found, total_count: total, page: number,
@@ -161,12 +151,12 @@ extension PageView<JSON> {
 }
 
 extension JSON {
-    /// The value at a path of members; null where there is none.
+    /// The value at a path of nested keys; null if there is none.
     subscript(path path: some Collection<String>) -> JSON {
         path.reduce(self) { value, key in value[key] ?? .null }
     }
 
-    /// With the members at these paths only; all when there are none.
+    /// Keeps only the fields at these paths, or all fields if `columns` is empty.
     func narrowed(to columns: [[String]]) -> JSON {
         guard !columns.isEmpty, case .object(let members) = self else { return self }
         var kept: [String: JSON] = [:]
@@ -179,7 +169,7 @@ extension JSON {
         return .object(kept)
     }
 
-    /// Whether the value comes first in a sorted list: nothing, then numbers, then texts by their bytes.
+    /// The sort order of JSON values: null, Booleans, numbers, strings by their bytes, then arrays and objects.
     fileprivate func precedes(_ other: JSON) -> Bool {
         switch (self, other) {
         case (.string(let a), .string(let b)): a.utf8.lexicographicallyPrecedes(b.utf8)
@@ -202,7 +192,6 @@ extension JSON {
 }
 
 extension Array {
-    /// Equal ones keep their order.
     fileprivate func stablySorted(_ precedes: (Element, Element) -> Bool) -> [Element] {
         enumerated().sorted { a, b in
             if precedes(a.element, b.element) { return true }

@@ -15,7 +15,7 @@ import Topology
 struct MQTTRoutes {
     let view: NodeView
 
-    /// A store without a leader must not hold up the list for long.
+    /// An MQTT store without a leader must not delay the list for long.
     private static let summaryLimit = TimeAmount.seconds(2)
     private static let retainedLimit = 1_000
     /// An answer takes no further retained messages after this many bytes.
@@ -23,7 +23,7 @@ struct MQTTRoutes {
 
     private struct Page<Item: Encodable>: ResponseEncodable {
         var items: [Item]
-        /// How many match the request, on this page or another.
+        /// The number of matching items on all pages.
         var matching: Int
     }
 
@@ -84,7 +84,7 @@ struct MQTTRoutes {
         return try await MQTTStorePath(view, context)
     }
 
-    /// Returns nil instead of creating a store.
+    /// Submits a command to an existing MQTT store. Returns nil instead of creating one.
     private func change(_ store: MQTTStorePath, _ command: MQTTStoreCommand) async throws -> MQTTStoreOutcome? {
         try await store.record() == nil ? nil : try await store.submit([command]).first
     }

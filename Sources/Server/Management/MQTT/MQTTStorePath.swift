@@ -24,12 +24,12 @@ struct MQTTStorePath: Sendable {
         return try await askAtOnce(query, within: NodeView.changeLimit)
     }
 
-    /// Does not check whether this node has merely not heard of the store yet.
+    /// Queries without syncing the metadata, so a newly created MQTT store may be reported as missing.
     func askAtOnce(_ query: MQTTStoreQuery, within limit: TimeAmount) async throws -> MQTTStoreAnswer {
         try await use(within: limit) { router, done in router.ask(query, in: vhost, done) }
     }
 
-    /// Creates the store if there is none.
+    /// Submits commands, creating the MQTT store if necessary.
     func submit(_ commands: [MQTTStoreCommand]) async throws -> [MQTTStoreOutcome] {
         try await use(within: NodeView.changeLimit) { router, done in router.submit(commands, in: vhost, done) }
     }

@@ -31,7 +31,7 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
     var retained_messages: Int?
     var retained_bytes: Int?
     var message_bytes: Int?
-    /// The room for further sessions, subscriptions and index entries of messages.
+    /// The remaining capacity for sessions, subscriptions and message index entries.
     var free_bytes: Int?
     var dropped_messages: [String: UInt64]?
     var shared: [Shared]?
@@ -68,15 +68,15 @@ struct MQTTSessionView: ResponseEncodable, Sendable {
     var node: String?
     /// When the client last connected or disconnected, in milliseconds since 1970.
     var since: UInt64
-    /// In seconds.
+    /// The session expiry interval, in seconds.
     var expiry_interval: UInt32
-    /// Absent while the client is connected, and for a session that never expires.
+    /// The expiry time; absent while the client is connected, and for a session that never expires.
     var expires_at: UInt64?
     var queued_messages: Int
     var queued_bytes: Int?
     var will_topic: String?
     var subscription_count: Int
-    /// Only in the answer about one session.
+    /// Subscriptions are listed only in the response about a single session.
     var subscriptions: [Subscription]?
 
     init(_ session: SessionSummary, node: String?, isDetailed: Bool) {

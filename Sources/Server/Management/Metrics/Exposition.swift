@@ -2,7 +2,6 @@ package import Primitives
 
 /// Metrics in Prometheus' text format, version 0.0.4.
 package struct Exposition: Sendable {
-    /// Name and value.
     package typealias Labels = [(name: String, value: String)]
 
     package enum Kind: String, Sendable {
@@ -18,7 +17,7 @@ package struct Exposition: Sendable {
         text += "# HELP \(name) \(help)\n# TYPE \(name) \(kind)\n"
     }
 
-    /// A family of samples; nothing when there is none.
+    /// Writes a metric family, unless it has no samples.
     package mutating func family(
         _ kind: Kind, _ name: String, _ help: String, _ samples: [(labels: Labels, value: Double)]
     ) {
@@ -40,7 +39,7 @@ package struct Exposition: Sendable {
         buckets(name, [], histogram, unit: unit)
     }
 
-    /// A family of histograms; nothing when there is none.
+    /// Writes a family of histograms, unless it is empty.
     mutating func histograms(_ name: String, _ help: String, _ series: [(Labels, BucketHistogram)]) {
         guard !series.isEmpty else { return }
         begin(name, "histogram", help)
@@ -73,7 +72,7 @@ package struct Exposition: Sendable {
 
     private static func escape(_ value: String) -> String {
         guard value.utf8.contains(where: { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A }) else { return value }
-        // With an accent behind it, or CR before it, a character is another one, and not what ends a value or line.
+        // Iterate over scalars: a `Character` would hide a quote before a combining accent, or an LF after a CR.
         var text = String.UnicodeScalarView()
         for scalar in value.unicodeScalars {
             switch scalar {

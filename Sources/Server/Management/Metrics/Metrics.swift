@@ -3,8 +3,8 @@ import Hummingbird
 import NIOCore
 import Topology
 
-/// `/metrics`, `/metrics/per-object` and `/metrics/detailed`: what the node that is asked has, for Prometheus. As with
-/// RabbitMQ's, nobody has to log in.
+/// `/metrics`, `/metrics/per-object` and `/metrics/detailed` for Prometheus. As in RabbitMQ, they cover this node and
+/// need no login.
 struct Metrics {
     let view: NodeView
     let listeners: [ManagementListener]
@@ -50,7 +50,7 @@ struct Metrics {
             body: .init(byteBuffer: ByteBuffer(string: metrics.text)))
     }
 
-    /// What both of the larger answers have.
+    /// The metrics that `/metrics` and `/metrics/per-object` share.
     private static func general(_ node: NodeFigures, _ queues: [QueueFigures], endpoint: String) -> Exposition {
         var metrics = Exposition()
         metrics.identity(node, endpoint: endpoint)
@@ -110,9 +110,7 @@ struct Metrics {
         return Metrics.answer(metrics)
     }
 
-    /// - Parameters:
-    ///   - vhosts: empty for all.
-    ///   - queues: empty for all.
+    /// An empty `vhosts` or `queues` filter selects all.
     private func detailed(_ families: Set<String>, vhosts: Set<String>, queues: Set<String>) async throws -> Response {
         var metrics = Exposition()
         metrics.identity(try await node(), endpoint: "detailed")

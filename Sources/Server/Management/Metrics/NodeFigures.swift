@@ -8,11 +8,11 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// What one scrape finds of a node, all event loops together.
+/// A node's statistics for one scrape, summed over its event loops.
 struct NodeFigures: Sendable {
     var name: String
     var cluster: String
-    /// The same for as long as there is the cluster.
+    /// An ID that is stable for the cluster's lifetime.
     var clusterID: String
     var uptime: Interval
     var resources: NodeResources?
@@ -24,18 +24,18 @@ struct NodeFigures: Sendable {
     var times: ShardTimes
     var syncs: BucketHistogram
     var writtenBytes: UInt64
-    /// Where the log is.
+    /// The directory of the node's log.
     private var directory: String
     var repairs: RepairTotals
     var removals: [(queueType: String, counts: RemovalCounts)]
-    /// Milliseconds that its clock is ahead of most nodes' clocks.
+    /// Milliseconds by which the node's clock is ahead of the majority's; negative if it is behind.
     var clockError: Int64
     var leaderlessGroups: Int
     let shards: Int
     let faults: [ConfigurationFault]
     var peers: [(name: String, status: PeerStatus)]
 
-    /// What an event loop's broker has.
+    /// The statistics of one event loop.
     struct Part: Sendable {
         var clients: ByProtocol<ClientTotals>
         var churn: Churn
@@ -54,7 +54,7 @@ struct NodeFigures: Sendable {
         }
     }
 
-    /// Files of the log. Reads the directory: not for event loops.
+    /// The number of log segment files. This reads the directory, so it must not run on an event loop.
     var segments: Int {
         let files = try? FileManager.default.contentsOfDirectory(atPath: directory)
         return files?.count { $0.hasPrefix("segment-") } ?? 0
@@ -126,7 +126,7 @@ extension QueueType {
     var metricLabel: String { "rabbit_\(rawValue)_queue" }
 }
 
-/// How many files and sockets this process has open, and may have; nil where that cannot be seen.
+/// The process's open file descriptors and their limit; nil if unavailable.
 struct DescriptorCount: Sendable {
     var open: Int?
     var limit: UInt64?

@@ -5,7 +5,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// A node's own metrics: names of RabbitMQ's where they say the same, `warren_*` for the rest.
+/// Node-level metrics. They have RabbitMQ's names where the meaning is the same, and `warren_*` names otherwise.
 extension Exposition {
     mutating func identity(_ node: NodeFigures, endpoint: String) {
         family(
@@ -141,7 +141,7 @@ extension Exposition {
             node.protocols.compactMap { figures in figures.messageSizes.map { (figures.labels, $0) } })
     }
 
-    /// What became of messages that nobody acknowledged, under RabbitMQ's names as far as it has any.
+    /// Writes the counters of messages that were removed without an ack, under RabbitMQ's names where they exist.
     mutating func removals(_ node: NodeFigures) {
         let deaths: [(DeathReason, String, String)] = [
             (.expired, "expired", "their TTL expired"), (.rejected, "rejected", "a consumer rejected them"),
@@ -153,7 +153,7 @@ extension Exposition {
                 .counter, "rabbitmq_global_messages_dead_lettered_\(name)_total",
                 "Total number of messages that left their queues because \(why)",
                 node.removals.flatMap { kind, counts in
-                    // None goes by the other strategy, which tools ask for as well.
+                    // Warren never uses `at_most_once`, but tools query that series too.
                     [
                         ("disabled", counts.dropped[reason]), ("at_least_once", counts.deadLettered[reason]),
                         ("at_most_once", 0),
@@ -181,7 +181,7 @@ extension Exposition {
             others.map { ([("reason", $0)], Double($1)) })
     }
 
-    /// What RabbitMQ does not have.
+    /// Writes the metrics of latency, the log, the clock and the peer links.
     mutating func times(_ node: NodeFigures) {
         let seconds = 1e9
         if let confirms = node.confirms {
@@ -219,7 +219,7 @@ extension Exposition {
             .gauge, "warren_clock_error_seconds",
             "Offset of this node's clock from the majority of the nodes' clocks; positive if it is ahead",
             Double(node.clockError) / 1_000)
-        // RabbitMQ's name, which Prometheus's own tool expects of no gauge.
+        // The metric is untyped because `promtool` rejects a gauge with RabbitMQ's `_count` suffix.
         family(
             .untyped, "rabbitmq_unreachable_cluster_peers_count", "Cluster nodes that this node is not connected to",
             Double(node.peers.count { $0.status.linked == nil }))

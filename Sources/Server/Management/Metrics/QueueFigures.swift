@@ -9,25 +9,25 @@ struct QueueFigures: Sendable {
     let name: String
     let vhost: String
     let isTransient: Bool
-    /// Only the leader exports what all replicas have: sums over the nodes would count it three times.
+    /// Only the leader exports replicated state, so that a sum over the nodes counts it once.
     let isLeader: Bool
     let status: GroupStatus
-    /// Only the leader looks, and only if asked.
+    /// Message sizes are collected only on the leader, and only on request.
     let details: QueueDetails?
     /// This replica of a stream or history; nil for other queues.
     let stream: StreamSummary?
-    /// It has several members, and would lose its majority if one more failed.
+    /// Whether the queue has several members and would lose its majority if one more failed.
     let isCritical: Bool
 
     /// The bytes of a stream's messages; nil for a queue.
     var streamBytes: Int? { stream.flatMap { $0.isHistory ? nil : Int(clamping: $0.dataBytes) } }
 
-    /// Whether the bytes of messages are summed up, which takes a look at what each consumer holds.
+    /// Whether to sum the message sizes, which requires visiting each consumer's unacknowledged messages.
     enum MessageSizes { case summed, leftOut }
 }
 
 extension NodeView {
-    /// Of the queues with a replica here.
+    /// The statistics of the queues that have a replica on this node.
     func queueFigures(_ sizes: QueueFigures.MessageSizes = .summed) async throws -> [QueueFigures] {
         try await mapQueues { queue, broker in
             broker.withShard(of: queue.group) { shard in

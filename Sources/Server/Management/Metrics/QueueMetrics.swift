@@ -2,13 +2,11 @@ import Primitives
 import QueueHost
 import QuorumQueue
 
-/// A number that is known of each queue.
 struct QueueMetric {
     let kind: Exposition.Kind
-    /// Without its prefix.
+    /// The metric's name without a prefix such as `rabbitmq_`.
     let name: String
     let help: String
-    /// Whether only the leader tells it.
     let isLeaders: Bool
     let value: @Sendable (QueueFigures) -> Double
 
@@ -38,7 +36,7 @@ struct QueueMetric {
     /// RabbitMQ's family `queue_consumer_count`.
     static let consumers = [leaders(.gauge, "queue_consumers", "Consumers on a queue", \.status.consumers)]
 
-    /// RabbitMQ's families `queue_metrics` and `queue_delivery_metrics`, as far as there is such a thing here.
+    /// The parts of RabbitMQ's families `queue_metrics` and `queue_delivery_metrics` that apply to Warren.
     static let details = [
         leaders(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue") {
             $0.streamBytes ?? $0.details?.messageBytes ?? 0

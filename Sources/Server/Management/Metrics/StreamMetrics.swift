@@ -61,7 +61,7 @@ struct StreamMetrics: Sendable {
             samples: readers.map { ($0.labels, Double($0.consumers.activeLags.max() ?? 0)) })
     }
 
-    /// RabbitMQ declares it as a counter, but retention lowers it.
+    /// The segment count is a gauge, because retention lowers it. RabbitMQ declares it as a counter.
     private func segments(_ prefix: String) -> Family {
         Family(
             name: prefix + "stream_segments", help: "Total number of stream segment files",

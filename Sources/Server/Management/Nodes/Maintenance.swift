@@ -1,7 +1,7 @@
 import Hummingbird
 import NodeRuntime
 
-/// `/api/maintenance`: takes the node that is asked out of service and back, as `rabbitmq-upgrade outflow` and `revive`.
+/// `/api/maintenance`: takes this node out of service and back, like `rabbitmq-upgrade drain` and `revive`.
 struct Maintenance {
     let view: NodeView
 
@@ -16,7 +16,7 @@ struct Maintenance {
             try await view.read { $0.revive() }
             return Response(status: .noContent)
         }
-        // Its clients stay, and the leaderships that it should have come back to it one day.
+        // Unlike a drain, a transfer keeps the clients, and the node's preferred leaderships eventually return.
         group.post("maintenance/transfer") { _, context in
             try context.principal.checkAdministrator()
             try await view.wait { $0.transferLeaderships() }

@@ -1,7 +1,7 @@
 import CHeap
 import ManagementFormat
 
-/// Asks a node what its allocator has; the answer is nil where that does not say.
+/// Asks a node for its heap usage. The answer is nil if its allocator does not report it.
 struct HeapRequest: NodeRequest {
     static let name = "heap"
 
@@ -13,9 +13,9 @@ struct HeapRequest: NodeRequest {
 
 /// What a node's allocator has from the system, in bytes.
 struct HeapUse: Codable, Sendable {
-    /// Resident or not.
+    /// All memory that the allocator holds, whether resident or not.
     var allocated: Int
-    /// The part of it that is free for the next allocations.
+    /// The part of `allocated` that is free for reuse.
     var unused: Int
 
     var used: Int { max(allocated - unused, 0) }
@@ -23,12 +23,12 @@ struct HeapUse: Codable, Sendable {
 
 /// `/api/nodes/NAME/memory`, with the names of RabbitMQ's `rabbit_vm:memory/0`.
 struct NodeMemory {
-    /// Bytes.
+    /// The resident set size in bytes.
     var resident: UInt64
-    /// Nil for a node that does not say.
+    /// The heap usage, if the node reports it.
     var heap: HeapUse?
 
-    /// Warren has one heap, and cannot attribute it to these. Typed clients require them nevertheless.
+    /// RabbitMQ's memory categories that are always 0, because Warren has one heap. Typed clients require them.
     private static let emptyCategories = [
         "atom", "binary", "code", "connection_channels", "connection_other", "connection_readers",
         "connection_writers", "metadata_store", "metadata_store_ets", "metrics", "mgmt_db", "mnesia", "msg_index",

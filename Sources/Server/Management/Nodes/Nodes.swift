@@ -7,7 +7,7 @@ import Primitives
 import Replication
 import Topology
 
-/// `/api/nodes`: the members of the cluster and whether this node hears them.
+/// `/api/nodes`: the cluster's members and whether this node can reach them.
 struct Nodes {
     let view: NodeView
 
@@ -30,7 +30,7 @@ struct Nodes {
         return NodeMemory(resident: node.mem_used ?? 0, heap: try await heap(of: node))
     }
 
-    /// Nil for a node that is down, silent or of a release that does not know the question.
+    /// Returns nil if the node is down, does not answer, or runs a release without `HeapRequest`.
     private func heap(of node: NodeStatus) async throws -> HeapUse? {
         guard node.running, let id = node.id.map({ NodeID(rawValue: $0) }) else { return nil }
         if try await view.read({ $0.nodeID }) == id { return HeapRequest().answer(view) }
@@ -45,19 +45,16 @@ struct Nodes {
         return node
     }
 
-    /// A node's name as the metadata has it.
     static func name(of node: NodeID, in topology: Topology) -> String {
         topology.node(node)?.name ?? "node-\(node.rawValue)"
     }
 
-    /// What this node knows of all, with what the others say of themselves.
-    ///
-    /// - Parameter timeout: how long they may take for that.
+    /// Lists all nodes, with the statistics of those that answer within `timeout`.
     func list(within timeout: Interval = NodeView.peerTimeout) async throws -> [NodeStatus] {
         try await survey(within: timeout).nodes
     }
 
-    /// The same, with the configuration faults of the nodes that answer.
+    /// Like `list(within:)`, but also returns the configuration faults of the nodes that answer.
     func survey(within timeout: Interval) async throws -> (nodes: [NodeStatus], faults: [ConfigurationFault]) {
         var nodes = try await view.read { Nodes.list($0) }
         let answers = try await view.askAll(NodeStatsRequest(), within: timeout)
@@ -94,63 +91,62 @@ struct Nodes {
     }
 }
 
-/// The link to another node in RabbitMQ's JSON.
+/// A peer link in RabbitMQ's JSON.
 package struct PeerLinkView: Codable, Hashable, Sendable {
-    /// The other node.
     package var name: String
-    /// Bytes since it was opened.
+    /// The bytes received since the peer link was opened.
     package var recv_bytes: UInt64
     package var send_bytes: UInt64
     /// Bytes that wait for the socket.
     package var pending_bytes: Int
-    /// Since the other node was last heard.
+    /// The time since the peer was last heard from.
     package var silence_microseconds: UInt64
     /// The other node's `cluster.failure_timeout` in milliseconds; nil if its release does not report it.
     package var failure_timeout: UInt64?
 }
 
-/// What only a node itself knows of it, in RabbitMQ's JSON.
+/// The statistics that a node reports about itself, in RabbitMQ's JSON.
 package struct NodeOwnFigures: Codable, Hashable, Sendable {
     package var name: String
-    /// The configured number; nil from an older release, as all that follows its links.
+    /// The node's configured number. Older releases omit it, and all fields after `cluster_links`.
     package var id: UInt16?
     package var os_pid: String
-    /// Milliseconds.
+    /// The uptime in milliseconds.
     package var uptime: UInt64
     package var processors: Int
     package var fd_used: Int?
     package var fd_total: UInt64?
     package var sockets_used: Int
-    /// Out of service for maintenance.
+    /// Whether the node is in maintenance mode.
     package var being_drained: Bool
     package var product_version: String
-    /// Threads, those of them that run or want to, and how many there may be; nil from an older release.
+    /// The number of threads, the runnable ones, and the limit; nil from an older release.
     package var proc_used: Int?
     package var run_queue: Int?
     package var proc_total: Int?
-    /// The links that are open.
+    /// The open peer links.
     package var cluster_links: [PeerLinkView]
-    /// Why it does not serve clients as it should, in a sentence; nil when it does, or would but for `being_drained`.
+    /// Why the node is not ready for clients; nil if it is ready, apart from maintenance mode.
     package var not_ready: String?
-    /// How far it is, when it lost its data directory.
+    /// The progress of a node that is rejoining after losing its data directory.
     package var rejoining: RejoinView?
-    /// Older copies of its data that it has set aside.
+    /// The directories with rolled-back data that the node has set aside.
     package var set_aside: [String]?
-    /// Copies of queues here, the metadata's among them, that have no vote.
+    /// The number of the node's replicas that cannot vote, including the metadata replica.
     package var voteless_copies: Int?
-    /// Copies here that lack what others have confirmed.
+    /// The number of the node's replicas that lack confirmed entries.
     package var late_copies: Int?
-    /// Milliseconds that its clock is ahead of most nodes' clocks; negative when it is behind.
+    /// Milliseconds by which the node's clock is ahead of the majority's; negative if it is behind.
     package var clock_error: Int64?
     package var configuration_faults: [ConfigurationFault]?
 }
 
-/// How many queues should have a copy on a node, and how many have it again.
+/// How many queues should have a replica on a rejoining node, and how many of those have caught up.
 package struct RejoinView: Codable, Hashable, Sendable {
     package var queues: Int
     package var whole: Int
 
-    /// Nil for a node that did not lose anything.
+    /// Returns nil unless the node is rejoining.
     fileprivate init?(_ obstacle: ServiceObstacle?) {
         guard case .refilling(let progress) = obstacle else { return nil }
         queues = progress.queues
@@ -158,7 +154,6 @@ package struct RejoinView: Codable, Hashable, Sendable {
     }
 }
 
-/// Asks a node for its own figures.
 struct NodeStatsRequest: NodeRequest {
     static let name = "node"
 
@@ -187,23 +182,23 @@ struct NodeStatsRequest: NodeRequest {
     }
 }
 
-/// A node in RabbitMQ's JSON. What a node that cannot be reached has of memory and disk is left out, as RabbitMQ does.
+/// A node in RabbitMQ's JSON. As in RabbitMQ, an unreachable node has no memory and disk fields.
 package struct NodeStatus: ResponseEncodable, Sendable {
     package var name: String
-    /// The configured number.
+    /// The node's configured number.
     package var id: UInt16?
     package var type = "disc"
     package var running: Bool
     package var cluster_leader: Bool
-    /// Other parts that the cluster has fallen into: there are none, as a minority does not go on.
+    /// The partition list is always empty, because a minority stops serving instead of diverging.
     package var partitions: [String] = []
     package var client_address: String
     package var management_address: String
     package var peer_address: String
-    // As tools ask for them.
+    // Fixed values of RabbitMQ settings that tools expect.
     package var rates_mode = "basic"
     package var mem_calculation_strategy = "rss"
-    /// RabbitMQ's plugins whose work is done here without any.
+    /// The RabbitMQ plugins whose features are built into Warren.
     package var enabled_plugins = [
         "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
         "rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_management", "rabbitmq_prometheus",
@@ -215,14 +210,14 @@ package struct NodeStatus: ResponseEncodable, Sendable {
     package var disk_free: UInt64?
     package var disk_free_limit: UInt64?
     package var disk_free_alarm: Bool?
-    // Of one that answers.
+    // The fields from `os_pid` to `clock_error` are nil for a node that does not answer.
     package var os_pid: String?
     package var uptime: UInt64?
     package var processors: Int?
     package var fd_used: Int?
     package var fd_total: UInt64?
     package var sockets_used: Int?
-    /// Each socket takes a descriptor.
+    /// The socket limit equals the file descriptor limit.
     package var sockets_total: UInt64?
     package var proc_used: Int?
     package var run_queue: Int?
@@ -233,13 +228,13 @@ package struct NodeStatus: ResponseEncodable, Sendable {
     package var not_ready: String?
     package var rejoining: RejoinView?
     package var set_aside: [String]?
-    /// Copies of queues here, the metadata's among them, that have no vote.
+    /// The number of the node's replicas that cannot vote, including the metadata replica.
     package var voteless_copies: Int?
-    /// Copies here that lack what others have confirmed.
+    /// The number of the node's replicas that lack confirmed entries.
     package var late_copies: Int?
-    /// Milliseconds that its clock is ahead of most nodes' clocks; negative when it is behind.
+    /// Milliseconds by which the node's clock is ahead of the majority's; negative if it is behind.
     package var clock_error: Int64?
-    /// Other nodes that run and that it is not linked with; nil for one that does not run.
+    /// The running nodes to which this node has no peer link; nil if it is down.
     package var not_linked: [String]?
 
     package init(
@@ -254,10 +249,9 @@ package struct NodeStatus: ResponseEncodable, Sendable {
         self.peer_address = peer_address
     }
 
-    /// Whether the node speaks of itself. One that has no metadata yet does not know its name.
+    /// Whether a report comes from this node. IDs are preferred, since a node without metadata does not know its name.
     func isDescribed(by own: NodeOwnFigures) -> Bool { own.id.map { $0 == id } ?? (own.name == name) }
 
-    /// Fills in what the node itself says.
     package mutating func show(_ own: NodeOwnFigures) {
         os_pid = own.os_pid
         uptime = own.uptime
@@ -280,7 +274,6 @@ package struct NodeStatus: ResponseEncodable, Sendable {
         clock_error = own.clock_error
     }
 
-    /// Fills in memory and disk.
     package mutating func show(_ resources: NodeResources) {
         mem_used = resources.reading.memoryUsed
         mem_limit = resources.limits.memory
@@ -292,7 +285,7 @@ package struct NodeStatus: ResponseEncodable, Sendable {
 }
 
 extension String {
-    /// Whether the name of a node, such as `warren-1@host`, is what somebody means who may leave out the host.
+    /// Whether a node name such as `warren-1@host` matches `name`, which may omit the host.
     package func isNode(_ name: String) -> Bool { self == name || hasPrefix(name + "@") }
 
     /// Percent-decoded, as the parts of a path are.

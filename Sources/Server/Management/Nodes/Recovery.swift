@@ -6,8 +6,8 @@ import Primitives
 package import Replication
 import Topology
 
-/// `/api/nodes/NAME/recovery`: what the node's last start read and how long it took, and what the scrub found since.
-/// Each node knows its own only.
+/// `/api/nodes/NAME/recovery`: what the node read at its last start, how long that took, and what the background scrub
+/// has found since. Each node answers only for itself.
 struct Recovery {
     let view: NodeView
 
@@ -45,7 +45,6 @@ private struct RecoverySource: Sendable {
     }
 }
 
-/// A node's recovery in JSON.
 package struct NodeRecovery: ResponseEncodable {
     package var node: String
     package var incarnation: UInt32
@@ -54,7 +53,7 @@ package struct NodeRecovery: ResponseEncodable {
     package var open_milliseconds: UInt64
     package var store: StoreRecovery
     package var scrub: ScrubView
-    /// The cluster's metadata; nil when this start did not find any.
+    /// The recovery of the metadata group; nil if the node started without metadata.
     package var metadata: QueueRecovery?
     package var queues: [QueueRecovery]
 
@@ -88,7 +87,7 @@ package struct NodeRecovery: ResponseEncodable {
     }
 }
 
-/// What opening the store read.
+/// The statistics of reading the log at startup.
 package struct StoreRecovery: Encodable, Sendable {
     package var segments: Int
     package var sealed_segments: Int
@@ -113,7 +112,7 @@ package struct StoreRecovery: Encodable, Sendable {
     }
 }
 
-/// What the scrub has read, and damage that it, recovery or a read has met.
+/// The background scrub's progress, and the damage found by scrubbing, recovery or ordinary reads.
 package struct ScrubView: Encodable, Sendable {
     package var passes: Int
     package var segments: Int
@@ -134,7 +133,6 @@ package struct ScrubView: Encodable, Sendable {
     }
 }
 
-/// What was read for one queue.
 package struct QueueRecovery: Encodable, Sendable {
     package var name: String
     package var vhost: String
@@ -148,9 +146,9 @@ package struct QueueRecovery: Encodable, Sendable {
     package var repaired: UInt32
     package var replayed: UInt32
     package var caught_up: Bool
-    /// Behind the opening of the store; left out before.
+    /// The time from opening the data directory until the replica caught up; omitted until it has.
     package var caught_up_milliseconds: UInt64?
-    /// Who led then; left out when nothing had to be applied.
+    /// The leader when the replica caught up; omitted if there was nothing to apply.
     package var leader: String?
 
     package init(name: String, vhost: String, _ found: GroupRecovery, leader: String?) {

@@ -1,10 +1,10 @@
 import Foundation
 
-/// Older copies of a node's data, which it found in the place of newer ones and set aside.
+/// The data that a node has moved aside after detecting that its data directory was rolled back.
 package enum SetAsideData {
     private static let prefix = "set-aside-"
 
-    /// The directories inside of a `data_dir` that hold such copies, in the order in which they were set aside.
+    /// The set-aside directories within `data_dir`, oldest first.
     package static func directories(in dataDirectory: String) -> [String] {
         let names = (try? FileManager.default.contentsOfDirectory(atPath: dataDirectory)) ?? []
         let numbers = names.compactMap { $0.hasPrefix(prefix) ? UInt32($0.dropFirst(prefix.count)) : nil }

@@ -1,11 +1,11 @@
 import Foundation
 
-/// The threads of this process; nil where they cannot be seen. RabbitMQ's tools hold processes against their limit.
+/// The process's thread counts; nil if unavailable. They stand in for the Erlang process counts that tools monitor.
 struct ThreadCount: Sendable {
     var all: Int?
-    /// On a processor, or waiting for one.
+    /// The threads that are running or runnable.
     var running: Int?
-    /// Of the whole machine.
+    /// The system-wide thread limit.
     var limit: Int?
 
     init() {

@@ -9,7 +9,7 @@ import Topology
 struct Parameters {
     let view: NodeView
 
-    /// What parameters belong to.
+    /// The parameter components that map to operator policies and limits.
     enum Component: String, CaseIterable {
         case operatorPolicy = "operator_policy"
         case limits = "vhost-limits"
@@ -107,7 +107,7 @@ struct Parameters {
         return component
     }
 
-    /// Those of a component, or of all.
+    /// Lists the parameters of one component, or of all if `component` is nil.
     private func list(_ component: String?, vhost: String?, _ principal: Principal) async throws -> [ParameterView] {
         let topology = try await view.read { $0.topology }
         if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
@@ -117,7 +117,7 @@ struct Parameters {
             .flatMap { listing.parameters(of: $0) }.filter { component == nil || $0.component == component }
     }
 
-    // MARK: Global ones
+    // MARK: Global parameters
 
     private struct Global: ResponseEncodable {
         var name: String
@@ -129,7 +129,8 @@ struct Parameters {
         }
     }
 
-    /// Copies and traces show messages of others, and every client is told the cluster's name.
+    /// Only administrators set these parameters: tracing exposes others' messages, and all clients see the cluster
+    /// name.
     private static let administrators: Set<String> = [
         Topology.traceIntervalParameter, Topology.copiedVirtualHostsParameter, Topology.clusterNameParameter,
         Topology.protectedVirtualHostsParameter,

@@ -4,7 +4,7 @@ package import ManagementFormat
 import NodeRuntime
 package import Topology
 
-/// `/api/policies` and `/api/operator-policies`: what queues and exchanges do by their names.
+/// `/api/policies` and `/api/operator-policies`.
 struct Policies {
     let view: NodeView
     let kind: PolicyKind
@@ -50,7 +50,7 @@ struct Policies {
             return record
         }
 
-        /// Operators' policies are the administrators'.
+        /// Operator policies need the `administrator` tag.
         func check(_ principal: Principal, _ broker: NodeBroker) throws {
             if kind == .operator { try principal.checkAdministrator() }
             try principal.checkPolicies(vhost: vhost, broker)
@@ -86,7 +86,6 @@ extension Policies.PolicyPath {
 }
 
 extension PolicyRecord {
-    /// Reads what RabbitMQ's tools send.
     init(_ target: Policies.PolicyPath, _ body: JSON) throws {
         guard let definition = body["definition"]?.fieldTable else {
             throw HTTPError(.badRequest, message: "'definition' must be an object")
@@ -119,7 +118,7 @@ package struct PolicyView: ResponseEncodable, Sendable {
     package var scope: String
     package var definition: JSON
     package var priority: Int64
-    /// The parts that have no effect; left out if there are none.
+    /// Warnings about the policy's settings that have no effect; omitted if there are none.
     package var warnings: [String]?
 
     package init(_ record: PolicyRecord) {

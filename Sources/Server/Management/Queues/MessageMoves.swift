@@ -6,18 +6,18 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// `POST /api/queues/VHOST/NAME/move`: brings messages from one queue to another. Each is stored there before it is
-/// acknowledged here, so that none is lost; when the node fails in between one may be in both.
+/// `POST /api/queues/VHOST/NAME/move`: moves messages to another queue. Each is stored in the destination before it is
+/// acknowledged in the source, so a node failure can duplicate a message but not lose it.
 struct MessageMoves {
     let view: NodeView
 
-    /// An answer does not take much longer; whoever wants to move more asks again.
+    /// The time after which a request stops moving messages. The client repeats the request to move more.
     private static let limit = Interval.seconds(2)
 
     private struct Moved: ResponseEncodable {
-        /// 0 when the queue is empty.
+        /// The number of messages moved; 0 if the source is empty.
         var messages: Int
-        /// Those that wait in the queue still, as there was no more time for them; nil for none.
+        /// The messages still in the source when the time ran out; nil for none.
         var left: Int?
     }
 
@@ -53,7 +53,7 @@ struct MessageMoves {
                 do {
                     try await store(MovedMessage(taken, to: destination), in: queue)
                 } catch {
-                    // It was not tried to work on the message: that must not count as a failure.
+                    // No consumer processed the message, so the requeue must not count as a failed delivery.
                     try await channel.settle(.requeue(.unused))
                     throw error
                 }
@@ -65,7 +65,7 @@ struct MessageMoves {
         }
     }
 
-    /// Stores the message in this queue and no other, whatever it asked for when it was published.
+    /// Stores the message only in this queue, regardless of its original routing.
     private func store(_ message: MovedMessage, in queue: QueueRecord) async throws {
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }

@@ -8,11 +8,11 @@ import NodeRuntime
 import Primitives
 import QuorumQueue
 
-/// `POST /api/queues/VHOST/NAME/get` and `POST /api/exchanges/VHOST/NAME/publish`: messages for people who look.
+/// `POST /api/queues/VHOST/NAME/get` and `POST /api/exchanges/VHOST/NAME/publish`, for manual inspection and tests.
 struct MessageRoutes {
     let view: NodeView
 
-    /// Bytes of an answer after which a queue is not asked for more messages, and what each has besides its body.
+    /// The response size in bytes at which fetching stops, and the estimated overhead per message.
     private static let answerLimit = 64 << 20
     private static let messageOverhead = 512
 
@@ -87,9 +87,7 @@ struct MessageRoutes {
 }
 
 extension JSON {
-    /// A member that is a name or a routing key.
-    ///
-    /// - Throws: 400 when it is not there, no text or longer than 255 bytes.
+    /// Returns a required name or routing key. Throws 400 unless the field is a string of at most 255 bytes.
     func name(of key: String) throws -> String {
         let text = try text(of: key)
         guard text.utf8.count <= 255 else {
@@ -99,18 +97,18 @@ extension JSON {
     }
 }
 
-/// What somebody wants to see of a queue.
+/// The options of a request to get messages.
 package struct MessageRequest: Hashable, Sendable {
-    /// What becomes of the messages, in RabbitMQ's words.
+    /// RabbitMQ's `ackmode`: how the fetched messages are settled.
     package enum Mode: String, CaseIterable, Sendable {
         case ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false
 
-        /// The queue keeps the messages.
+        /// Whether the messages stay in the queue.
         var isPeek: Bool { self == .ack_requeue_true || self == .reject_requeue_true }
 
         var settlement: Settlement {
             switch self {
-            // Does not count as a failed delivery, however often somebody looks.
+            // Inspecting a message never counts as a failed delivery.
             case .ack_requeue_true: .requeue(.unused)
             case .ack_requeue_false: .settle
             case .reject_requeue_true: .nack
@@ -121,14 +119,12 @@ package struct MessageRequest: Hashable, Sendable {
 
     package var mode: Mode
     package var count: Int
-    /// Bodies that are text are shown as such.
+    /// Whether UTF-8 bodies are shown as text instead of Base64.
     package var showsText: Bool
     /// Bytes of each body to show; nil for all.
     package var truncate: Int?
 
-    /// Reads what RabbitMQ's tools send.
-    ///
-    /// - Throws: 400 for what it cannot be.
+    /// Parses the request body. Throws 400 for a missing or invalid option.
     package init(_ body: JSON) throws {
         let word = try body.text(of: "ackmode")
         guard let mode = Mode(rawValue: word) else {
@@ -148,7 +144,6 @@ package struct MessageRequest: Hashable, Sendable {
         }
     }
 
-    /// A number, as such or as text, as forms send it.
     private static func number(_ body: JSON, _ key: String) throws -> Int? {
         guard let value = body[key], value != .null else { return nil }
         guard let number = value.integer ?? value.string.flatMap({ Int64($0) }), number >= 0 else {
@@ -160,12 +155,12 @@ package struct MessageRequest: Hashable, Sendable {
 
 /// A message in RabbitMQ's JSON.
 package struct ShownMessage: ResponseEncodable, Sendable {
-    /// Of the whole body.
+    /// The body's size before truncation.
     package var payload_bytes: Int
     package var redelivered: Bool
     package var exchange: String
     package var routing_key: String
-    /// Messages that were left behind it.
+    /// The number of messages remaining in the queue after this one.
     package var message_count: Int
     package var properties: JSON
     package var payload: String
@@ -183,14 +178,14 @@ package struct ShownMessage: ResponseEncodable, Sendable {
         (payload, payload_encoding) = ShownMessage.show(taken.body.toArray(), options)
     }
 
-    /// Nil for a message that cannot be read.
+    /// Returns nil if the stored message cannot be decoded.
     init?(_ seen: PeekedMessage, _ options: MessageRequest) {
         self.init(envelope: seen.message, options)
         redelivered = seen.history.redelivered
         message_count = Int(clamping: seen.remaining)
     }
 
-    /// Nil for a stored message that cannot be read.
+    /// Returns nil if the stored message cannot be decoded.
     init?(envelope message: Bytes, _ options: MessageRequest) {
         let parts = message.withUnsafeBytes { buffer in
             (try? MessageView(buffer))?.withAMQP091 { envelope in
@@ -211,7 +206,7 @@ package struct ShownMessage: ResponseEncodable, Sendable {
         (payload, payload_encoding) = ShownMessage.show(parts.body, options)
     }
 
-    /// A body as it is shown, and how that is written.
+    /// Truncates a body and encodes it as text or Base64.
     package static func show(_ body: [UInt8], _ options: MessageRequest) -> (payload: String, encoding: String) {
         let shown = body.prefix(options.truncate ?? .max)
         if options.showsText, let text = String(validating: shown, as: UTF8.self) { return (text, "string") }

@@ -9,8 +9,7 @@ import QueueHost
 import QuorumQueue
 import Replication
 
-/// What a queue holds and does, in RabbitMQ's JSON: what only nodes with a replica know. Optional members may be
-/// missing in the answer of an older release.
+/// The queue statistics that only nodes with a replica know. Older releases may omit the optional fields.
 struct QueueNumbers: Codable, Sendable {
     var group: UInt64
     var messages_ready: Int
@@ -31,16 +30,16 @@ struct QueueNumbers: Codable, Sendable {
     var head_message_timestamp: UInt64?
     var idle_since: String?
     var message_stats: JSON
-    /// Messages a second by which they grow.
+    /// The growth of the ready count, in messages per second.
     var ready_rate: Double?
     var unacknowledged_rate: Double?
-    /// See `JSON.init(_: RemovalCounts)`.
+    /// The messages removed without an acknowledgement, by reason.
     var messages_ended: JSON?
-    /// One of them is set for a stream, or for a queue that keeps a history.
+    /// `stream` is set for a stream, and `history` for a queue that keeps a history.
     var stream: StreamNumbers?
     var history: StreamNumbers?
 
-    /// Nil without a replica here.
+    /// Returns nil if the queue has no replica on this node.
     init?(of group: GroupID, _ broker: NodeBroker) {
         let found = broker.withShard(of: group) { ($0.queues.status(of: group), $0.queues.details(of: group)) }
         guard case (let status?, let details?) = found else { return nil }
@@ -89,18 +88,18 @@ struct QueueNumbers: Codable, Sendable {
 }
 
 extension NodeBroker {
-    /// Nil if the queue has no replica on this node.
+    /// Returns nil if the queue has no replica on this node.
     func status(of group: GroupID) -> GroupStatus? { withShard(of: group) { $0.queues.status(of: group) } }
 }
 
 extension ConsumerID {
-    /// The same text on all nodes.
+    /// The consumer's ID as text, which is the same on all nodes.
     var text: String { "\(session)/\(number)" }
 }
 
 extension JSON {
-    /// What left a queue other than by an acknowledgement: how many expired, were rejected, were beyond the limit or
-    /// failed too often, how many of these are gone for good as nobody takes dead letters, and how many were purged.
+    /// Counts the messages removed without an acknowledgement, by reason. `dropped` says how many of the expired,
+    /// rejected and over-limit ones were discarded instead of dead-lettered.
     fileprivate init(_ removals: RemovalCounts) {
         func count(_ reason: DeathReason) -> JSON {
             .integer(Int64(clamping: removals.dropped[reason] + removals.deadLettered[reason]))
@@ -114,7 +113,7 @@ extension JSON {
     }
 }
 
-/// Asks a node for the queues that it leads of these.
+/// Asks a node for the statistics of those listed queues that it leads.
 struct QueuesRequest: NodeRequest {
     static let name = "queues"
 

@@ -4,16 +4,16 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// Looks at messages of a queue whose consumers get them one after the other: these are not taken out for it, since the
-/// active consumer would get later ones meanwhile.
+/// Reads the messages of a queue with a single active consumer in place. Fetching and requeueing them would let the
+/// consumer receive later messages first.
 struct QueuePeek {
     let view: NodeView
 
-    /// Messages that are asked for at once: two as long as nobody knows how large they are.
+    /// The number of messages per read. The first read takes two, because their size is still unknown.
     private static let batchSizes = 2...32
 
-    /// - Returns: nil for a queue whose messages can be taken out and put back.
-    /// - Throws: 400 for a wish to reject the messages of a queue that is declared as `quorum`.
+    /// - Returns: nil if the queue's messages can be fetched and requeued instead.
+    /// - Throws: 400 for `reject_requeue_true` on a queue that is declared as `quorum`.
     func messages(
         of name: String, _ options: MessageRequest, limit: Int, _ context: ManagementContext
     ) async throws -> [ShownMessage]? {

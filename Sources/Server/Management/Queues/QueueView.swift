@@ -13,7 +13,7 @@ struct QueueView: ResponseEncodable, Sendable {
     var stream = StreamUsage()
     /// The lag of each active consumer of a stream. It is not encoded.
     var consumerLags: [UInt64] = []
-    /// For the diagnosis; it is not encoded either.
+    /// The blocked dead letters, for the queue diagnosis. They are not encoded.
     var blockedLetters: QueueFacts.Blockage?
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
@@ -29,7 +29,7 @@ struct QueueView: ResponseEncodable, Sendable {
         try stream.encode(to: encoder)
     }
 
-    /// What its JSON has at a path; quick for what lists are mostly sorted by.
+    /// The queue's JSON value at a path. Common sort keys avoid encoding the whole queue.
     func value(at path: [String]) -> JSON {
         switch path.first {
         case "vhost": .string(summary.vhost)
@@ -58,13 +58,13 @@ struct QueueUsage: Encodable, Sendable {
     var message_bytes_ready = 0
     var message_bytes_unacknowledged = 0
     var head_message_timestamp = JSON.null
-    /// Left out while the queue is in use.
+    /// When the queue became idle; omitted while it is in use.
     var idle_since: String?
     var consumer_capacity = 0.0
     /// The older name of `consumer_capacity`.
     var consumer_utilisation = 0.0
     var single_active_consumer_tag = JSON.null
-    /// The `consumer_id` of that consumer.
+    /// The `consumer_id` of the single active consumer.
     var single_active_consumer_id: String?
     var exclusive_consumer_tag = JSON.null
 
@@ -90,7 +90,7 @@ struct QueueSummary: Encodable, Sendable {
     var auto_delete: Bool
     var exclusive: Bool
     var arguments: JSON
-    /// The name, or null.
+    /// The name of the matching policy, or null.
     var policy: JSON
     var operator_policy: JSON
     var effective_policy_definition: JSON
@@ -110,13 +110,13 @@ struct QueueSummary: Encodable, Sendable {
     var messages_dlx = 0
     var message_bytes = 0
     var consumers = 0
-    /// Where one queue is asked for.
+    /// Consumers are listed only in the response about a single queue.
     var consumer_details: [ConsumerView]?
-    /// Without a limit `unlimited` for a quorum queue and null for a classic one; null also if it is not known.
+    /// Without a delivery limit, a quorum queue shows `unlimited` and a classic queue null. Null also means unknown.
     var delivery_limit = JSON.null
-    /// Left out when no node that has it answers.
+    /// The statistics are omitted if no node with a replica answers.
     var message_stats: JSON?
-    /// What left it other than by an acknowledgement, since its leader's node started.
+    /// The messages removed without an acknowledgement since the leader's node started.
     var messages_ended: JSON?
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
@@ -172,7 +172,7 @@ extension NodeView {
         return record
     }
 
-    /// With the consumers of all users.
+    /// Describes a queue with the consumers of all users. The caller must filter them.
     func describeWithConsumers(_ record: QueueRecord) async throws -> QueueView {
         var queue = try await describe([record])[0]
         let own = ConsumerView.Queue(name: record.name, vhost: record.vhost)

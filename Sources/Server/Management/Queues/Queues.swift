@@ -77,7 +77,7 @@ struct Queues {
         }
     }
 
-    /// A page is made of its queues alone, however many there are; in the order of names nobody looks at the others.
+    /// In name order, only the queues on the requested page are read. Other orders read all queues.
     private func list(
         by query: ListQuery, _ isIncluded: (QueueRecord, Topology) -> Bool
     ) async throws -> QueueList {
@@ -135,14 +135,14 @@ struct Queues {
                 guard case .success(let queue) = result, queue.isNew, let loop = broker.loop else {
                     return answer(result.map(\.isNew))
                 }
-                // Whoever is told of a queue finds it with a leader.
+                // Wait for a reply from the new queue, so that it has a leader when the client gets the response.
                 loop.counts(of: queue.record) { _ in answer(.success(true)) }
             }
         }
         return Response(status: isNew ? .created : .noContent)
     }
 
-    // A path names a queue byte for byte: what it does not find is not looked for without line ends.
+    // The path must match the queue's name exactly. There is no second lookup with line breaks stripped.
 
     private func delete(_ target: QueuePath, _ conditions: SealConditions, _ principal: Principal) async throws
         -> Response

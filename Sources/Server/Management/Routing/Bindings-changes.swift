@@ -3,7 +3,7 @@ import Hummingbird
 import ManagementFormat
 import Topology
 
-/// `/api/bindings/VHOST/e/SOURCE/q/QUEUE` (or `e/EXCHANGE`): the bindings between two, one of them, and changing them.
+/// `/api/bindings/VHOST/e/SOURCE/q/QUEUE` (or `e/EXCHANGE`): lists, creates and deletes the bindings of such a pair.
 struct BindingChanges {
     let view: NodeView
 
@@ -30,7 +30,7 @@ struct BindingChanges {
         }
     }
 
-    /// The two ends that a path names.
+    /// The source and the destination that a path names.
     private struct Ends: Sendable {
         var vhost: String
         var source: String
@@ -75,14 +75,14 @@ struct BindingChanges {
         return response
     }
 
-    /// The binding is proposed as it is known, since arguments do not all survive a way through JSON.
+    /// Unbinds with the stored binding, because some argument types do not survive a round trip through JSON.
     private func unbind(_ ends: Ends, _ key: String, _ principal: Principal) async throws -> Response {
         try await view.operate(in: ends.vhost, for: principal) {
             (operations, broker, answer: @escaping Operations.Answer<Void>) in
             let bindings = ends.explicit(broker.topology)
             guard let index = bindings.map({ BindingView($0) }).index(ofKey: key) else { throw HTTPError(.notFound) }
             operations.unbind(bindings[index]) { result in
-                // Nobody has a right to what is another connection's.
+                // Another connection's exclusive queue is reported as a permission error.
                 if case .failure(.locked(let text)) = result {
                     answer(.failure(.forbidden(text)))
                 } else {

@@ -45,7 +45,7 @@ struct Bindings {
         }
     }
 
-    /// The bindings of a virtual host, those that the default exchange has by itself first.
+    /// The bindings of a virtual host, starting with the default exchange's implicit ones.
     private static func all(in vhost: String, _ topology: Topology) -> [BindingView] {
         topology.queues(vhost: vhost).map { BindingView(implicit: $0) }
             + topology.bindings(vhost: vhost).map { BindingView($0) }
@@ -84,8 +84,8 @@ package struct BindingView: ResponseEncodable, Sendable {
         properties_key = BindingView.key(routing_key, arguments, isEmpty: true)
     }
 
-    /// As RabbitMQ: the routing key, `~` for none, with a checksum of the arguments behind it when there are any. No
-    /// other `~` stands in it.
+    /// Builds RabbitMQ's `properties_key`: the escaped routing key, then `~` and a checksum if there are arguments. An
+    /// empty result becomes `~`. A `~` in the routing key is escaped.
     private static func key(_ routingKey: String, _ arguments: JSON, isEmpty: Bool) -> String {
         let key = routingKey.escaped.replacing("~", with: "%7E").replacing("%20", with: "+")
         guard isEmpty else {

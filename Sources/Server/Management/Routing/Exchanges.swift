@@ -47,7 +47,7 @@ struct Exchanges {
         }
     }
 
-    /// The default exchange has a name in paths only.
+    /// Paths spell the default exchange's empty name as `amq.default`.
     static func name(_ part: String) -> String { part == "amq.default" ? "" : part }
 }
 
@@ -60,10 +60,10 @@ package struct ExchangeView: ResponseEncodable, Sendable {
     package var auto_delete: Bool
     package var `internal`: Bool
     package var arguments: JSON
-    /// Left out where none applies.
+    /// The name of the matching policy; omitted if there is none.
     package var policy: String?
     package var user_who_performed_action: String
-    /// What clients have published to it, by the history; left out where that knows of nothing.
+    /// The publish statistics from the metrics history; omitted if it has none for this exchange.
     package var message_stats: JSON?
 
     package init(_ record: ExchangeRecord, policy: PolicyRecord? = nil) {

@@ -13,7 +13,7 @@ extension NodeView {
     /// The replicas that `mapReplicas` passes in one call.
     private static let replicaBatch = 128
 
-    /// Runs a request that visits all queues; in a lane if there are many.
+    /// Runs a request that visits all queues. With many queues, requests in the same lane run one at a time.
     func scan<Value>(in lane: ScanLane, _ body: () async throws -> Value) async throws -> Value {
         guard try await read({ $0.topology.groupCount }) >= ScanLanes.leastQueues else { return try await body() }
         return try await lane.run(body)

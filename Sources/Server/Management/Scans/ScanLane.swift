@@ -33,7 +33,7 @@ package final class ScanLane: TaskExecutor {
 final class ScanLanes: Sendable {
     /// A request for fewer queues is cheap, and needs no lane.
     static let leastQueues = 1_000
-    /// How long another node's question may wait for its turn.
+    /// How long another node's request may wait for its turn.
     static let peerWaitSeconds = 5
 
     let metrics = ScanLane()

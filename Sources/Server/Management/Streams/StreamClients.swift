@@ -87,14 +87,14 @@ private struct StreamConsumerView: ResponseEncodable, Sendable {
     var subscription_id: UInt8
     var credits: Int
     var consumed: UInt64
-    /// The offset of the last message that it was sent.
+    /// The offset of the last message sent to the consumer.
     var offset: UInt64
     var offset_lag: UInt64
     var active: Bool
     var activity_status: String
     var properties: [String: String]
 
-    /// Nil for a consumer that uses another protocol.
+    /// Returns nil for a consumer that does not use the stream protocol.
     init?(_ consumer: ConsumerView) {
         guard let stream = consumer.stream, let id = stream.subscription_id else { return nil }
         let channel = consumer.channel_details

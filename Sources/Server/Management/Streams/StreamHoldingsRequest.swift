@@ -18,14 +18,14 @@ struct StreamHoldingsRequest: NodeRequest {
         /// The voters in the replica's newest configuration.
         var voters: [UInt16]
 
-        /// The records that need not come from elsewhere: those that it has, and those that were removed before them.
+        /// The offsets that this replica need not fetch: those that it has, and the removed ones before them.
         var covered: OffsetRanges { OffsetRanges([0..<offsets.upperBound]).subtracting(OffsetRanges(lacking)) }
     }
 
     var groups: [UInt64]
     var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
 
-    /// Has a part for each of the groups of which the node has a replica.
+    /// Returns one part for each requested group that has a replica on this node.
     func answer(_ view: NodeView) async throws -> [Part] {
         try await view.inSlices(groups) { number, broker -> Part? in
             let group = GroupID(number)

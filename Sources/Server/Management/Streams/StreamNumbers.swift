@@ -10,7 +10,7 @@ struct StreamNumbers: Codable, Sendable {
     var first_offset: UInt64
     var next_offset: UInt64
     var messages: UInt64
-    /// Before compression.
+    /// The size of the messages before compression.
     var message_bytes: UInt64
     var disk_bytes: UInt64
     var segments: Int
@@ -35,7 +35,7 @@ struct StreamUsage: Encodable, Sendable {
     /// The number of consumers by the node that they are connected to.
     var readers: [String: Int]?
     var max_offset_lag: UInt64?
-    /// Only for a queue.
+    /// The extent of a queue's history; nil for a stream.
     var history: StreamNumbers?
     /// The number of messages that a replica lacks, by its node. Left out while all replicas are complete.
     var missing_messages: [String: UInt64]?
@@ -67,7 +67,7 @@ struct StreamsRequest: NodeRequest {
     var groups: [UInt64]
     var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
 
-    /// Has a part for each stream of which the node has a replica or a consumer.
+    /// Returns one part for each requested stream that has a replica or a consumer on this node.
     func answer(_ view: NodeView) async throws -> [Part] {
         let consumers = try await view.streamConsumers()
         return try await view.inSlices(groups) { group, broker -> Part? in

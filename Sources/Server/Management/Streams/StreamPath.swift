@@ -11,7 +11,7 @@ struct StreamPath: Sendable {
         var startOffset: UInt64
         /// The offset after the stream's last message.
         var endOffset: UInt64
-        /// Empty only if the position is at or after the end.
+        /// The list of records is empty only if the position is at or after the stream's end.
         var records: [StreamRecord]
     }
 

@@ -6,9 +6,9 @@ import StreamProtocol
 /// One message of a stream or history, in the form in which a queue stores it.
 struct StreamRecord: Sendable {
     var offset: UInt64
-    /// When it was appended. For a history, that is when it was acknowledged.
+    /// When the message was appended. For a queue's history, that is when it was acknowledged.
     var time: WallTime
-    /// Nil for a message of a sub-batch that is compressed or malformed.
+    /// The encoded message; nil if it is in a compressed or malformed sub-batch.
     var envelope: Bytes?
     var isCompressed = false
 

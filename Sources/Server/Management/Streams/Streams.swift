@@ -132,9 +132,7 @@ struct Streams {
 }
 
 extension JSON {
-    /// A member that is a whole number, as such or as text; nil if it is absent.
-    ///
-    /// - Throws: 400 if it is anything else, or negative.
+    /// Returns an optional non-negative integer field, which forms send as a string. Throws 400 for any other value.
     func wholeNumber(_ key: String) throws -> UInt64? {
         guard let value = self[key], value != .null else { return nil }
         guard let number = value.integer ?? value.string.flatMap({ Int64($0) }), number >= 0 else {
