@@ -2,7 +2,6 @@ package import Gateway
 
 /// Reads `key = value` lines by the rules of RabbitMQ's `rabbitmq.conf`.
 package enum ConfigurationFile {
-    /// A parsed line.
     package enum Entry {
         case setting(Setting)
         /// A path or pattern of files to read at this position.

@@ -11,7 +11,6 @@ package struct LogOptions: Hashable, Sendable {
     /// `log.file` as it was given.
     package var fileName = ""
 
-    /// The defaults.
     package init() {}
 
     /// Whether anything is written to standard error.
@@ -43,7 +42,6 @@ package enum LogFormat: String, Sendable {
     case json
 }
 
-/// The keys that are about the node's log.
 extension ServerConfiguration {
     static let logKeys: [String: Parser] = [
         "log.level": level { $0.level = $1 },

@@ -1,7 +1,6 @@
 import Gateway
 import Primitives
 
-/// The keys that are about AMQP clients.
 extension ServerConfiguration {
     static let clientKeys: [String: Parser] = [
         "listeners.tcp": noListeners(\.listeners.amqp.plain, "listeners.tcp"),

@@ -1,6 +1,5 @@
 import Gateway
 
-// The `mqtt.*` keys.
 extension ServerConfiguration {
     private static let noLimit = (words: ["infinity"], value: Int(Int32.max))
 

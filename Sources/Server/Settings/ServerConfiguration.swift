@@ -14,11 +14,9 @@ package struct ServerConfiguration: Sendable {
     package var dataDirectory = "/var/lib/warren"
     /// `cluster_name`: the display name.
     package var clusterName = "warren"
-    /// Where clients connect.
     package var listeners = ClientListeners()
     /// `ssl_options`.
     package var tls = TLSOptions(section: "ssl_options")
-    /// The settings of shovels and federation links.
     package var links = (authorities: LinkAuthorities(), staticShovels: StaticShovelSettings())
     /// `management.tcp.ip` and `management.tcp.port`.
     package var management = ListenAddress(host: ListenAddress.everywhere, port: 15_672)
@@ -71,7 +69,6 @@ package struct ServerConfiguration: Sendable {
     /// One line for each setting that is ignored or may have an unexpected effect.
     package var warnings: [String] = []
 
-    /// The defaults.
     package init() {}
 
     /// Applies settings in order; a later one overrides an earlier one.

@@ -1,7 +1,6 @@
 import Gateway
 
 extension TLSOptions {
-    /// Creates options for mutual TLS.
     init(mutual section: String) {
         self.init(section: section)
         verifiesPeer = true
