@@ -142,7 +142,6 @@ package struct ClusterHistory: Sendable {
 
     // MARK: Other nodes
 
-    /// The series of these subjects.
     package func extract(_ subjects: [Subject]) -> Extract {
         var extract = Extract()
         for subject in subjects { extract.series[subject] = series[subject] }

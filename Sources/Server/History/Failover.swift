@@ -44,13 +44,11 @@ package struct Failover: Hashable, Sendable {
     package var queue: String
     package var vhost: String
 
-    /// The failover of one queue.
     package init(of node: NodeID, reason: String, began: Int, _ stages: Stages, queue: String, vhost: String) {
         (self.node, self.reason, self.began, self.stages) = (node, reason, began, stages)
         (queues, fastest, self.queue, self.vhost) = (1, stages.total, queue, vhost)
     }
 
-    /// The failover of the metadata group.
     package init(ofMetadata node: NodeID, reason: String, began: Int, _ stages: Stages) {
         self.init(of: node, reason: reason, began: began, stages, queue: "", vhost: "")
         (queues, metadata) = (0, stages.total)
