@@ -6,7 +6,7 @@ package import QueueHost
 package import Replication
 package import Topology
 
-/// The server's shell around ``NodeWiring``: runs it on `ReplicationNode`, NIO's event loops and the system's clocks.
+/// Runs ``Gateway/NodeWiring`` on `ReplicationNode`, NIO's event loops and the system's clocks.
 ///
 /// Confined to the node's main event loop.
 package final class NodeBroker {

@@ -16,7 +16,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     /// The pipeline event for a completed opening handshake.
     struct Opened {
         var authorization: String?
-        /// See ``WebSocketOptions/isRemotePage(origin:)``.
+        /// See ``Gateway/WebSocketOptions/isRemotePage(origin:)``.
         var isRemotePage: Bool
     }
 

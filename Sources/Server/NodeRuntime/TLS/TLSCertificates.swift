@@ -50,12 +50,10 @@ package final class TLSCertificates: Sendable {
                 verifier: ChainVerifier(authorities: contents.authorities, options: options)))
     }
 
-    /// The file with the certificates.
     package var file: String { options.certificateFile ?? "" }
     /// The earliest expiry time in the certificate chain, in seconds since 1970.
     package var end: Int { state.withLock { $0.contents.chain }.map { Int($0.notValidAfter) }.min() ?? 0 }
 
-    /// Makes the handler for a client's connection.
     func makeServerHandler() -> NIOSSLServerHandler {
         let (context, trustStore, verifier) = state.withLock { ($0.context, $0.trustStore, $0.verifier) }
         guard let verifier else { return NIOSSLServerHandler(context: context) }
