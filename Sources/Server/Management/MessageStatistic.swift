@@ -11,7 +11,9 @@ struct MessageStatistic<Traffic>: Sendable {
     let count: @Sendable (Traffic) -> UInt64
 
     fileprivate init(_ name: String, _ measure: Measure, _ count: @escaping @Sendable (Traffic) -> UInt64) {
-        (self.name, self.measure, self.count) = (name, measure, count)
+        self.name = name
+        self.measure = measure
+        self.count = count
     }
 }
 
@@ -58,14 +60,18 @@ struct TrafficInterval: Sendable {
     var before: TrafficSample
     var now: TrafficSample
 
-    init(_ loop: GatewayLoop) { (before, now) = (loop.earlierSample, loop.sample) }
+    init(_ loop: GatewayLoop) {
+        before = loop.earlierSample
+        now = loop.sample
+    }
 }
 
 extension [TrafficInterval] {
     /// Sums one counter and its rate over all event loops.
     func rated(_ name: String, _ value: (TrafficSample) -> UInt64) -> RatedCount {
         reduce(into: RatedCount(name: name, count: 0, rate: 0)) { sum, part in
-            let (before, now) = (value(part.before), value(part.now))
+            let before = value(part.before)
+            let now = value(part.now)
             let seconds = Double((part.now.at - part.before.at).nanoseconds) / 1e9
             sum.count += now
             sum.rate += Double(now - Swift.min(now, before)) / Swift.max(1, seconds)

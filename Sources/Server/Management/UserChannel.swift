@@ -106,7 +106,8 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
     fileprivate var isOpen: Bool { channel.connection.isOpen }
 
     fileprivate func end() {
-        (confirmed, failed) = (nil, nil)
+        confirmed = nil
+        failed = nil
         channel.end()
         channel.connection.disconnected()
     }

@@ -27,7 +27,8 @@ struct HeldMessages: Codable, Sendable {
 
     /// `messages`, `messages_ready` and `messages_unacknowledged` with their rates.
     var lengths: JSON {
-        let (readyRate, unacknowledgedRate) = (readyRate ?? 0, unacknowledgedRate ?? 0)
+        let readyRate = readyRate ?? 0
+        let unacknowledgedRate = unacknowledgedRate ?? 0
         return JSON(statistics: [
             ("messages", UInt64(clamping: ready + unacknowledged), readyRate + unacknowledgedRate),
             ("messages_ready", UInt64(clamping: ready), readyRate),

@@ -23,7 +23,9 @@ struct LoginTests {
                 let names = ClientProtocol.allCases.map(\.rawValue).joined(separator: ", ")
                 throw HTTPError(.badRequest, message: "'protocol' must be one of \(names)")
             }
-            let (vhost, queue, exchange) = (try text("vhost") ?? "/", try text("queue"), try text("exchange"))
+            let vhost = try text("vhost") ?? "/"
+            let queue = try text("queue")
+            let exchange = try text("exchange")
             let attempt = try await logIn(
                 LoginRequest(
                     .password(user: try text("username") ?? "", Array(try body.text(of: "password").utf8)),

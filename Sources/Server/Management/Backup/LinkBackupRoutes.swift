@@ -28,7 +28,9 @@ struct LinkBackupRoutes {
             var members: [String: JSON] = ["state": JSON(state.value ?? TopologyValue.void)]
             members["stream"] = state.localStream.map { JSON.string("\($0)") }
             switch state.owner {
-            case .shovel(let vhost, let name): (members["vhost"], members["name"]) = (.string(vhost), .string(name))
+            case .shovel(let vhost, let name):
+                members["vhost"] = .string(vhost)
+                members["name"] = .string(name)
             case .exchangeLink(let key): members["key"] = .string(key)
             }
             return .object(members)

@@ -73,7 +73,9 @@ struct MQTTBackupRoutes {
     }
 
     private static func contents(of records: [RestoreCommand]) -> JSON {
-        var (sessions, queued, retained): (Int64, Int64, Int64) = (0, 0, 0)
+        var sessions: Int64 = 0
+        var queued: Int64 = 0
+        var retained: Int64 = 0
         for record in records {
             switch record {
             case .session: sessions += 1

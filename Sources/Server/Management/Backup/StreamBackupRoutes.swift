@@ -47,7 +47,8 @@ struct StreamBackupRoutes {
             return try await read(stream, from: offset, skipsLost: request.query["skip_lost"] == "true")
         }
         group.post("queues/:vhost/:name/chunks") { request, context in
-            let (stream, part) = (try await stream(context, orHistory: false), try await part(request, context))
+            let stream = try await stream(context, orHistory: false)
+            let part = try await part(request, context)
             try await perform(on: stream) { $0.restore(part, into: stream.group, $1) }
             return Restored(messages: part.messageCount)
         }
@@ -59,8 +60,10 @@ struct StreamBackupRoutes {
                 copied_offset: state.copiedOffset, copied_time: state.copiedTime.milliseconds)
         }
         group.post("queues/:vhost/:name/copy") { request, context in
-            let (stream, part) = (try await stream(context, orHistory: true), try await part(request, context))
-            let (isOpen, takesSequences) = (request.query["open"] == "true", request.query["sequences"] != "false")
+            let stream = try await stream(context, orHistory: true)
+            let part = try await part(request, context)
+            let isOpen = request.query["open"] == "true"
+            let takesSequences = request.query["sequences"] != "false"
             try await perform(on: stream) {
                 $0.copy(part, into: stream, isOpen: isOpen, takesSequences: takesSequences, $1)
             }
@@ -70,9 +73,11 @@ struct StreamBackupRoutes {
 
     private func stream(_ context: ManagementContext, orHistory: Bool) async throws -> QueueRecord {
         try context.principal.checkAdministrator()
-        let (vhost, name) = (try context.part("vhost"), try context.part("name"))
+        let vhost = try context.part("vhost")
+        let name = try context.part("name")
         return try await view.read { broker in
-            let (queue, topology) = (try Membership.queue(name, vhost: vhost, broker), broker.topology)
+            let queue = try Membership.queue(name, vhost: vhost, broker)
+            let topology = broker.topology
             guard queue.type != .stream else { return queue }
             guard orHistory, StreamSettings(of: queue, in: topology).role == .history else {
                 throw HTTPError(.badRequest, message: "queue '\(name)' is not a stream")

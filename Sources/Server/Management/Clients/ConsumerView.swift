@@ -84,7 +84,8 @@ package struct ConsumerView: ResponseCodable, Sendable {
         active = consumer_id == nil
         activity_status = consumer_id != nil ? "waiting" : snapshot.isBlocked ? "blocked" : "up"
         guard let reading = snapshot.stream else { return }
-        (active, activity_status) = (reading.activity != .waiting, reading.activity.rawValue)
+        active = reading.activity != .waiting
+        activity_status = reading.activity.rawValue
         stream = Stream(
             next_offset: reading.nextOffset, offset_lag: reading.lag, consumed: reading.consumed,
             subscription_id: reading.subscription?.id, credits: reading.subscription?.credits,
@@ -97,7 +98,8 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package func marked(active id: String?) -> ConsumerView {
         guard id != nil, id == consumer_id else { return self }
         var view = self
-        (view.active, view.activity_status) = (true, "single_active")
+        view.active = true
+        view.activity_status = "single_active"
         return view
     }
 }

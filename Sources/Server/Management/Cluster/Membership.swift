@@ -71,7 +71,8 @@ struct Membership {
 
     private func remove(_ node: String, _ check: RemovalCheck, _ context: ManagementContext) async throws -> Response {
         try context.principal.checkAdministrator()
-        let (vhost, name) = (try context.part("vhost"), try context.part("name"))
+        let vhost = try context.part("vhost")
+        let name = try context.part("name")
         let removal = try await view.read { broker in
             let queue = try Membership.group(name, vhost: vhost, broker)
             let rest = try Membership.members(of: queue, without: try Membership.node(named: node, broker))
@@ -153,7 +154,7 @@ struct Membership {
     // MARK: Many queues
 
     /// The maximum number of proposals in flight.
-    private static let window = 64
+    private static let batchSize = 64
 
     /// The maximum number of planning rounds when concurrent changes keep invalidating moves.
     private static let plans = 10
@@ -213,7 +214,7 @@ struct Membership {
         var rest = moves[...]
         while !rest.isEmpty {
             made += try await withThrowingTaskGroup(of: Bool.self) { group in
-                for move in rest.prefix(Membership.window) {
+                for move in rest.prefix(Membership.batchSize) {
                     group.addTask {
                         let outcome = try await view.propose { _ in ConditionalChange(move) }
                         guard outcome != .stale else { return false }
@@ -223,7 +224,7 @@ struct Membership {
                 }
                 return try await group.reduce(0) { $0 + ($1 ? 1 : 0) }
             }
-            rest = rest.dropFirst(Membership.window)
+            rest = rest.dropFirst(Membership.batchSize)
         }
         return made
     }

@@ -19,9 +19,9 @@ protocol NodeRequest: Codable, Sendable {
 }
 
 /// The wire format of a request. Other releases depend on its field names.
-private struct NamedRequest<Question: NodeRequest>: Codable {
-    var name = Question.name
-    var question: Question
+private struct NamedRequest<Request: NodeRequest>: Codable {
+    var name = Request.name
+    var question: Request
 }
 
 /// A request's name, which is decoded first to select the request's type.
@@ -77,26 +77,26 @@ extension NodeView {
     }
 
     /// The answers of all nodes that can be reached, this one's first.
-    func askAll<Question: NodeRequest>(
-        _ request: Question, within timeout: Interval = NodeView.peerTimeout
-    ) async throws -> [Question.Answer] {
+    func askAll<Request: NodeRequest>(
+        _ request: Request, within timeout: Interval = NodeView.peerTimeout
+    ) async throws -> [Request.Answer] {
         let others = try await read { broker in
             broker.topology.nodes.map(\.id).filter { $0 != broker.nodeID && broker.isUp($0) }
         }
-        return try await withThrowingTaskGroup(of: (Int, Question.Answer?).self) { group in
+        return try await withThrowingTaskGroup(of: (Int, Request.Answer?).self) { group in
             for (index, node) in others.enumerated() {
                 group.addTask { (index + 1, try await ask(node, request, within: timeout)) }
             }
-            var answers: [(Int, Question.Answer)] = [(0, try await request.answer(self))]
+            var answers: [(Int, Request.Answer)] = [(0, try await request.answer(self))]
             for try await case (let index, let answer?) in group { answers.append((index, answer)) }
             return answers.sorted { $0.0 < $1.0 }.map(\.1)
         }
     }
 
     /// Returns another node's answer, or nil on timeout.
-    func ask<Question: NodeRequest>(
-        _ node: NodeID, _ request: Question, within timeout: Interval
-    ) async throws -> Question.Answer? {
+    func ask<Request: NodeRequest>(
+        _ node: NodeID, _ request: Request, within timeout: Interval
+    ) async throws -> Request.Answer? {
         let text = Bytes([UInt8](try JSONEncoder().encode(NamedRequest(question: request))))
         let queues = request.visitsManyQueues ? try await read { $0.topology.groupCount } : 0
         let laneTime = ScanLanes.peerWaitSeconds * 1_000_000
@@ -106,6 +106,6 @@ extension NodeView {
             loop.ask(node, text, within: timeout + .microseconds(UInt64(scanTime))) { done(.success($0)) }
         }
         // An answer from another release may lack required fields, and then counts as no answer.
-        return answer.flatMap { try? JSONDecoder().decode(Question.Answer.self, from: Data($0.toArray())) }
+        return answer.flatMap { try? JSONDecoder().decode(Request.Answer.self, from: Data($0.toArray())) }
     }
 }

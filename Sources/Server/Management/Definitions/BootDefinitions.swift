@@ -74,7 +74,8 @@ package struct BootDefinitions: Sendable {
         into view: NodeView, nodes: Int, skipsKnown: Bool, skipsUnsupported: Bool, logger: Logger
     ) async throws {
         let importer = DefinitionsImport(view: view, skipsUnsupported: skipsUnsupported)
-        let (start, hasLinks) = (ContinuousClock.now, !definitions.links.isEmpty)
+        let start = ContinuousClock.now
+        let hasLinks = !definitions.links.isEmpty
         while true {
             let isOurs = try await view.read { broker -> Bool? in
                 guard broker.loadsDefinitions == true, !broker.topology.isBootstrapped else {

@@ -44,7 +44,9 @@ struct QueueDiagnoses {
         var alarms: [(node: NodeID, resource: String)]
 
         init(_ broker: NodeBroker) {
-            (topology, node, isInMajority) = (broker.topology, broker.nodeID, broker.isInMajority)
+            topology = broker.topology
+            node = broker.nodeID
+            isInMajority = broker.isInMajority
             now = Int(broker.commonMilliseconds(at: .now, WallClock()) / 1_000)
             alarms = (broker.loop?.alarmedNodes ?? []).flatMap { node in
                 (broker.loop?.resources(of: node)?.alarms.resources ?? []).map { (node: node, resource: $0.rawValue) }
@@ -59,7 +61,8 @@ struct QueueDiagnoses {
         group.get("queues/:vhost/:name/why") { _, context in
             let record = try await view.queue(context)
             let queue = try await view.describeWithConsumers(record)
-            let (shared, history) = (try await view.read { SharedFacts($0) }, await view.keeper.history)
+            let shared = try await view.read { SharedFacts($0) }
+            let history = await view.keeper.history
             try await decideLosses(around: [record], [queue], history, for: context.principal)
             let findings = facts(of: record, queue, shared, history, context.principal).findings.map(
                 FindingView.init)
@@ -71,7 +74,8 @@ struct QueueDiagnoses {
 
     /// Adds the most serious finding to each item of a page of the queue list.
     func add(to items: [JSON], for principal: Principal) async throws -> [JSON] {
-        let (shared, history) = (try await view.read { SharedFacts($0) }, await view.keeper.history)
+        let shared = try await view.read { SharedFacts($0) }
+        let history = await view.keeper.history
         let found = items.indices.compactMap { index in
             shared.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
                 .map { (index: index, record: $0) }
@@ -104,7 +108,8 @@ struct QueueDiagnoses {
         let wanted = queues.indices.filter {
             queues[$0].consumers > 0 && queues[$0].messages > 0 && queues[$0].type != "stream"
         }
-        var (queues, all) = (queues, [ConsumerView]?.none)
+        var queues = queues
+        var all: [ConsumerView]?
         if wanted.count > QueueDiagnoses.separateRequests {
             all = try await view.askAll(ConsumersRequest(queue: nil)).flatMap { $0 }
         }
@@ -207,8 +212,11 @@ extension Principal {
 extension QueueFacts {
     fileprivate mutating func setStatistics(_ queue: QueueView) {
         hasLeader = queue.leader != nil
-        (ready, unacknowledged) = (queue.messages_ready, queue.messages_unacknowledged)
-        (delayed, deadLetters, consumerCount) = (queue.messages_delayed, queue.messages_dlx, queue.consumers)
+        ready = queue.messages_ready
+        unacknowledged = queue.messages_unacknowledged
+        delayed = queue.messages_delayed
+        deadLetters = queue.messages_dlx
+        consumerCount = queue.consumers
         bytes = queue.message_bytes
         deliveryLimit = queue.delivery_limit.integer.map { Limit(Int($0)) }
         consumerLags = queue.type == "stream" ? queue.consumerLags : nil
@@ -238,7 +246,9 @@ extension QueueFacts {
             guard case .int(let value)? = arguments[name] else { return nil }
             return Limit(Int(clamping: value), policy: policies.first { $0.definition[name] == .int(value) }?.name)
         }
-        (maxLength, maxLengthBytes, messageTTL) = (limit("max-length"), limit("max-length-bytes"), limit("message-ttl"))
+        maxLength = limit("max-length")
+        maxLengthBytes = limit("max-length-bytes")
+        messageTTL = limit("message-ttl")
         func source(_ policy: String?) -> String { policy.map { " (policy '\($0)')" } ?? "" }
         if queue.type == .stream, case .string(let age)? = arguments["max-age"], StreamAge.milliseconds(age) != nil {
             let policy = policies.first { $0.definition["max-age"] == .string(age) }

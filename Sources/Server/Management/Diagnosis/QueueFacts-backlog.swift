@@ -5,11 +5,12 @@ extension QueueFacts {
     /// A consumer that has settled nothing for this long is reported.
     private static let quietSeconds = 10
     /// A backlog has at least this many ready messages, and takes consumers at least `minBacklogSeconds` to clear.
-    private static let backlogLeast = (messages: 10, seconds: 2.0)
+    private static let minBacklog = 10
+    private static let minBacklogSeconds = 2.0
 
     var backlog: [Finding] {
         // Consumers that settle nothing despite a backlog are stuck rather than slow, and are reported sooner.
-        let isStuck = ready >= QueueFacts.backlogLeast.messages && rates.acknowledged == 0 && rates.redelivered == 0
+        let isStuck = ready >= QueueFacts.minBacklog && rates.acknowledged == 0 && rates.redelivered == 0
         let quiet = consumers.filter {
             $0.held > 0 && now - ($0.quietSince ?? now) >= (isStuck ? 2 : QueueFacts.quietSeconds)
         }
@@ -63,8 +64,7 @@ extension QueueFacts {
     /// Consumers are working, but there is a backlog.
     private var pace: Finding? {
         let taken = rates.acknowledged > 0 ? rates.acknowledged : rates.delivered
-        let least = QueueFacts.backlogLeast
-        guard ready >= least.messages, Double(ready) >= taken * least.seconds else { return nil }
+        guard ready >= QueueFacts.minBacklog, Double(ready) >= taken * QueueFacts.minBacklogSeconds else { return nil }
         let isPrefetchOne = !consumers.isEmpty && consumers.allSatisfy { $0.prefetch == 1 }
         let who =
             consumerCount == 0
@@ -80,6 +80,6 @@ extension QueueFacts {
         }
         return Finding(
             isPrefetchOne ? .prefetchOne : .slowConsumer, "\(flow). The queue has had a backlog (now \(many))",
-            since: history?.points.start { $0[.ready] >= least.messages })
+            since: history?.points.start { $0[.ready] >= QueueFacts.minBacklog })
     }
 }

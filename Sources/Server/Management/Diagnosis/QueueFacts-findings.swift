@@ -22,7 +22,8 @@ extension QueueFacts {
         }
         let lacksQuorum = members > 1 && members - down.count <= members / 2
         guard lacksQuorum || members == down.count || !hasLeader else { return nil }
-        let (names, since) = (down.map(\.node), down.compactMap(\.since).max())
+        let names = down.map(\.node)
+        let since = down.compactMap(\.since).max()
         let cause: Finding.Cause = lacksQuorum ? .minority : .noLeader
         // A node in a minority cannot tell failed nodes from nodes that serve on the other side of a partition.
         if let node = minorityNode, !down.isEmpty {

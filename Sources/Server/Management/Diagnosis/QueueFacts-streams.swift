@@ -1,12 +1,12 @@
 // Reading does not remove messages from a stream, so its length is no backlog. The lag of its consumers is.
 extension QueueFacts {
     /// A consumer is behind if it lags by this many messages, and by what is published in `minLagSeconds`.
-    private static let lagThreshold: (messages: UInt64, seconds: Double) = (100, 5)
+    private static let minLag: UInt64 = 100
+    private static let minLagSeconds = 5.0
 
     /// Consumers that are far from the end of a stream.
     func laggards(among lags: [UInt64]) -> [Finding] {
-        let threshold = QueueFacts.lagThreshold
-        let behind = lags.filter { $0 >= threshold.messages && Double($0) >= rates.published * threshold.seconds }
+        let behind = lags.filter { $0 >= Self.minLag && Double($0) >= rates.published * Self.minLagSeconds }
         guard let worst = behind.max() else { return [] }
         let who =
             behind.count == lags.count

@@ -32,7 +32,8 @@ extension QueueFacts {
     }
 
     var removalFindings: (current: [Finding], past: [Finding]) {
-        var (current, past) = ([Finding](), [Finding]())
+        var current = [Finding]()
+        var past = [Finding]()
         func report(_ cause: Finding.Cause, _ outflow: Outflow?, _ sentence: (_ does: String) -> String) {
             guard let outflow else { return }
             let isGone = deadLetterExchange == nil || lacksDeadLetterExchange

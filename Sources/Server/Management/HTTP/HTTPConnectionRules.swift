@@ -97,7 +97,8 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     @discardableResult
     private func write(_ piece: ByteBuffer, _ context: ChannelHandlerContext) -> EventLoopFuture<Void> {
         unwritten += 1
-        let (written, loop) = (context.write(Self.wrapOutboundOut(.body(.byteBuffer(piece)))), context.eventLoop)
+        let written = context.write(Self.wrapOutboundOut(.body(.byteBuffer(piece))))
+        let loop = context.eventLoop
         written.assumeIsolated().whenComplete { _ in
             self.unwritten -= 1
             self.lastActivity = loop.now

@@ -18,7 +18,8 @@ struct PathSpelling: HTTPResponder {
 
     /// - Returns: whether anything has changed.
     private static func respell(_ segments: inout ArraySlice<Substring>, _ method: HTTPRequest.Method) -> Bool {
-        let (parts, start) = (Array(segments), segments.startIndex)
+        let parts = Array(segments)
+        let start = segments.startIndex
         let count = parts.count { !$0.isEmpty }
         switch parts[0] {
         case "exchanges" where parts.count > 3 && parts[2].isEmpty: segments[start + 2] = "amq.default"

@@ -108,7 +108,8 @@ struct ClusterHealth {
                     })
             }
         }
-        let (least, leaderless) = (queues.map(\.tolerance).min(), queues.filter { !$0.hasLeader })
+        let least = queues.map(\.tolerance).min()
+        let leaderless = queues.filter { !$0.hasLeader }
         let alarms = running.flatMap { node in
             [("memory", node.mem_alarm), ("disk", node.disk_free_alarm)].filter { $0.1 == true }
                 .map { Alarm(node: node.name, resource: $0.0) }

@@ -60,12 +60,12 @@ extension NotReadyReason: CustomStringConvertible {
                 + "nodes form a majority without it, so start all of them. Only if their data is lost or restored "
                 + "too, see 'warren recover --help'; recovery can lose confirmed messages"
         case .unverifiedCopy(let nodes):
-            "the node's data directory is a copy, and \(NotReadyReason.list(nodes)) must confirm that it is up to date: "
-                + "start all nodes. If the directory was only moved and that is impossible, "
+            "the node's data directory is a copy, and \(NotReadyReason.list(nodes)) must confirm that it is up to "
+                + "date: start all nodes. If the directory was only moved and that is impossible, "
                 + "stop the node and run 'warren recover --moved --unsafe DIRECTORY'"
         case .diverged(let nodes):
-            "the node's history differs from that of \(NotReadyReason.list(nodes)), because a node was restored from an "
-                + "older copy: start all nodes, so that the side with a majority can replace the other"
+            "the node's history differs from that of \(NotReadyReason.list(nodes)), because a node was restored from "
+                + "an older copy: start all nodes, so that the side with a majority can replace the other"
         case .voteless(let copies):
             "\(copies) replicas on this node cannot vote, because the disk lost part of their logs: if this "
                 + "persists, stop the node, delete its data directory and start it"

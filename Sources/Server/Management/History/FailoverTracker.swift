@@ -60,7 +60,8 @@ package struct FailoverTracker: Sendable {
                 guard let election = pending.removeValue(forKey: group),
                     let (reason, stages) = analyze(election, endedAt: record.at)
                 else { continue }
-                let (node, began) = (election.lost.node, max(microseconds(record.at) - stages.total, 0))
+                let node = election.lost.node
+                let began = max(microseconds(record.at) - stages.total, 0)
                 if group == .topology {
                     found.append(Failover(ofMetadata: node, reason: reason, began: began, stages))
                 } else {

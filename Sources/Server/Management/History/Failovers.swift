@@ -30,7 +30,8 @@ struct Failovers {
             try context.principal.checkMonitor()
             let topology = try await view.read { $0.topology }
             return await view.keeper.history.failovers.incidents.map { failover in
-                let (stages, isNamed) = (failover.stages, !failover.queue.isEmpty)
+                let stages = failover.stages
+                let isNamed = !failover.queue.isEmpty
                 return FailoverView(
                     timestamp: failover.began / 1_000, node: Nodes.name(of: failover.node, in: topology),
                     reason: failover.reason, queues: failover.queues, unavailable_microseconds: stages.total,

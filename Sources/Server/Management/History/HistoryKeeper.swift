@@ -68,7 +68,8 @@ actor HistoryKeeper {
     func trackFailovers(_ view: NodeView) async throws {
         guard isOn else { return }
         try await catchUp(view)
-        var (tracker, attemptsLeft) = (FailoverTracker(), 0)
+        var tracker = FailoverTracker()
+        var attemptsLeft = 0
         while true {
             let (records, topology, error) = try await view.read { [after = tracker.lastEvent] broker in
                 let shard = broker.shard
@@ -129,7 +130,8 @@ actor HistoryKeeper {
     }
 
     private func pruneDeletedSubjects(_ reading: NodeReading) {
-        let (topology, connections) = (reading.topology, reporter.connections)
+        let topology = reading.topology
+        let connections = reporter.connections
         history.forget { subject in
             switch subject {
             case .cluster: false

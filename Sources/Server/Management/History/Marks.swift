@@ -20,7 +20,8 @@ struct Marks {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/marks") { request, context in
-            let (principal, topology) = (context.principal, try await view.read { $0.topology })
+            let principal = context.principal
+            let topology = try await view.read { $0.topology }
             let queue = try request.query["queue"].map { name in
                 let vhost = String(request.query["vhost"] ?? "/")
                 _ = try VirtualHosts.find(vhost, principal, topology)

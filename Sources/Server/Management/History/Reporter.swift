@@ -14,7 +14,8 @@ struct Reporter: Sendable {
     private var traffic = MessageTraffic()
     private var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
     private var bytesWritten: UInt64 = 0
-    private var times = (confirms: BucketHistogram.times, commits: BucketHistogram.times)
+    private var confirmTimes = BucketHistogram.times
+    private var commitTimes = BucketHistogram.times
     /// The previous counters of each queue. Followers track them too, so that a new leader continues the series.
     private var queues: [GroupID: QueueTraffic] = [:]
     private(set) var connections: [String: (received: UInt64, sent: UInt64)] = [:]
@@ -25,7 +26,8 @@ struct Reporter: Sendable {
     /// - Parameter seconds: converts an instant to the metrics history's time.
     /// - Returns: the report to broadcast, and the report that stays on this node.
     mutating func report(_ reading: NodeReading, seconds: (Instant) -> Int) -> (shared: Report, own: Report) {
-        var (shared, own) = (Report(), Report(connectionEntries(reading)))
+        var shared = Report()
+        var own = Report(connectionEntries(reading))
         // The node's start is reported repeatedly, because some peer links are not up at the first report.
         if reading.at - reading.startedAt < .seconds(30) || lastReading == .zero {
             shared.marks.append(Mark(.started, at: seconds(reading.startedAt), node: reading.node))
@@ -42,9 +44,10 @@ struct Reporter: Sendable {
         let confirms = reading.loops.reduce(BucketHistogram.times) { $0 + $1.confirmTimes }
         for index in shared.entries.indices {
             shared.entries[index].readings.setLatencies(
-                confirms: (times.confirms, confirms), commits: (times.commits, reading.commitTimes))
+                confirms: (confirmTimes, confirms), commits: (commitTimes, reading.commitTimes))
         }
-        times = (confirms, reading.commitTimes)
+        confirmTimes = confirms
+        commitTimes = reading.commitTimes
         shared.entries += virtualHostEntries(reading)
         for activity in reading.queues {
             if let entry = entry(activity, elections: elections[activity.group] ?? 0) { shared.entries.append(entry) }
@@ -68,7 +71,8 @@ struct Reporter: Sendable {
     }
 
     private mutating func clusterEntry(_ reading: NodeReading, elections: UInt64) -> Report.Entry {
-        let (before, now) = (traffic, reading.loops.reduce(into: MessageTraffic()) { $0 += $1.traffic })
+        let before = traffic
+        let now = reading.loops.reduce(into: MessageTraffic()) { $0 += $1.traffic }
         traffic = now
         var readings = Readings(now, since: before)
         readings[.elections] = elections

@@ -36,10 +36,12 @@ extension NodeView {
         _ make: (ListQuery) async throws -> Value
     ) async throws -> SampledAnswer<Value> {
         var query = try ListQuery(request)
-        let (parameters, columns) = (request.query, query.columns)
+        let parameters = request.query
+        let columns = query.columns
         let wanted = owner.figures.compactMap { figure in
             let name = figure.family.rawValue
-            let (age, increment) = (parameters["\(name)_age"[...]], parameters["\(name)_incr"[...]])
+            let age = parameters["\(name)_age"[...]]
+            let increment = parameters["\(name)_incr"[...]]
             return SampleRange(age: age.map { String($0) }, increment: increment.map { String($0) }).map {
                 (figure, $0)
             }
@@ -114,7 +116,8 @@ extension NodeView {
                 queues: vhosts.flatMap { topology.queues(vhost: $0) }.map { history[.queue($0.group)] })
         }
         return items.map { item in
-            let (name, vhost) = (item["name"]?.string ?? "", item["vhost"]?.string ?? "")
+            let name = item["name"]?.string ?? ""
+            let vhost = item["vhost"]?.string ?? ""
             switch owner {
             case .cluster: return vhosts.map(source) ?? Source(series: [history[.cluster]])
             case .virtualHost: return source(of: [name])

@@ -25,7 +25,9 @@ struct FederationRoutes {
         group.get("federation-links/:vhost/state/down") { _, context in try await links(context, areDown: true) }
         // The node in the path is ignored, because the link may have moved since the client listed it.
         group.delete("federation-links/vhost/:vhost/:id/:node/restart") { _, context in
-            let (vhost, id, principal) = (try context.part("vhost"), try context.part("id"), context.principal)
+            let vhost = try context.part("vhost")
+            let id = try context.part("id")
+            let principal = context.principal
             try principal.checkPolicymaker()
             try await view.read { try principal.checkPolicies(vhost: vhost, $0) }
             let plans = FederationRoutes.plans(vhost: vhost, try await view.read { $0.topology })
@@ -77,7 +79,8 @@ struct FederationRoutes {
     }
 
     private static func describe(_ plan: LinkPlan, _ report: LinkReport) -> JSON {
-        let (id, status) = (plan.id, report.status)
+        let id = plan.id
+        let status = report.status
         var members = report.members
         members["id"] = .string(id.digest)
         members["type"] = .string(id.kind.rawValue)

@@ -66,7 +66,8 @@ struct LinkChanges {
     ///   stored.
     func importLink(_ link: ImportedLink) async throws -> String? {
         try await apply { topology -> ([TopologyCommand], String?) in
-            let (id, stored) = (link.id, StoredLink.find(link.id, in: topology))
+            let id = link.id
+            let stored = StoredLink.find(link.id, in: topology)
             let keep = [KeptDefinitions.parameter(id.parameter(link.value))]
             guard link.isValid else {
                 return stored?.parameter == nil ? (keep, nil) : ([], "the existing definition stays in effect")
@@ -151,8 +152,7 @@ struct LinkChanges {
         try await view.refresh()
         try await view.read { try principal.checkPolicies(vhost: id.vhost, $0) }
         let isNew = try await apply { topology -> ([TopologyCommand], Bool) in
-            let (commands, isNew) = try build(topology, StoredLink.find(id, in: topology))
-            return (commands, isNew)
+            try build(topology, StoredLink.find(id, in: topology))
         }
         return .changed(isNew: isNew)
     }

@@ -28,7 +28,8 @@ struct LinkReport: Codable, Sendable {
 
     /// When the state last changed, in UTC and in RabbitMQ's format, whose hour has no leading zero.
     private var timestamp: String {
-        var (seconds, time) = (time_t(clamping: status.since / 1_000), tm())
+        var seconds = time_t(clamping: status.since / 1_000)
+        var time = tm()
         gmtime_r(&seconds, &time)
         func padded(_ number: Int32) -> String { number < 10 ? "0\(number)" : "\(number)" }
         return "\(time.tm_year + 1_900)-\(padded(time.tm_mon + 1))-\(padded(time.tm_mday)) "
@@ -69,7 +70,8 @@ struct LinkReports: Sendable {
     func report(on id: LinkID, isPaused: Bool) -> LinkReport {
         if let report = reports[id] { return report }
         var status = LinkStatus(id, since: .zero)
-        (status.state, status.since) = (isPaused ? .paused : .starting, now)
+        status.state = isPaused ? .paused : .starting
+        status.since = now
         return LinkReport(node: "", status: status)
     }
 }

@@ -27,7 +27,8 @@ struct ShovelRoutes {
             }
         }
         group.delete("shovels/vhost/:vhost/:name/restart") { _, context in
-            let (id, principal) = (try LinkName(.shovel, context), context.principal)
+            let id = try LinkName(.shovel, context)
+            let principal = context.principal
             try principal.checkPolicymaker()
             try await view.read { try principal.checkPolicies(vhost: id.vhost, $0) }
             let isPaused = try await find(id).isPaused
@@ -90,7 +91,8 @@ struct ShovelRoutes {
         }
         // The link counts a message as moved when it acknowledges it, so RabbitMQ's two counts are the same here.
         let remaining = status.remaining.map { JSON.integer(Int64(clamping: $0)) } ?? "unlimited"
-        (members["remaining"], members["remaining_unacked"]) = (remaining, remaining)
+        members["remaining"] = remaining
+        members["remaining_unacked"] = remaining
         if let definition = ShovelDefinition(stored: shovel.value, vhost: id.vhost) {
             for (name, text) in ends(of: definition, status) { members[name] = text.map { JSON.string($0) } }
         }

@@ -57,13 +57,15 @@ struct StoredLink: Sendable {
 
     private init(_ parameter: LinkParameter) {
         id = LinkName(component: parameter.component, vhost: parameter.vhost, name: parameter.name)
-        (value, self.parameter) = (parameter.value, parameter)
+        value = parameter.value
+        self.parameter = parameter
     }
 
     private init?(kept: ParameterView) {
         guard let component = LinkParameter.Component(rawValue: kept.component) else { return nil }
         id = LinkName(component: component, vhost: kept.vhost, name: kept.name)
-        (value, parameter) = (kept.value.topologyValue, nil)
+        value = kept.value.topologyValue
+        parameter = nil
     }
 
     /// A `LinkParameter` hides a kept definition of the same name, which an interrupted resume can leave behind.

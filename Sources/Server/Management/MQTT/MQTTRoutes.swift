@@ -49,7 +49,8 @@ struct MQTTRoutes {
         }
         host.get("sessions/:client") { _, context in
             var selection = SessionSelection()
-            (selection.prefix, selection.isExact) = (try MQTTRoutes.name(try context.part("client")), true)
+            selection.prefix = try MQTTRoutes.name(try context.part("client"))
+            selection.isExact = true
             let page = try await sessions(in: try await monitored(context), selection)
             guard let session = page.items.first else { throw HTTPError(.notFound) }
             return session
@@ -119,14 +120,17 @@ struct MQTTRoutes {
             return described
         }
         guard case .summary(let summary) = answer else {
-            (described.state, described.leader) = ("unavailable", nil)
+            described.state = "unavailable"
+            described.leader = nil
             return described
         }
         described.state = "running"
         described.add(summary)
         let replicas = try await view.askAll(MembersRequest(group: group.rawValue)).compactMap { $0 }
         if let leader = replicas.filter({ $0.state == "leader" }).max(by: { $0.term ?? 0 < $1.term ?? 0 }) {
-            (described.leader, described.term, described.last_index) = (leader.node, leader.term, leader.last)
+            described.leader = leader.node
+            described.term = leader.term
+            described.last_index = leader.last
         }
         return described
     }
@@ -174,7 +178,8 @@ struct MQTTRoutes {
         while true {
             switch try await change(store, command) {
             case .removedPart(let count, let rest)?:
-                (total, command) = (total + count, .clearRetainedPart(filter: filter, below: rest))
+                total += count
+                command = .clearRetainedPart(filter: filter, below: rest)
             case .removed(let count)?: return total + count
             default: return total
             }
@@ -189,7 +194,8 @@ struct MQTTRoutes {
         guard case .retained(let matches, var page) = try await store.ask(.retained(filters)) else {
             return Page(items: [], matching: 0)
         }
-        var (wanted, size) = (matches.prefix(count).map(\.message)[...], 0)
+        var wanted = matches.prefix(count).map(\.message)[...]
+        var size = 0
         var items: [RetainedMessageView] = []
         while true {
             for case let message? in page.messages.prefix(wanted.count) {

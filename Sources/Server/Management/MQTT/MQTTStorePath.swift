@@ -11,7 +11,10 @@ struct MQTTStorePath: Sendable {
     let view: NodeView
     let vhost: String
 
-    init(_ view: NodeView, vhost: String) { (self.view, self.vhost) = (view, vhost) }
+    init(_ view: NodeView, vhost: String) {
+        self.view = view
+        self.vhost = vhost
+    }
 
     /// - Throws: 404 if the virtual host of the request's path does not exist.
     init(_ view: NodeView, _ context: ManagementContext) async throws {

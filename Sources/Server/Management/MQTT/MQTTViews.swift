@@ -36,13 +36,16 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
     var dropped_messages: [String: UInt64]?
     var shared: [Shared]?
 
-    init(vhost: String) { self.vhost = vhost }
-
     mutating func add(_ summary: MQTTStoreSummary) {
-        (sessions, connected_sessions, subscriptions) = (summary.sessions, summary.connected, summary.subscriptions)
-        (shared_subscriptions, queued_messages) = (summary.sharedSubscriptions, summary.queued)
-        (retained_messages, retained_bytes) = (summary.retained, summary.retainedBytes)
-        (message_bytes, dropped_messages) = (summary.messageBytes, summary.losses.byReason)
+        sessions = summary.sessions
+        connected_sessions = summary.connected
+        subscriptions = summary.subscriptions
+        shared_subscriptions = summary.sharedSubscriptions
+        queued_messages = summary.queued
+        retained_messages = summary.retained
+        retained_bytes = summary.retainedBytes
+        message_bytes = summary.messageBytes
+        dropped_messages = summary.losses.byReason
         free_bytes = summary.freeBytes
         shared = summary.shared.map {
             Shared(
@@ -80,9 +83,14 @@ struct MQTTSessionView: ResponseEncodable, Sendable {
     var subscriptions: [Subscription]?
 
     init(_ session: SessionSummary, node: String?, isDetailed: Bool) {
-        (client_id, user) = (String(decoding: session.clientID), String(decoding: session.user))
-        (connected, self.node, since) = (node != nil, node, session.since.milliseconds)
-        (expiry_interval, queued_messages, queued_bytes) = (session.expiry, session.queued, session.queuedBytes)
+        client_id = String(decoding: session.clientID)
+        user = String(decoding: session.user)
+        connected = node != nil
+        self.node = node
+        since = session.since.milliseconds
+        expiry_interval = session.expiry
+        queued_messages = session.queued
+        queued_bytes = session.queuedBytes
         expires_at = connected || session.expiry == .max ? nil : since + UInt64(session.expiry) * 1_000
         will_topic = session.willTopic.isEmpty ? nil : String(decoding: session.willTopic)
         subscription_count = session.subscriptionCount
@@ -111,7 +119,9 @@ struct RetainedMessageView: Encodable, Sendable {
     init(_ message: MessagePage.Message, now: WallTime, _ options: MessageRequest) {
         let content = message.content
         let storedAt = now.milliseconds - min(message.age, now.milliseconds)
-        (topic, qos, stored_at) = (String(decoding: content.topic), content.qos.rawValue, storedAt)
+        topic = String(decoding: content.topic)
+        qos = content.qos.rawValue
+        stored_at = storedAt
         expires_at = content.expiry.map { storedAt + UInt64($0) * 1_000 }
         properties = JSON(MQTTConversion.properties(of: content))
         (payload, payload_encoding) = ShownMessage.show(content.payload.toArray(), options)
@@ -129,8 +139,11 @@ package struct MQTTClientView: Codable, Sendable {
     package var dropped_messages: UInt64
 
     init(_ client: MQTTClientSnapshot) {
-        (client_id, persistent, subscriptions) = (client.clientID, client.isPersistent, client.subscriptions)
-        (unacknowledged_messages, waiting_messages) = (client.unacknowledged, client.waiting)
+        client_id = client.clientID
+        persistent = client.isPersistent
+        subscriptions = client.subscriptions
+        unacknowledged_messages = client.unacknowledged
+        waiting_messages = client.waiting
         dropped_messages = client.dropped
     }
 }

@@ -6,7 +6,7 @@ import Topology
 
 /// The metrics of MQTT stores. Only a store's leader reports it, so that a sum over the nodes counts it once.
 struct MQTTMetrics: Sendable {
-    private let stores: [(vhost: String, summary: MQTTStoreSummary, room: Int)]
+    private let stores: [(vhost: String, summary: MQTTStoreSummary, freeBytes: Int)]
 
     init(_ view: NodeView) async throws {
         stores = try await view.read { broker in
@@ -42,10 +42,10 @@ struct MQTTMetrics: Sendable {
         for (name, help, count) in gauges {
             metrics.family(.gauge, "warren_mqtt_" + name, help, series { Double($0[keyPath: count]) })
         }
-        let least = stores.map(\.room).min() ?? MQTTStoreRules.maxCapacity
+        let least = stores.map(\.freeBytes).min() ?? MQTTStoreRules.maxCapacity
         metrics.family(
             .gauge, "warren_mqtt_store_free_bytes", "Room that is left in the fullest MQTT store",
-            perVirtualHost ? stores.map { ([("vhost", $0.vhost)], Double($0.room)) } : [([], Double(least))])
+            perVirtualHost ? stores.map { ([("vhost", $0.vhost)], Double($0.freeBytes)) } : [([], Double(least))])
         metrics.family(
             .counter, "warren_mqtt_store_dropped_messages_total", "Messages that an MQTT store has refused or dropped",
             MQTTStoreLosses().byReason.keys.sorted().flatMap { reason in

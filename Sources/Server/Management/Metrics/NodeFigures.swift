@@ -76,7 +76,8 @@ struct NodeFigures: Sendable {
         writtenBytes = log.bytes
         directory = replication.configuration.directory
         repairs = shard.repair.nodeTotals
-        var (quorum, classic) = (RemovalCounts(), RemovalCounts())
+        var quorum = RemovalCounts()
+        var classic = RemovalCounts()
         for departures in shard.workers.fromAll(\.queues.departures) {
             quorum.add(departures.quorum, since: RemovalCounts())
             classic.add(departures.classic, since: RemovalCounts())

@@ -7,19 +7,19 @@ struct QueueMetric {
     /// The metric's name without a prefix such as `rabbitmq_`.
     let name: String
     let help: String
-    let isLeaders: Bool
+    let isLeaderOnly: Bool
     let value: @Sendable (QueueFigures) -> Double
 
     private static func leaders(
         _ kind: Exposition.Kind, _ name: String, _ help: String, _ value: @escaping @Sendable (QueueFigures) -> Int
     ) -> QueueMetric {
-        QueueMetric(kind: kind, name: name, help: help, isLeaders: true) { Double(value($0)) }
+        QueueMetric(kind: kind, name: name, help: help, isLeaderOnly: true) { Double(value($0)) }
     }
 
     private static func members(
         _ name: String, _ help: String, _ value: @escaping @Sendable (QueueFigures) -> UInt64
     ) -> QueueMetric {
-        QueueMetric(kind: .gauge, name: name, help: help, isLeaders: false) { Double(value($0)) }
+        QueueMetric(kind: .gauge, name: name, help: help, isLeaderOnly: false) { Double(value($0)) }
     }
 
     /// How many messages there are: RabbitMQ's family `queue_coarse_metrics`.
@@ -81,7 +81,7 @@ struct QueueMetric {
 
     static let commitLatency = QueueMetric(
         kind: .gauge, name: "raft_commit_latency_seconds", help: "Time taken for a log entry to be committed",
-        isLeaders: true
+        isLeaderOnly: true
     ) { Double($0.status.commitTime.nanoseconds) / 1e9 }
 }
 
@@ -91,7 +91,7 @@ extension Exposition {
         for metric in metrics {
             family(
                 metric.kind, prefix + metric.name, metric.help,
-                queues.filter { $0.isLeader || !metric.isLeaders }.map {
+                queues.filter { $0.isLeader || !metric.isLeaderOnly }.map {
                     ([("vhost", $0.vhost), ("queue", $0.name)], metric.value($0))
                 })
         }
@@ -100,7 +100,7 @@ extension Exposition {
     /// One sample for all queues.
     mutating func totals(_ metrics: [QueueMetric], of queues: [QueueFigures]) {
         for metric in metrics {
-            let sum = queues.reduce(0) { $0 + ($1.isLeader || !metric.isLeaders ? metric.value($1) : 0) }
+            let sum = queues.reduce(0) { $0 + ($1.isLeader || !metric.isLeaderOnly ? metric.value($1) : 0) }
             family(metric.kind, "rabbitmq_" + metric.name, metric.help, sum)
         }
     }

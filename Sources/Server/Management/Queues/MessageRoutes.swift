@@ -132,24 +132,16 @@ package struct MessageRequest: Hashable, Sendable {
             throw HTTPError(.badRequest, message: "'ackmode' must be one of \(words)")
         }
         self.mode = mode
-        guard let count = try MessageRequest.number(body, "count") else {
+        guard let count = try body.wholeNumber("count") else {
             throw HTTPError(.badRequest, message: "'count' must be a number")
         }
-        self.count = count
-        truncate = try MessageRequest.number(body, "truncate")
+        self.count = Int(clamping: count)
+        truncate = try body.wholeNumber("truncate").map { Int(clamping: $0) }
         switch body["encoding"] {
         case "auto"?: showsText = true
         case "base64"?: showsText = false
         default: throw HTTPError(.badRequest, message: "Unsupported encoding. Please use auto or base64.")
         }
-    }
-
-    private static func number(_ body: JSON, _ key: String) throws -> Int? {
-        guard let value = body[key], value != .null else { return nil }
-        guard let number = value.integer ?? value.string.flatMap({ Int64($0) }), number >= 0 else {
-            throw HTTPError(.badRequest, message: "'\(key)' must be a number, 0 or greater")
-        }
-        return Int(clamping: number)
     }
 }
 

@@ -77,7 +77,8 @@ struct QueueNumbers: Codable, Sendable {
             let date = Date(timeIntervalSince1970: Double(milliseconds) / 1_000)
             return date.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)).dropLast() + "+00:00"
         }
-        let (traffic, rates) = (status.traffic, status.rates)
+        let traffic = status.traffic
+        let rates = status.rates
         ready_rate = rates.ready
         unacknowledged_rate = rates.unacknowledged
         messages_ended = JSON(traffic.removals)

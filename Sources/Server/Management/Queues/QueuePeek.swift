@@ -41,7 +41,8 @@ struct QueuePeek {
         guard let queue = found else { return nil }
         var shown: [ShownMessage] = []
         // Unreadable messages are seen but not shown.
-        var (seen, size) = (0, 0)
+        var seen = 0
+        var size = 0
         var largest = limit / QueuePeek.batchSizes.lowerBound
         while shown.count < options.count && size < limit {
             let fitting = min(max((limit - size) / max(largest, 1), 1), QueuePeek.batchSizes.upperBound)

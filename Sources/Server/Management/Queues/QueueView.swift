@@ -148,7 +148,8 @@ struct QueueSummary: Encodable, Sendable {
         messages_ready = numbers.messages_ready
         messages_unacknowledged = numbers.messages_unacknowledged
         messages = messages_ready + messages_unacknowledged
-        let (ready, unacknowledged) = (numbers.ready_rate ?? 0, numbers.unacknowledged_rate ?? 0)
+        let ready = numbers.ready_rate ?? 0
+        let unacknowledged = numbers.unacknowledged_rate ?? 0
         messages_details = JSON(rate: ready + unacknowledged)
         messages_ready_details = JSON(rate: ready)
         messages_unacknowledged_details = JSON(rate: unacknowledged)

@@ -22,7 +22,8 @@ struct Replays {
     private static let batchSize = 1_000
     /// The wait before a destination that is full or blocked is tried again. Every attempt writes the batch to the
     /// destination's log, so the wait is long while the destination takes nothing.
-    private static let retryDelay = (draining: Duration.milliseconds(50), stuck: Duration.seconds(1))
+    private static let drainingDelay = Duration.milliseconds(50)
+    private static let stuckDelay = Duration.seconds(1)
 
     private struct Progress: ResponseEncodable, Sendable {
         var id: UInt64
@@ -51,7 +52,8 @@ struct Replays {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.post("queues/:vhost/:name/replay") { request, context in
-            let (source, body) = (try StreamPath(view, context), try await request.json(context))
+            let source = try StreamPath(view, context)
+            let body = try await request.json(context)
             let name = (body["destination"] ?? .null) == .null ? source.name : try body.name(of: "destination")
             let isDryRun = try body.flag("dry_run") ?? false
             try await view.refresh()
@@ -102,7 +104,8 @@ struct Replays {
             throw HTTPError(.badRequest, message: "'until' must be later than 'since'")
         }
         let to = try position("end_offset", "until") ?? .next
-        var (start, end) = (try await source.resolve(from).offset, try await source.resolve(to).offset)
+        var start = try await source.resolve(from).offset
+        var end = try await source.resolve(to).offset
         // Offsets that retention has passed resolve to the first message, but the requested ones count what was lost.
         if case .offsetOrNext(let offset) = to { end = min(end, offset) }
         let first = start
@@ -137,7 +140,7 @@ struct Replays {
                 while let (refused, reason) = try await store(messages, in: queue) {
                     guard Instant.now < deadline else { return progress.blocked = reason }
                     try await Task.sleep(
-                        for: refused < waiting ? Replays.retryDelay.draining : Replays.retryDelay.stuck)
+                        for: refused < waiting ? Replays.drainingDelay : Replays.stuckDelay)
                     waiting = refused
                 }
                 progress.messages += messages.count

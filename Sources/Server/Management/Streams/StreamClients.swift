@@ -102,9 +102,14 @@ private struct StreamConsumerView: ResponseEncodable, Sendable {
         connection_details = StreamConnectionDetails(
             name: channel.connection_name, node: channel.node, user: channel.user, peer_host: channel.peer_host,
             peer_port: channel.peer_port)
-        (subscription_id, credits, consumed) = (id, stream.credits ?? 0, stream.consumed)
-        (offset, offset_lag) = (max(stream.next_offset, 1) - 1, stream.offset_lag)
-        (active, activity_status, properties) = (consumer.active, consumer.activity_status, stream.properties ?? [:])
+        subscription_id = id
+        credits = stream.credits ?? 0
+        consumed = stream.consumed
+        offset = max(stream.next_offset, 1) - 1
+        offset_lag = stream.offset_lag
+        active = consumer.active
+        activity_status = consumer.activity_status
+        properties = stream.properties ?? [:]
     }
 }
 
@@ -124,8 +129,11 @@ struct StreamPublisherView: ResponseCodable, Sendable {
         connection_details = StreamConnectionDetails(
             name: client.connectionName, node: node, user: client.user, peer_host: client.peerHost,
             peer_port: client.peerPort)
-        (publisher_id, reference) = (snapshot.id, snapshot.reference)
-        (published, confirmed, errored) = (snapshot.published, snapshot.confirmed, snapshot.errored)
+        publisher_id = snapshot.id
+        reference = snapshot.reference
+        published = snapshot.published
+        confirmed = snapshot.confirmed
+        errored = snapshot.errored
     }
 }
 

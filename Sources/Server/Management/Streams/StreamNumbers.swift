@@ -18,9 +18,12 @@ struct StreamNumbers: Codable, Sendable {
     var first_timestamp: UInt64?
 
     init(_ summary: StreamSummary) {
-        (first_offset, next_offset) = (summary.status.firstOffset, summary.status.nextOffset)
+        first_offset = summary.status.firstOffset
+        next_offset = summary.status.nextOffset
         messages = summary.status.recordCount
-        (message_bytes, disk_bytes, segments) = (summary.dataBytes, summary.diskBytes, summary.segmentCount)
+        message_bytes = summary.dataBytes
+        disk_bytes = summary.diskBytes
+        segments = summary.segmentCount
         first_timestamp = summary.firstTime?.milliseconds
     }
 }
@@ -43,8 +46,11 @@ struct StreamUsage: Encodable, Sendable {
     mutating func show(_ queue: QueueNumbers) {
         history = queue.history
         guard let numbers = queue.stream else { return }
-        (first_offset, next_offset) = (numbers.first_offset, numbers.next_offset)
-        (first_timestamp, segments, disk_bytes) = (numbers.first_timestamp, numbers.segments, numbers.disk_bytes)
+        first_offset = numbers.first_offset
+        next_offset = numbers.next_offset
+        first_timestamp = numbers.first_timestamp
+        segments = numbers.segments
+        disk_bytes = numbers.disk_bytes
     }
 }
 

@@ -24,8 +24,10 @@ struct StreamPath: Sendable {
     private let principal: Principal
 
     init(_ view: NodeView, _ context: ManagementContext) throws {
-        (self.view, principal) = (view, context.principal)
-        (vhost, name) = (try context.part("vhost"), try context.name("name"))
+        self.view = view
+        principal = context.principal
+        vhost = try context.part("vhost")
+        name = try context.name("name")
     }
 
     /// Runs an operation on the node's main loop. `start` gets the stream's name.

@@ -33,7 +33,8 @@ struct StreamRecord: Sendable {
             return writer.take()
         }
         chunk.data.withUnsafeBytes { data in
-            var (offset, position) = (chunk.firstOffset, 0)
+            var offset = chunk.firstOffset
+            var position = 0
             while records.count < limit, let entry = StreamEntry(in: data, at: position) {
                 if let batch = entry.subBatch {
                     let inner = UnsafeRawBufferPointer(rebasing: data[entry.payload])
@@ -49,7 +50,8 @@ struct StreamRecord: Sendable {
                 } else {
                     add(offset) { envelope(data[entry.payload]) }
                 }
-                (offset, position) = (offset + UInt64(entry.recordCount), entry.payload.upperBound)
+                offset += UInt64(entry.recordCount)
+                position = entry.payload.upperBound
             }
         }
         return records

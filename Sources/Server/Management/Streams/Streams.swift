@@ -33,13 +33,18 @@ struct Streams {
         var payload_bytes: Int?
 
         init(_ record: StreamRecord, _ options: MessageRequest) {
-            (offset, timestamp) = (record.offset, record.time.milliseconds)
+            offset = record.offset
+            timestamp = record.time.milliseconds
             guard let shown = record.envelope.flatMap({ ShownMessage(envelope: $0, options) }) else {
                 unreadable = record.isCompressed ? "part of a compressed sub-batch" : "not a valid message"
                 return
             }
-            (exchange, routing_key, properties) = (shown.exchange, shown.routing_key, shown.properties)
-            (payload, payload_encoding, payload_bytes) = (shown.payload, shown.payload_encoding, shown.payload_bytes)
+            exchange = shown.exchange
+            routing_key = shown.routing_key
+            properties = shown.properties
+            payload = shown.payload
+            payload_encoding = shown.payload_encoding
+            payload_bytes = shown.payload_bytes
         }
     }
 
@@ -135,7 +140,7 @@ extension JSON {
     /// Returns an optional non-negative integer field, which forms send as a string. Throws 400 for any other value.
     func wholeNumber(_ key: String) throws -> UInt64? {
         guard let value = self[key], value != .null else { return nil }
-        guard let number = value.integer ?? value.string.flatMap({ Int64($0) }), number >= 0 else {
+        guard let number = value.writtenInteger, number >= 0 else {
             throw HTTPError(.badRequest, message: "'\(key)' must be a number, 0 or greater")
         }
         return UInt64(number)

@@ -12,7 +12,8 @@ struct SuperStreams {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.put("stream/super-streams/:vhost/:name") { request, context in
-            let (name, body) = (try context.name("name"), try await request.json(context))
+            let name = try context.name("name")
+            let body = try await request.json(context)
             let keys = try SuperStreams.bindingKeys(body)
             guard let arguments = (body["arguments"] ?? .null).fieldTable else {
                 throw HTTPError(.badRequest, message: "arguments must be an object")
