@@ -33,7 +33,8 @@ package struct ClusterHistory: Sendable {
     /// The readings accumulated in the current interval.
     private var open: [Subject: Report.Entry] = [:]
     /// The sums of the queues' latest gauges. They wrap on overflow, and recover once the excessive values are gone.
-    private var held = (ready: UInt64(0), unacknowledged: UInt64(0))
+    private var totalReady: UInt64 = 0
+    private var totalUnacknowledged: UInt64 = 0
     /// The byte budget per series. It shrinks under memory pressure, so the longest series lose resolution first.
     private var allowance = allowances.upperBound
 
@@ -69,11 +70,13 @@ package struct ClusterHistory: Sendable {
         }
         // If this node was stalled, the point spans all the intervals that it missed.
         let start = lastClose ?? time - ClusterHistory.interval
-        (began, lastClose) = (min(began, start), time)
+        began = min(began, start)
+        lastClose = time
         var cluster = open.removeValue(forKey: .cluster) ?? Report.Entry(.cluster, Readings())
         for entry in open.values { append(entry, from: start, to: time) }
         open = [:]
-        (cluster.readings[.ready], cluster.readings[.unacknowledged]) = held
+        cluster.readings[.ready] = totalReady
+        cluster.readings[.unacknowledged] = totalUnacknowledged
         append(cluster, from: start, to: time)
         marks.removeAll { $0.time < time - ClusterHistory.span }
         failovers.forget(before: time - ClusterHistory.span)
@@ -99,7 +102,8 @@ package struct ClusterHistory: Sendable {
         size += one.size
         if case .queue = subject {
             let last = one.last
-            held = (held.ready &+ last[.ready], held.unacknowledged &+ last[.unacknowledged])
+            totalReady &+= last[.ready]
+            totalUnacknowledged &+= last[.unacknowledged]
         }
         series[subject] = one
     }
@@ -110,7 +114,8 @@ package struct ClusterHistory: Sendable {
         size -= one.size
         if case .queue = subject {
             let last = one.last
-            held = (held.ready &- last[.ready], held.unacknowledged &- last[.unacknowledged])
+            totalReady &-= last[.ready]
+            totalUnacknowledged &-= last[.unacknowledged]
         }
         return one
     }
@@ -168,7 +173,8 @@ package struct ClusterHistory: Sendable {
     package mutating func adopt(_ extract: Extract) {
         for (subject, theirs) in extract.series where series[subject] != nil || size < limit {
             change(subject) { [allowance] own in
-                let (later, key) = (own.points.filter { $0.end > theirs.end }, own.lostKey)
+                let later = own.points.filter { $0.end > theirs.end }
+                let key = own.lostKey
                 own = theirs
                 own.lostKey = key
                 for point in later { own.append(point, allowance: allowance) }

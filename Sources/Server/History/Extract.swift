@@ -22,7 +22,8 @@ extension Extract {
             var reader = ByteReader(bytes)
             var extract = Extract(marks: try [Mark](decoding: &reader))
             while !reader.isAtEnd {
-                let (subject, series) = (try Subject(decoding: &reader), try Series(decoding: &reader))
+                let subject = try Subject(decoding: &reader)
+                let series = try Series(decoding: &reader)
                 if let subject { extract.series[subject] = series }
             }
             return extract

@@ -45,20 +45,30 @@ package struct Failover: Hashable, Sendable {
     package var vhost: String
 
     package init(of node: NodeID, reason: String, began: Int, _ stages: Stages, queue: String, vhost: String) {
-        (self.node, self.reason, self.began, self.stages) = (node, reason, began, stages)
-        (queues, fastest, self.queue, self.vhost) = (1, stages.total, queue, vhost)
+        self.node = node
+        self.reason = reason
+        self.began = began
+        self.stages = stages
+        queues = 1
+        fastest = stages.total
+        self.queue = queue
+        self.vhost = vhost
     }
 
     package init(ofMetadata node: NodeID, reason: String, began: Int, _ stages: Stages) {
         self.init(of: node, reason: reason, began: began, stages, queue: "", vhost: "")
-        (queues, metadata) = (0, stages.total)
+        queues = 0
+        metadata = stages.total
     }
 
     /// Adds another record of the same incident.
     mutating func add(_ other: Failover) {
         if other.queues > 0 {
             if queues == 0 || other.stages.total > stages.total {
-                (reason, stages, queue, vhost) = (other.reason, other.stages, other.queue, other.vhost)
+                reason = other.reason
+                stages = other.stages
+                queue = other.queue
+                vhost = other.vhost
             }
             fastest = queues == 0 ? other.fastest : min(fastest, other.fastest)
         }

@@ -56,7 +56,8 @@ package struct FailoverLog: Hashable, Sendable {
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         records = try bytes.withUnsafeBytes { bytes throws(DecodingFailure) in
-            var (reader, records) = (ByteReader(bytes), [Failover]())
+            var reader = ByteReader(bytes)
+            var records = [Failover]()
             guard try reader.read(UInt8.self) == FailoverLog.version else { throw .invalid("a failover log's version") }
             while !reader.isAtEnd {
                 guard records.count < FailoverLog.capacity else { throw .invalid("a failover log's length") }

@@ -22,10 +22,12 @@ package struct Latency: Hashable, Sendable {
     }
 
     private static func value(ofRank rank: Double, in buckets: [Double]) -> Double {
-        var (remaining, lower) = (rank, 0.0)
+        var remaining = rank
+        var lower = 0.0
         for (count, upper) in zip(buckets, bounds) {
             if remaining <= count { return lower + (upper - lower) * remaining / count }
-            (remaining, lower) = (remaining - count, upper)
+            remaining -= count
+            lower = upper
         }
         return lower
     }

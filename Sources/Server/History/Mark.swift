@@ -43,8 +43,11 @@ package struct Mark: Hashable, Sendable {
 
     /// Nil for a kind of a later release.
     init?(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        let (kind, time, node) = (try reader.read(UInt8.self), try reader.readVarint(), try reader.readVarint())
-        let (vhost, name) = (try reader.readString(), try reader.readString())
+        let kind = try reader.read(UInt8.self)
+        let time = try reader.readVarint()
+        let node = try reader.readVarint()
+        let vhost = try reader.readString()
+        let name = try reader.readString()
         guard time <= Series.lastTime, node <= UInt64(UInt16.max) + 1 else { throw .invalid("a mark of a history") }
         guard let kind = Kind(rawValue: kind) else { return nil }
         self.init(

@@ -17,7 +17,8 @@ extension [Point] {
     /// Returns the gauge value or cumulative count at each of `times`, which must be ascending. Counts are interpolated
     /// linearly within a point.
     package func values(of measure: Measure, at times: [Int]) -> [UInt64] {
-        var (next, settled) = (0, UInt64(0))
+        var next = 0
+        var settled = UInt64(0)
         return times.map { time in
             while next < count, self[next].end <= time {
                 let number = self[next].readings[measure]
@@ -25,7 +26,8 @@ extension [Point] {
                 next += 1
             }
             guard next < count, self[next].start < time else { return settled }
-            let (point, number) = (self[next], self[next].readings[measure])
+            let point = self[next]
+            let number = point.readings[measure]
             if measure.isLevel { return number }
             return settled + UInt64(Double(number) * Double(time - point.start) / Double(point.end - point.start))
         }

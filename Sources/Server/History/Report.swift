@@ -41,7 +41,8 @@ package struct Report: Sendable {
             var reader = ByteReader(bytes)
             var report = Report(marks: try [Mark](decoding: &reader))
             while !reader.isAtEnd {
-                let (subject, readings) = (try Subject(decoding: &reader), try Readings(decoding: &reader))
+                let subject = try Subject(decoding: &reader)
+                let readings = try Readings(decoding: &reader)
                 let lostKey = try reader.read(UInt8.self) == 0 ? nil : try reader.readString(limit: 1_024)
                 if let subject { report.entries.append(Entry(subject, readings, lostKey: lostKey)) }
             }

@@ -70,7 +70,8 @@ package struct Series: Sendable {
     /// Merges points by age, halving the resolution until they fit in 3/4 of `allowance` or it is at its coarsest.
     mutating func merge(allowance: Int) {
         let key = lostKey
-        var (points, coarseness) = (points, 1)
+        var points = points
+        var coarseness = 1
         repeat {
             points = Series.merged(points, coarseness: coarseness)
             self = Series(points)
@@ -109,9 +110,12 @@ package struct Series: Sendable {
     }
 
     private static func unpack(_ bytes: UnsafeRawBufferPointer) throws(DecodingFailure) -> [Point] {
-        var (reader, points, end) = (ByteReader(bytes), [Point](), 0)
+        var reader = ByteReader(bytes)
+        var points = [Point]()
+        var end = 0
         while !reader.isAtEnd {
-            let (distance, length) = (try reader.readVarint(), try reader.readVarint())
+            let distance = try reader.readVarint()
+            let length = try reader.readVarint()
             guard length > 0, length <= distance, distance <= UInt64(lastTime - end) else {
                 throw .invalid("times of a history")
             }
