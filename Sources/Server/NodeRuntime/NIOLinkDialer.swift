@@ -12,7 +12,8 @@ package final class NIOLinkDialer: LinkDialer {
 
     /// - Parameter eventLoop: the node's main event loop, on which all calls and callbacks happen.
     package init(eventLoop: any EventLoop, authorities: LinkAuthorities = LinkAuthorities()) {
-        (self.eventLoop, self.authorities) = (eventLoop, authorities)
+        self.eventLoop = eventLoop
+        self.authorities = authorities
     }
 
     package func dial(_ uri: LinkURI, for delegate: any LinkSocketDelegate) -> any LinkSocket {
@@ -42,7 +43,9 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     private var defersInput = false
 
     init(_ uri: LinkURI, delegate: any LinkSocketDelegate, eventLoop: any EventLoop) {
-        (self.uri, self.delegate, self.eventLoop) = (uri, delegate, eventLoop)
+        self.uri = uri
+        self.delegate = delegate
+        self.eventLoop = eventLoop
     }
 
     private var connectionTimeout: TimeAmount { .nanoseconds(Int64(clamping: uri.connectionTimeout.nanoseconds)) }
@@ -121,7 +124,8 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
         delegate = nil
         timeout?.cancel()
         channel?.close(promise: nil)
-        (timeout, channel) = (nil, nil)
+        timeout = nil
+        channel = nil
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

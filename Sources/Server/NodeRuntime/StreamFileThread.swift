@@ -31,7 +31,9 @@ final class StreamFileThread {
         guard !isStopped else { return }
         if !isStarted { thread.start() }
         isStarted = true
-        let (files, loop, finished) = (files, eventLoop, NIOLoopBound(finished, eventLoop: eventLoop))
+        let files = files
+        let loop = eventLoop
+        let finished = NIOLoopBound(finished, eventLoop: eventLoop)
         for job in jobs {
             if case .read = job.work { noteRead() }
             thread.submit { state in

@@ -25,7 +25,8 @@ final class ChainVerifier: @unchecked Sendable {
     /// - Parameter chain: the certificates that a client has presented, its own first.
     func accepts(_ chain: [NIOSSLCertificate]) -> Bool {
         let parsed = chain.compactMap(ChainVerifier.parse)
-        let (context, untrusted) = (X509_STORE_CTX_new(), OPENSSL_sk_new_null())
+        let context = X509_STORE_CTX_new()
+        let untrusted = OPENSSL_sk_new_null()
         defer {
             X509_STORE_CTX_free(context)
             OPENSSL_sk_free(untrusted)
