@@ -61,7 +61,8 @@ struct Server: Service {
         let managementLogins = try configuration.managementLogins()
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
-        let definitions = try configuration.definitions.isEmpty ? nil : BootDefinitions(configuration.definitions)
+        let definitions =
+            try configuration.definitions.path.isEmpty ? nil : BootDefinitions(configuration.definitions.path)
         var nodeConfiguration = try nodeConfiguration(own, among: configuration.nodes)
         nodeConfiguration.encryption = certificates.peers?.peerEncryption
         let store = try OpenedStore(configuration: nodeConfiguration, logger: logger)
@@ -145,8 +146,8 @@ struct Server: Service {
     ) async {
         do {
             try await definitions.load(
-                into: view, nodes: nodes, skipsKnown: configuration.skipsKnownDefinitions,
-                skipsUnsupported: configuration.skipsUnsupportedDefinitions,
+                into: view, nodes: nodes, skipsKnown: configuration.definitions.skipsKnown,
+                skipsUnsupported: configuration.definitions.skipsUnsupported,
                 logger: logger)
         } catch {
             guard !Task.isCancelled && !Task.isShuttingDownGracefully else { return }
@@ -220,11 +221,11 @@ final class RunningNode {
         broker.onReady = { [unowned broker] in
             // A node that is revived after a drain becomes ready again.
             if let loop = broker.loop, loop.linkSupervisor == nil {
-                let dialer = NIOLinkDialer(eventLoop: main, authorities: configuration.links.authorities)
+                let dialer = NIOLinkDialer(eventLoop: main, authorities: configuration.linkAuthorities)
                 LinkSupervisor(
                     on: loop, dialer: dialer,
                     adapters: LocalAdapters(amqp091: ClientConnection.self, amqp10: AMQP10Connection.self))
-                let shovels = configuration.links.staticShovels
+                let shovels = configuration.staticShovels
                 StaticShovelInstaller(shovels.definitions, keepsRemoved: shovels.keepsRemoved, on: loop)
             }
             for (listener, isRequired) in listeners {

@@ -48,7 +48,8 @@ package struct CheckedConfiguration {
             completed.insert(contentsOf: logins, at: afterFiles)
             let trial = CheckedConfiguration(literal: completed, on: machine, inspect: inspect)
             if trial.problems.isEmpty || !problems.isEmpty {
-                (self, settings) = (trial, completed)
+                self = trial
+                settings = completed
                 for setting in logins { unknown[setting.origin] = nil }
             }
         }

@@ -43,7 +43,8 @@ struct Correction {
         let name = variable.dropFirst("WARREN_".count).lowercased()
         guard !value.isEmpty else { return nil }
         if let exact = LoginKey.setting(variable: variable, value: value) {
-            (setting, isMisspelt) = (exact, false)
+            setting = exact
+            isMisspelt = false
             return
         }
         guard match(name) else { return nil }
@@ -51,7 +52,8 @@ struct Correction {
         if let key = LoginKey.key(ofVariable: setting.key, value: value) {
             setting.key = key
         } else if let key = Correction.authorizationKey(setting) {
-            (setting.key, isMisspelt) = (key, true)
+            setting.key = key
+            isMisspelt = true
         }
     }
 

@@ -71,7 +71,7 @@ extension ServerConfiguration {
             guard let section = ServerConfiguration.optionalSection(of: setting.key) else { throw problem }
             return disable(section, because: problem)
         }
-        links.staticShovels.recordReference(of: setting)
+        staticShovels.recordReference(of: setting)
         // Prefix the parser's warnings with the setting's origin.
         for index in warnings.indices.dropFirst(count) { warnings[index] = "\(setting.origin): \(warnings[index])" }
         hasOrigins[setting.key] = setting.origin
@@ -130,15 +130,15 @@ extension ServerConfiguration {
         "node.name": text(\.nodeName),
         "data_dir": text(\.dataDirectory),
         "cluster_name": text(\.clusterName),
-        "load_definitions": text(\.definitions),
-        "management.load_definitions": text(\.definitions),
-        "definitions.local.path": text(\.definitions),
+        "load_definitions": text(\.definitions.path),
+        "management.load_definitions": text(\.definitions.path),
+        "definitions.local.path": text(\.definitions.path),
         "definitions.import_backend": { _, value in
             let words = value.split(separator: "_").suffix(2).joined(separator: "_")
             return ["local", "local_filesystem"].contains(words) ? nil : "local_filesystem"
         },
-        "definitions.skip_if_unchanged": flag(\.skipsKnownDefinitions),
-        "definitions.skip_unsupported": flag(\.skipsUnsupportedDefinitions),
+        "definitions.skip_if_unchanged": flag(\.definitions.skipsKnown),
+        "definitions.skip_unsupported": flag(\.definitions.skipsUnsupported),
         "vm_memory_high_watermark": fraction(\.memoryWatermark, upTo: 1),
         "vm_memory_high_watermark.relative": fraction(\.memoryWatermark, upTo: 1),
         "vm_memory_high_watermark.absolute": bytes(\.memoryWatermark),

@@ -210,7 +210,8 @@ extension ServerConfiguration {
                 return "\(located(error.description)); the listener stays closed"
             }
         }
-        var (shared, settled) = (tls, listeners)
+        var shared = tls
+        var settled = listeners
         // As for the management API, `verify_none` overrides an inherited demand for a client certificate.
         let webListeners = [\ClientListeners.webSTOMP, \.webAMQP, \.webMQTT]
         for web in webListeners where !settled[keyPath: web].tls.verifiesPeer {

@@ -14,8 +14,8 @@ extension ServerConfiguration {
 
     static let tlsKeys: [String: Parser] = {
         var keys: [String: Parser] = [
-            "amqp_client.ssl_options.cacertfile": optionalText(\.links.authorities.amqp091),
-            "amqp10_client.ssl_options.cacertfile": optionalText(\.links.authorities.amqp10),
+            "amqp_client.ssl_options.cacertfile": optionalText(\.linkAuthorities.amqp091),
+            "amqp10_client.ssl_options.cacertfile": optionalText(\.linkAuthorities.amqp10),
         ]
         for (name, options) in sections {
             keys["\(name).cacertfile"] = file(options, \.authorityFile)

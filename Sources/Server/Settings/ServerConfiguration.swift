@@ -17,7 +17,8 @@ package struct ServerConfiguration: Sendable {
     package var listeners = ClientListeners()
     /// `ssl_options`.
     package var tls = TLSOptions(section: "ssl_options")
-    package var links = (authorities: LinkAuthorities(), staticShovels: StaticShovelSettings())
+    package var linkAuthorities = LinkAuthorities()
+    package var staticShovels = StaticShovelSettings()
     /// `management.tcp.ip` and `management.tcp.port`.
     package var management = ListenAddress(host: ListenAddress.everywhere, port: 15_672)
     /// `management.ssl.ip` and `management.ssl.port`; nil for no HTTPS.
@@ -46,12 +47,7 @@ package struct ServerConfiguration: Sendable {
     package var scrub = ScrubConfiguration()
     /// `cluster.failure_timeout`: the shortest silence after which a node is suspected.
     package var failureTimeout = LivenessConfiguration.defaultTimeout
-    /// `load_definitions`: a file or directory of definitions to load at the start; empty for none.
-    package var definitions = ""
-    /// `definitions.skip_if_unchanged`: definitions that were already imported are skipped at startup.
-    package var skipsKnownDefinitions = true
-    /// `definitions.skip_unsupported`: the import skips unsupported definitions.
-    package var skipsUnsupportedDefinitions = false
+    package var definitions = DefinitionsOptions()
     /// The settings of the gateway and the protocol adapters.
     package var broker = BrokerConfiguration()
     /// `auth_backends`, and the settings of those backends.
@@ -110,6 +106,15 @@ package struct ServerConfiguration: Sendable {
         broker.resourceLimits = limits
         shard.fit(memoryLimit: limits.memory)
     }
+}
+
+package struct DefinitionsOptions: Sendable {
+    /// `load_definitions`: a file or directory of definitions to load at the start; empty for none.
+    package var path = ""
+    /// `definitions.skip_if_unchanged`: definitions that were already imported are skipped at startup.
+    package var skipsKnown = true
+    /// `definitions.skip_unsupported`: the import skips unsupported definitions.
+    package var skipsUnsupported = false
 }
 
 /// `default_user`: the first user of a new cluster, with rights in its first virtual host.

@@ -6,7 +6,8 @@ struct Spelling: Sendable {
     private let letters: ArraySlice<UInt8>
 
     init(_ name: String) {
-        let (dot, dash) = (UInt8(ascii: "."), UInt8(ascii: "-"))
+        let dot = UInt8(ascii: ".")
+        let dash = UInt8(ascii: "-")
         letters = name.lowercased().utf8.map { $0 == dot || $0 == dash ? UInt8(ascii: "_") : $0 }[...]
     }
 

@@ -28,13 +28,13 @@ package struct StaticShovelSettings: Sendable {
     static func parser(_ key: String) -> ServerConfiguration.Parser? {
         if key == keepKey {
             return { configuration, value in
-                configuration.links.staticShovels.keepsRemoved = value != "false"
+                configuration.staticShovels.keepsRemoved = value != "false"
                 return nil
             }
         }
         guard key.hasPrefix(prefix), key.count > prefix.count else { return nil }
         return { configuration, value in
-            configuration.links.staticShovels.set(String(key.dropFirst(prefix.count)), to: value)
+            configuration.staticShovels.set(String(key.dropFirst(prefix.count)), to: value)
             return nil
         }
     }
@@ -84,13 +84,13 @@ extension ServerConfiguration {
     ///
     /// - Parameter problem: returns why a definition is invalid, without credentials.
     package mutating func resolveStaticShovels(problem: (_ name: String, TopologyValue) -> String?) {
-        for name in links.staticShovels.names {
+        for name in staticShovels.names {
             do throws(ConfigurationError) {
-                let definition = try links.staticShovels.definition(of: name)
+                let definition = try staticShovels.definition(of: name)
                 if let problem = problem(name, definition) { throw ConfigurationError(problem) }
-                links.staticShovels.definitions[name] = definition
+                staticShovels.definitions[name] = definition
             } catch {
-                links.staticShovels.definitions[name] = .some(nil)
+                staticShovels.definitions[name] = .some(nil)
                 report(ignored: "\(StaticShovelSettings.prefix)\(name) has no effect: \(error)")
             }
         }

@@ -202,10 +202,10 @@ import Testing
 
     @Test func findsDefinitionsByAllOfTheirKeys() throws {
         for key in ["load_definitions", "management.load_definitions", "definitions.local.path"] {
-            #expect(try load("\(key) = /etc/d.json").definitions == "/etc/d.json")
+            #expect(try load("\(key) = /etc/d.json").definitions.path == "/etc/d.json")
         }
         let lines = ["definitions.import_backend = local_filesystem", "definitions.skip_if_unchanged = true"]
-        #expect(try load(lines[0], lines[1]).skipsKnownDefinitions)
+        #expect(try load(lines[0], lines[1]).definitions.skipsKnown)
         let error = #expect(throws: ConfigurationError.self) { try load("definitions.import_backend = https") }
         #expect(error?.description.hasSuffix("expected local_filesystem") == true)
     }

@@ -15,7 +15,7 @@ import Topology
         let shovels = try configuration([
             "a.src_uri": "amqp://", "a.src-queue": "7", "a.dest-uri.2": "amqp://y", "a.dest-uri.1": "amqp://x",
             "a.dest-queue-args.x-max-length": "7",
-        ]).links.staticShovels
+        ]).staticShovels
         let expected: TopologyArguments = [
             "src-uri": .string("amqp://"), "src-queue": .string("7"),
             "dest-uri": .list([.string("amqp://x"), .string("amqp://y")]),
@@ -45,12 +45,12 @@ import Topology
             "src-declarations": .list([.table(declaration)]), "ack-mode": .string("on-confirm"),
             "dest-uri": .list([.string("amqp://x")]), "dest-queue": .string("q"), "dest-predeclared": .bool(true),
         ]
-        #expect(try configuration(["a.b": term]).links.staticShovels.definitions == ["a.b": .table(expected)])
+        #expect(try configuration(["a.b": term]).staticShovels.definitions == ["a.b": .table(expected)])
     }
 
     @Test func aMistakeIsReportedAndStopsNothing() throws {
         let configuration = try configuration(["invalid.src-queue": "a", "malformed": "[{source"])
-        #expect(configuration.links.staticShovels.definitions == ["invalid": nil, "malformed": nil])
+        #expect(configuration.staticShovels.definitions == ["invalid": nil, "malformed": nil])
         #expect(configuration.warnings.count { $0.contains("has no effect") } == 2)
     }
 }

@@ -63,7 +63,9 @@ struct ConfigurationSources: ParsableArguments {
                     return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
                 }
                 // `UpgradeFallback` must learn now of what would stop the start later.
-                let source = settings.last { $0.key.contains("definitions") && $0.value == configuration.definitions }
+                let source = settings.last {
+                    $0.key.contains("definitions") && $0.value == configuration.definitions.path
+                }
                 let isImported = source.map { !merged.isOwn($0) } ?? false
                 return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions || isImported)
                     + UpgradeFallback.foreignAddresses(of: configuration, in: merged, on: .this)

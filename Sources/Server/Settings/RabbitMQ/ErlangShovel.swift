@@ -22,7 +22,8 @@ struct ErlangShovel {
 
     init(_ name: String, parsing text: String) throws(ConfigurationError) {
         self.name = name
-        var (source, target): (Options, Options) = ([], [])
+        var source: Options = []
+        var target: Options = []
         for option in try Self.options((try? ErlangTerm(parsing: Array(text.utf8))) ?? .opaque, of: "the shovel") {
             switch option.name {
             case "source", "sources": source += try Self.options(option.value, of: option.name)
@@ -38,7 +39,8 @@ struct ErlangShovel {
         try read(target, as: "dest")
         // Through the default exchange, a message for a missing queue would be confirmed and lost.
         if values["dest-exchange"] == .string(""), let queue = values.removeValue(forKey: "dest-exchange-key") {
-            (values["dest-exchange"], values["dest-queue"]) = (nil, queue)
+            values["dest-exchange"] = nil
+            values["dest-queue"] = queue
         }
     }
 
@@ -90,8 +92,11 @@ struct ErlangShovel {
             if case .table(let given)? = fields["arguments"] {
                 for field in given.fields { arguments[field.name] = field.value }
             }
-            (fields["durable"], fields["exclusive"], fields["auto_delete"]) = (.bool(true), nil, nil)
-            (fields["queue"], fields["arguments"]) = (.string(lastQueue), TopologyValue(table: arguments))
+            fields["durable"] = .bool(true)
+            fields["exclusive"] = nil
+            fields["auto_delete"] = nil
+            fields["queue"] = .string(lastQueue)
+            fields["arguments"] = TopologyValue(table: arguments)
         }
         return TopologyValue(table: fields)
     }
