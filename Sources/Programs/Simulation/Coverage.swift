@@ -1,4 +1,4 @@
-/// A rare path of the storage that a simulation means to reach.
+/// A rare situation that simulations are meant to reach.
 package enum CoveragePoint: String, CaseIterable, Sendable {
     /// Power failed and took sectors that were not synced.
     case unsyncedSectors = "power losses with unsynced sectors"

@@ -2,7 +2,7 @@ import Primitives
 import Replication
 import Topology
 
-// The final phase: what has to be true soon once nothing goes wrong any more.
+// The final phase: the conditions that must hold soon after the faults end.
 extension Simulation {
     /// No more faults: everything must recover, drain and agree.
     func finish() {
@@ -18,15 +18,15 @@ extension Simulation {
             start(node)
         }
         trace.log("the faults are over")
-        // What faults have delayed until now is not over yet.
+        // Work that the faults have delayed must finish first.
         let busy = processes.map { max($0.busyUntil, $0.diskBusyUntil) }
         advance(to: busy.reduce(max(now, network.busyUntil), max))
         if let absent { endureOutage(of: absent) }
         if !strays.away.isEmpty { mountMissedDisks() }
         let healed = now
         reach("every group has a leader within 2 s", within: .seconds(2)) { leaderlessGroup }
-        // A node that changes its data directory twice in a row is given the metadata, which tell of its new process,
-        // two or three seconds later.
+        // A node that changes its data directory twice in a row needs two or three seconds to get the metadata that
+        // records its new process.
         reach("queues of one node alone are served or gone", within: .seconds(5)) { unserved }
         // The metadata's group waits for the queues before it goes on without a disk that may come back.
         let timeout = Interval.seconds(plan.disks.away == nil ? 10 : 20)
@@ -62,7 +62,7 @@ extension Simulation {
         trace.log("all is well after \(Trace.seconds(Instant(nanoseconds: (now - healed).nanoseconds)))")
     }
 
-    /// Lets time pass until `problem` finds none.
+    /// Advances time until `problem` returns nil, and fails the run if that takes longer than `limit`.
     func reach(_ aim: String, within limit: Interval, _ problem: () -> String?) {
         let deadline = now + limit
         while failure == nil {
@@ -72,7 +72,7 @@ extension Simulation {
         }
     }
 
-    /// The groups that should exist, without those of queues that one node has alone.
+    /// The groups that should exist, except those of transient queues.
     var expectedGroups: [GroupID] { [.topology] + checker.topology.groups.filter { !$0.isTransient }.map(\.group) }
 
     /// Who should be the members of a group.
@@ -108,8 +108,8 @@ extension Simulation {
         return nil
     }
 
-    /// A member that is not a voter; nil when all are. Where damage cost a replica its vote, it may be a learner, and
-    /// what it knows of members says nothing.
+    /// Describes a member that is not a voter. A replica that lost its vote to damage may stay a learner, and its
+    /// configuration is ignored.
     var voteless: String? {
         for group in expectedGroups {
             let intended = members(of: group)
@@ -144,8 +144,8 @@ extension Simulation {
             && (group != .topology || !isHeldUp(process))
     }
 
-    /// Whether the metadata's group waits in vain for a node's copies of queues: they never vote on a disk that has
-    /// lost their votes, and so the disk before it is not given up.
+    /// Whether the metadata group can never retire a node's previous disk, because it waits for queue replicas that
+    /// have lost their votes on the current one.
     private func isHeldUp(_ process: SimulatedProcess) -> Bool {
         process.shard.readiness.votelessReplicas > 0
             && checker.topology.returningStores.contains { checker.topology.owner(of: $0.store) == process.node }
@@ -168,7 +168,7 @@ extension Simulation {
         return reconnectingClients.lazy.compactMap(\.unfinishedWork).first
     }
 
-    /// Load balancers and operators leave a node alone that counts copies as late.
+    /// Describes a node that reports lagging replicas, which load balancers and operators would avoid.
     private var late: String? {
         for process in processes where process.shard.readiness.lateReplicas > 0 {
             return "\(process.node) considers \(process.shard.readiness.lateReplicas) replicas to be lagging"

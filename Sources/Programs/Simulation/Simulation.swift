@@ -17,13 +17,13 @@ package final class Simulation {
     private var volumes: [Volume] = []
     /// Disks that are not where they were.
     var strays = StrayDisks()
-    /// By node; nil while it is down.
+    /// The process of each node; nil while the node is down.
     private var running: [SimulatedProcess?] = []
     /// How far each node's clock is ahead of one that is `Simulation.slowness` behind.
     private var skews: [UInt64] = []
-    /// What clocks said until lately that were set back.
+    /// The previous skews of clocks that were recently set back.
     private var remembered: [(node: NodeID, skew: UInt64)] = []
-    /// The furthest that all clocks but one were ever ahead: no entry is ahead of that, whoever leads.
+    /// The largest skew that two clocks, or one trusted clock, have had. No entry's timestamp may exceed it.
     private var soundSkew: UInt64 = 0
     private(set) var failure: SimulationFailure?
     private(set) var operations: UInt64 = 0
@@ -31,33 +31,33 @@ package final class Simulation {
     var coverage = Coverage()
     /// The node whose disk is being damaged, or is away, lost or put back.
     var damagedNode = NodeID(1)
-    /// Until when something was wrong with a node, at last.
+    /// The end of each node's latest fault.
     private var disturbances: [NodeID: Instant] = [:]
     /// Who makes and unmakes things in the metadata.
     private(set) var rounds: MetadataRounds!
     private(set) var freshQueues: FreshQueues!
     private(set) var leasedQueues: LeasedQueues!
     private(set) var policies: PolicyRounds!
-    /// Nodes that somebody keeps from starting.
+    /// The nodes that must not restart yet.
     var keptDown: Set<NodeID> = []
     /// No fault begins before this moment.
     var truceUntil = Instant.zero
     /// The clients that move to another node when theirs dies.
     private(set) var reconnectingClients: [ReconnectingClient] = []
-    /// Each is nil unless the run's options ask for it.
+    /// The optional workloads, each nil unless the run's options ask for it.
     private var optional:
         (streams: StreamWorkload?, shovels: LinkWorkload?, mqtt: MQTTWorkload?, transactions: TransactionWorkload?)
     var transactions: TransactionWorkload? { optional.transactions }
     var streams: StreamWorkload? { optional.streams }
     var shovels: LinkWorkload? { optional.shovels }
     var mqtt: MQTTWorkload? { optional.mqtt }
-    /// Queues that a lost majority has left without a copy that can go on: an operator deletes them.
+    /// The queues that cannot recover from the loss of a majority. An operator deletes them.
     var abandoned: Set<GroupID> = []
     /// The leaders that are still to be hit in this series, and the earliest start of the next series.
     private var hunts = (left: UInt64(0), next: Instant.zero)
     /// Faults still happen.
     var hasFaults = true
-    /// Clients only consume any more.
+    /// Whether clients have stopped publishing, and only consume.
     var isDraining = false
 
     /// Nodes of the cluster.
@@ -65,11 +65,11 @@ package final class Simulation {
     /// Whether this run's faults include putting a disk back to an older copy.
     package var restoresOlderCopies: Bool { plan.disks.copies != nil }
     private static let start = Instant(nanoseconds: 1_000_000_000)
-    /// When everything began, in milliseconds since 1970.
+    /// The start of the simulation, in milliseconds since 1970.
     private static let begin: UInt64 = 1_800_000_000_000
     /// Milliseconds that a clock is behind at most.
     static let slowness: UInt64 = 3_600_000
-    /// The time of the slowest clock then.
+    /// The time of the slowest possible clock at the start.
     static let epoch = begin - slowness
 
     /// A cluster that has not started yet; `run` does everything.
@@ -116,7 +116,7 @@ package final class Simulation {
     func disk(of node: NodeID) -> VirtualDisk { volumes[Int(node.rawValue) - 1].disk }
     func volume(of node: NodeID) -> Volume { volumes[Int(node.rawValue) - 1] }
     func setVolume(of node: NodeID, _ change: (inout Volume) -> Void) { change(&volumes[Int(node.rawValue) - 1]) }
-    /// The node whose store has lost records for good.
+    /// The node whose data directory has permanently lost records.
     var lostNode: NodeID? { nodes.first { volume(of: $0).hasLostRecords } }
     /// Whether the node's disk was damaged at some time.
     func isSuspect(_ node: NodeID) -> Bool { volumes[Int(node.rawValue) - 1].isSuspect }
@@ -131,18 +131,18 @@ package final class Simulation {
         return WallTime(milliseconds: soundSkew == .max ? .max : time + soundSkew + 50)
     }
 
-    /// The wall clock of a node is set anew, to so many milliseconds ahead of the slowest there is.
+    /// Sets a node's wall clock to `milliseconds` ahead of the slowest possible clock.
     func skew(_ node: NodeID, to milliseconds: UInt64) {
         let before = skews[Int(node.rawValue) - 1]
         skews[Int(node.rawValue) - 1] = milliseconds
         noteSkews()
         guard milliseconds < before else { return }
-        // The others go by what the clock said until they hear of it.
+        // Peers use the clock's previous time until they hear of the change.
         remembered.append((node, before))
         scheduler.after(.seconds(2)) { [unowned self] in remembered.removeFirst() }
     }
 
-    /// A node that hears nobody's clock leads by its own.
+    /// Allows timestamps from this node's clock, which a leader uses when it knows no peer's time.
     func trustClock(of node: NodeID) { soundSkew = max(soundSkew, skews[Int(node.rawValue) - 1]) }
 
     private func noteSkews() {
@@ -168,7 +168,7 @@ package final class Simulation {
         process.isAlive && process.startedAt <= start && disturbances[process.node] ?? .zero <= start
     }
 
-    /// For seconds nothing was wrong with any node, and all hear each other.
+    /// Whether no node has had a fault for three seconds, and all are connected.
     var isUndisturbed: Bool {
         let since = Instant(nanoseconds: now.nanoseconds - min(now.nanoseconds, Interval.seconds(3).nanoseconds))
         return processes.count == size
@@ -210,7 +210,7 @@ package final class Simulation {
         process.start()
     }
 
-    /// Opens the log on a node's disk; nil when the device does not let it.
+    /// Opens the log on a node's disk, and returns nil if that fails.
     func open(_ node: NodeID) -> (log: NodeLog<VirtualDisk>, store: RecoveredStore, entropy: SeededRandom)? {
         let disk = disk(of: node)
         var entropy = SeededRandom(seed: random.next())
@@ -255,8 +255,7 @@ package final class Simulation {
         }
     }
 
-    /// The process of a node ends without warning. Its machine's page cache goes on, unless it ends, too: then what the
-    /// disk had not synced may be lost.
+    /// Kills a node's process. The page cache survives unless `isMachine` is set, which may lose unsynced data.
     func crash(_ node: NodeID, isMachine: Bool) {
         guard let process = process(node) else {
             // Power may fail during a start.
@@ -294,18 +293,16 @@ package final class Simulation {
         if loss.directoryChanges > 0 { coverage.add(.directoryChanges) }
     }
 
-    /// A leader was elected, or has committed for the first time in its term: the moments at which a core that is wrong
-    /// about terms is most likely to show it.
+    /// May inject a fault at a leader's election or first commit, when mistakes about terms are most likely to show.
     func leaderAdvanced(_ process: SimulatedProcess, isFirstCommit: Bool) {
         if plant == .changeBeforeBarrier && !isFirstCommit { dismissSomebody(at: process) }
         guard hasFaults, now >= truceUntil, plan.leaderHunt > 0 else { return }
         if hunts.left == 0 {
             guard now >= hunts.next, random.oneIn(plan.leaderHunt) else { return }
-            // Several in a row, then a while for the cluster to work.
+            // Several leaders are hit in a row, and then the cluster gets time to work.
             hunts.left = 1 + random.next(below: plan.isDivergent ? 12 : 6)
         }
-        // Leaders that keep what they append at first to themselves make logs that go apart; one that dies at its first
-        // commit leaves it to the others whether that lasts.
+        // Muting new leaders makes logs diverge. Killing one at its first commit tests that the commit survives.
         guard random.oneIn(2) || (plan.isDivergent && isFirstCommit) else { return }
         hunts.left -= 1
         if hunts.left == 0 { hunts.next = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }

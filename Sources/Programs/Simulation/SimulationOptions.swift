@@ -9,7 +9,7 @@ package struct SimulationOptions: Sendable {
     package var duration: Interval
     /// The bug to put in.
     package var plant: PlantedBug?
-    /// The damaged node may lose what no copy makes good, and with it its vote for good; it may if a bug needs it, too.
+    /// Whether the damaged node may permanently lose records, and with them its vote. A planted bug may turn this on.
     package var losesRecords: Bool
     /// The run also has streams and a queue with a history. A bug of streams turns this on.
     package var hasStreams: Bool
@@ -26,7 +26,7 @@ package struct SimulationOptions: Sendable {
     package var leaderKills: Int
     /// The number of shards of most processes. The others have fewer.
     package var shards: Int
-    /// Takes the place of all other faults. The run lasts as long as the scenario takes, and at least `duration`.
+    /// A script that replaces all other faults. The run lasts as long as it takes, and at least `duration`.
     package let scenario: Scenario?
     /// The number of queues without clients; nil lets the seed or the scenario decide.
     package var idleQueues: Int?
@@ -75,7 +75,7 @@ package struct SimulationFailure: Hashable, Sendable {
     package var invariant: String
     /// What was seen.
     package var detail: String
-    /// When, on the virtual clock.
+    /// The time of the violation on the virtual clock.
     package var time: Instant
 }
 
@@ -89,7 +89,7 @@ package struct SimulationResult: Sendable {
     package var queues: Int
     /// A digest of everything that happened, in order.
     package var hash: UInt64
-    /// Calls of clients.
+    /// The number of client operations.
     package var operations: UInt64
     /// Leaderships won.
     package var elections: UInt64

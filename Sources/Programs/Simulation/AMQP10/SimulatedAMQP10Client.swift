@@ -6,8 +6,8 @@ import Topology
 
 /// A `SimulatedClient` with an AMQP 1.0 connection and one session, for one queue.
 ///
-/// It draws its frame size and its largest window, keeps changing that window, and its frames reach the broker in
-/// pieces of any size. `AMQP10Client` detects transfers beyond the credit or the window.
+/// The client draws its frame size and its largest window, keeps changing that window, and sends its frames in pieces
+/// of any size. `AMQP10Client` detects transfers beyond the credit or the window.
 final class SimulatedAMQP10Client: SimulatedConnectionClient {
     private enum State {
         case open

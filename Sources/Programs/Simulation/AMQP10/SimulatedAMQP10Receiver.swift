@@ -8,7 +8,7 @@ final class SimulatedAMQP10Receiver {
     static let mark = "x-opt-returned"
 
     let consumer: SimulatedConsumer
-    /// Nil until the session has begun.
+    /// The link is nil until the session has begun.
     private(set) var link: AMQP10ClientLink?
     /// The link's name becomes the consumer's tag in the queue. It is unique in the run.
     private let name: String
@@ -34,7 +34,7 @@ final class SimulatedAMQP10Receiver {
         name = "\(consumer.tag)-\(seed)"
     }
 
-    /// What the broker still owes the link.
+    /// The request of this link that the broker has not answered yet.
     var pendingRequest: String? {
         guard let link, link.state != .attaching else { return "attach" }
         if link.state == .detaching { return "detach" }

@@ -3,7 +3,7 @@ import Primitives
 import Raft
 import Replication
 
-/// What the invariants on memory and work have to remember.
+/// The state of the checks that bound memory and work.
 struct BoundsCheck {
     /// The largest single read of any process. A budget may be exceeded by one item.
     var largestRead = 0

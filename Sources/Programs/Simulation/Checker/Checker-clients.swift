@@ -10,7 +10,8 @@ extension Checker {
         return UInt64(publishers.count)
     }
 
-    /// A message to one queue or several, which have it under consecutive numbers: the first is that of the stamp.
+    /// Registers a message for one or more queues. Each queue gets its own message number, counting up from the
+    /// stamp's.
     func newMessage(_ publisher: UInt64, _ options: PublishOptions, andTo others: [GroupID] = []) -> MessageStamp {
         publishers[Int(publisher) - 1].count += 1
         let (home, count) = publishers[Int(publisher) - 1]
@@ -23,7 +24,7 @@ extension Checker {
         return stamp
     }
 
-    /// The number of the message in a queue that a stamp stands for; nil when nobody published it there.
+    /// Returns the number under which a queue knows the stamped message, or nil if it was not published there.
     func message(_ stamp: MessageStamp, in group: GroupID, takesLetters: Bool) -> UInt64? {
         var number = stamp.message
         while number >= 1, number <= published.count, published[Int(number) - 1].stamp == stamp {
@@ -35,10 +36,10 @@ extension Checker {
         return nil
     }
 
-    /// The transaction that published it is taken back: no queue may ever have it.
+    /// Records that the message's transaction was rolled back, so no queue may ever store it.
     func withdrawn(_ message: UInt64) { published[Int(message) - 1].isWithdrawn = true }
 
-    /// The copy is stored before the message is taken from its queue.
+    /// Records a transactional move: the copy must be stored before the original leaves its queue.
     func copied(_ message: UInt64, as copy: UInt64) { movedCopies[message, default: []].append(copy) }
 
     // MARK: Deletions
@@ -53,42 +54,42 @@ extension Checker {
         deletions[group] = nil
     }
 
-    /// Somebody asks for the queue's deletion if it is empty.
+    /// Records that a client has requested a deletion with `if-empty`.
     func beginDeletion(of group: GroupID) { deletions[group, default: 0] += 1 }
 
-    /// The queue was not empty.
+    /// Records that a deletion with `if-empty` was refused.
     func keptFromDeletion(_ group: GroupID) {
         if let count = deletions[group] { deletions[group] = count > 1 ? count - 1 : nil }
     }
 
-    /// The queue was deleted because it was empty.
+    /// Checks that a queue that was deleted with `if-empty` was empty.
     func checkDeletion(of group: GroupID) {
         guard !isGone(group), let left = models[group]?.oldestNeeded else { return }
         fail("conditional deletions", "\(group) was deleted as empty, but held message \(left.stamp.message)")
     }
 
-    /// A client was told that no queue has this name any more.
+    /// Checks that a queue is gone when a client receives `delete-ok`.
     func checkGone(_ group: GroupID, _ name: String) {
         guard topology.queue(name, vhost: "/")?.group == group else { return }
         fail("deletions", "\(name) was reported as deleted, but \(group) still exists")
     }
 
-    /// The queue is deleted, or will be: what happened to its clients would be a fault otherwise.
+    /// Fails with `event` unless the queue is deleted or being deleted, which excuses a client's error.
     func expectGone(_ group: GroupID, _ event: String) {
         if !isGone(group) && deletions[group] == nil { fail("no surprise", event) }
     }
 
-    /// A client got a message back that no queue took.
+    /// Checks a message that was returned as unroutable.
     func returned(of group: GroupID) {
         expectGone(group, "a message to \(group) was returned, although the queue exists")
     }
 
     // MARK: Answers
 
-    /// Entries of a queue that are known to be committed.
+    /// The number of a queue's entries that are known to be committed.
     func applied(of group: GroupID) -> Int { models[group]?.counts.count ?? 0 }
 
-    /// A client was told a queue's counts. They are those behind an entry that was not overtaken when it asked.
+    /// Checks that reported counts match a queue state no older than entry `since`, the newest at the request.
     func read(_ group: GroupID, since: Int, ready: UInt64, held: UInt64) {
         let counts = models[group]?.counts ?? []
         let isFresh = counts[max(0, min(since, counts.count) - 1)...].contains {
@@ -116,7 +117,7 @@ extension Checker {
         if isGone(group) { return }
         confirmedCount += 1
         guard let fate = models[group]?.fates[message] else {
-            // It went nowhere, and nobody wanted to have it back.
+            // A message to a deleted queue is unroutable, and is confirmed without being stored.
             if deletions[group] != nil { return }
             return fail(
                 "confirm after commit", "message \(message) was confirmed and is not in the committed log of \(group)")
@@ -174,14 +175,14 @@ extension Checker {
         consumer.newest[line] = stamp.number
     }
 
-    /// Whether a message has ended as a dead letter, or is one.
+    /// Whether a message has left its queue in any way, or waits there as a dead letter.
     func hasDied(_ message: UInt64, in group: GroupID) -> Bool {
         guard let fate = models[group]?.fates[message] else { return false }
         guard fate == nil else { return true }
         return models[group]?.live.values.contains { $0.stamp.message == message && $0.death != nil } ?? false
     }
 
-    /// At the end, with all queues empty: where every confirmed message has gone.
+    /// Accounts for every confirmed message at the end of a run, when all queues are empty.
     func account() {
         for index in published.indices where published[index].isConfirmed && !isGone(published[index].group) {
             let message = published[index]
@@ -211,7 +212,7 @@ extension Checker {
         for (message, copies) in movedCopies.sorted(by: { $0.key < $1.key }) { check(message, copies) }
     }
 
-    /// A message that was moved is where it was or where it went.
+    /// Checks that a moved message is in its source queue or in its target.
     private func check(_ message: UInt64, _ copies: [UInt64]) {
         let group = published[Int(message) - 1].group
         guard !isGone(group), case .settled?? = models[group]?.fates[message] else { return }

@@ -3,8 +3,8 @@ import Primitives
 import Raft
 import Replication
 
-/// What of the logs of a node's replicas is on its disk, as its start found it and as syncs have returned since: seen
-/// at the disk, whatever the processes think.
+/// The Raft entries that are durable on a node's disk. The checker derives them from recovery and from completed syncs,
+/// independently of what the process believes.
 struct DiskLog {
     enum Record {
         case entry(GroupID, LogIndex, Term)
@@ -14,7 +14,7 @@ struct DiskLog {
 
     private var terms: [GroupID: [LogIndex: Term]] = [:]
     private var snapshots: [GroupID: LogIndex] = [:]
-    /// By shard.
+    /// The records that await their sync, by shard.
     private var staged: [Int: Ring<(ticket: UInt64, records: [Record])>] = [:]
     /// Groups whose last record is their removal.
     private var removed: Set<GroupID>
@@ -29,17 +29,17 @@ struct DiskLog {
 
     func term(of group: GroupID, at index: LogIndex) -> Term? { terms[group]?[index] }
 
-    /// Whether the entry at `index`, which a snapshot of the replica covers, is there by itself or in a snapshot.
+    /// Whether the disk has an entry of any term at `index`, or a snapshot that covers it.
     func covers(_ group: GroupID, _ index: LogIndex) -> Bool {
         index <= snapshots[group] ?? .zero || term(of: group, at: index) != nil
     }
 
-    /// Whether the committed entry at `index` is there, or in a snapshot.
+    /// Whether the disk has the entry of `term` at `index`, or a snapshot that covers it.
     func has(_ group: GroupID, _ index: LogIndex, of term: Term) -> Bool {
         index <= snapshots[group] ?? .zero || self.term(of: group, at: index) == term
     }
 
-    /// False for a record between a removal and a creation, which a start would take for one of the next copy.
+    /// Rejects records between a group's removal and its creation: recovery would give them to the next replica.
     mutating func admits(_ record: LogRecord) -> Bool {
         switch record {
         case .groupRemoved(let group, _): removed.insert(group)
@@ -84,7 +84,7 @@ extension Checker {
             }
             switch record {
             case .entry(let entry):
-                // What came with a snapshot is not of the replica's own log.
+                // Entries that arrive with a snapshot are not part of the replica's own log.
                 if process.shard(of: entry.group).inspector.term(of: entry.group, at: entry.index) == entry.term {
                     records.append(.entry(entry.group, entry.index, entry.term))
                 }
@@ -109,8 +109,7 @@ extension Checker {
     }
 
     func checkAcknowledgement(_ reply: AppendReply, of process: SimulatedProcess, in group: GroupID) {
-        // Of a group that was deleted in the same tick nothing is known any more, nor of a copy that was given up for
-        // another one.
+        // A replica that was deleted or replaced in the same tick can no longer be checked.
         guard reply.isAccepted, reply.mayVote, let state = process.shard(of: group).replicaState(of: group),
             state.isVoter || reply.index <= state.lastIndex, !isOnDisk(process, group, reply.index)
         else { return }
@@ -121,7 +120,7 @@ extension Checker {
             "\(process.node) acknowledges \(reply.index)\(term) in \(group), and its disk has \(found)")
     }
 
-    /// What a leader was told to be there stays, as long as it leads. A disk that was put back has it no more.
+    /// Checks that entries acknowledged in this term are not truncated. Rolled-back disks are exempt.
     func checkTruncation(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) {
         guard let state = process.shard(of: group).replicaState(of: group), state.mayVote,
             !forgetful.contains(process.shard.store)

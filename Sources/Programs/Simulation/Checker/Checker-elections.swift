@@ -1,17 +1,17 @@
 import Primitives
 import Replication
 
-/// A leadership, the newest of its group.
+/// The newest leader of a group, and the events that would justify its replacement.
 struct LeaderTerm {
     let process: SimulatedProcess
     let term: Term
     let began: Instant
-    /// The last transfer, or change of members.
+    /// The time of the last leadership transfer or membership change.
     var movedAt = Instant.zero
-    /// The leader gave up by itself.
+    /// Whether the leader stepped down voluntarily.
     var isOver = false
-    /// Another node had won enough pre-votes when this one was elected. Should it not hear so, its higher term ends the
-    /// reign when it is back.
+    /// Whether another node had won its pre-vote when this leader was elected. If that node misses the result, its
+    /// higher term deposes the leader later.
     var hasRival = false
 
     mutating func challenged(in term: Term, at now: Instant) {
@@ -23,7 +23,7 @@ struct LeaderTerm {
     }
 }
 
-// Elections have a cause: a leader that a majority has heard all the time is left alone.
+// Checks that a leader that stays in contact with a majority is not replaced.
 extension Checker {
     fileprivate static let calm = Interval.milliseconds(1_500)
 
@@ -37,8 +37,8 @@ extension Checker {
         fail("hand-overs", "\(process.node) takes \(group) over while it is still replaying its log")
     }
 
-    /// A leader was elected. If the one before was there, up and connected with enough voters to be a majority with it,
-    /// for a good while, and did not give up, somebody was disturbed by whom it should not have listened to.
+    /// Fails an election if the previous leader was healthy and connected to a majority of voters for the `calm`
+    /// period, and did not step down.
     func checkCause(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
         let leaderTerm = leaderTerms[group]
         if leaderTerm.map({ $0.term > term }) ?? false { return }
@@ -60,7 +60,7 @@ extension Checker {
         else { return }
         let hearing = voters.count { voter in
             guard let other = simulation.process(voter.node), voter.store == other.shard.store else { return false }
-            // Before the metadata tell a node of the queue, it has no copy that could hear anybody.
+            // A node has no replica that could hear the leader until its metadata contains the queue.
             let hasReplica = other.shard(of: group).replicaState(of: group).map { $0.lastIndex > .zero } ?? false
             return other === leaderTerm.process
                 || (hasReplica && simulation.isCalm(other, since: start)

@@ -16,7 +16,7 @@ extension Checker {
     func observe(_ event: ShardEvent, _ process: SimulatedProcess) {
         switch event {
         case .becameLeader(let group, let term, _): becameLeader(process, group, term)
-        // What rotted on a disk, or was lost there, had been acknowledged.
+        // A damaged disk may have lost entries that it had acknowledged.
         case .violation(_, .forgotAcknowledged(let node, _)) where simulation.isSuspect(node): break
         case .violation(let group, let violation): fail("Raft core", "\(process.node) in \(group): \(violation)")
         case .malformedMessage(let from, let reason):
@@ -37,7 +37,7 @@ extension Checker {
             totals.repairs += 1
             simulation.coverage.add(.repairedEntry)
         case .foreignStore(let node, let store):
-            // One in whose place another has come may be linked still, and come back in the same tick.
+            // A replaced data directory may still have a peer link, and be reinstated in the same tick.
             let tenures = process.shard.topology.stores(of: node)
             if tenures.last?.store == store && tenures.count(where: { $0.store == store }) == 1 {
                 fail("formation", "\(process.node) does not recognize the data directory of \(node)")

@@ -2,9 +2,9 @@ import Primitives
 import Replication
 import Topology
 
-// A majority is lost for good. What only its disks had may be gone, and nothing else.
+// After the permanent loss of a majority, only data that no surviving disk holds may be gone.
 extension Checker {
-    /// All processes are over, these data directories are lost, and these logs are left.
+    /// Rewinds the checker to the surviving logs. All processes are down, and the data directories `stores` are lost.
     func lostMajority(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
         givenUp.formUnion(stores)
         for group in configurations.keys { configurations[group] = configurations[group]?.map { leveled($0) } }
@@ -13,7 +13,7 @@ extension Checker {
             longest[group] = surviving.longest(of: group).map { ($0.end.1, $0.end.0) }
             rewind(group, to: surviving.count(of: committed[group] ?? [], in: group))
         }
-        // Queues that nobody knows to have been declared; others may get their numbers.
+        // The declarations of these queues were lost, so their group IDs may be reused.
         let unborn = Set(committed.keys).union(entries.keys.map(\.group)).filter {
             $0 != .topology && topology.queue(group: $0) == nil && !topology.isDeleted($0)
         }
@@ -23,7 +23,7 @@ extension Checker {
             simulation.shovels?.checker.forget(group)
             simulation.mqtt?.model.remove(group)
         }
-        // What only lost disks had may come again with other contents, and the terms of leaders with other leaders.
+        // Indices and terms that only the lost disks knew may be reused for other entries and leaders.
         let affected = Set(broken + unborn)
         entries = entries.filter { name, _ in !affected.contains(name.group) || surviving.has(name) || isCommitted(name)
         }
@@ -39,11 +39,11 @@ extension Checker {
         return committed[name.group].map { index < $0.count && $0[index].term == name.term } ?? false
     }
 
-    /// Of a group's committed entries the first `count` are left.
+    /// Keeps only the first `count` committed entries of a group, and rebuilds its model from them.
     private func rewind(_ group: GroupID, to count: Int) {
         simulation.trace.log("\(group) continues with \(count) of \(committed[group]?.count ?? 0) committed entries")
         let left = (committed[group] ?? []).prefix(count).map { entry in
-            // Whoever leads now has to have them.
+            // With `seenIn` zero, a leader of any term must have the entry.
             Committed(term: entry.term, seenIn: .zero, checksum: entry.checksum)
         }
         committed[group] = left
@@ -63,7 +63,7 @@ extension Checker {
         for entry in entries.prefix(count) { apply(entry) }
     }
 
-    /// Messages that are gone were confirmed for nothing. Those that are in their queue again may be delivered anew.
+    /// Withdraws the confirms of lost messages. Messages that are back in their queue may be delivered as new.
     func forgetMessages(lostWith surviving: SurvivingReplicas) {
         if letterGroups.contains(where: surviving.isBroken) { hasLostLetters = true }
         for index in published.indices {
@@ -72,7 +72,7 @@ extension Checker {
             guard isGone || surviving.isBroken(message.group) else { continue }
             guard !isGone, let fate = models[message.group]?.fates[UInt64(index) + 1] else {
                 published[index].isConfirmed = false
-                // Its publisher may still have it, and send it again.
+                // The publisher may still have the message, and send it again.
                 published[index].isReceivedFresh = false
                 continue
             }

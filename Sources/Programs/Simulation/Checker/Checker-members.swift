@@ -3,7 +3,7 @@ import Raft
 import Replication
 import Topology
 
-// Who may be counted: elections, commits and configurations, by stores.
+// Checks the quorums of elections, commits and membership changes. Members are identified by data directory.
 extension Checker {
     /// Which copy of a group a process has.
     func instance(of group: GroupID, in process: SimulatedProcess) -> ReplicaInstance {
@@ -17,7 +17,7 @@ extension Checker {
         acknowledgements[name] = max(acknowledgements[name] ?? .zero, reply.index)
     }
 
-    /// What a copy had said before it was given up counts where it arrives; the one after it has no voice yet.
+    /// Records a late vote or acknowledgement of a removed replica. It counts for that replica, not its successor.
     func heard(_ item: PeerPayloadItem, from instance: ReplicaInstance, to node: NodeID) {
         switch item.raftMessage {
         case .voteReply(let reply) where reply.isGranted:
@@ -32,17 +32,17 @@ extension Checker {
     func created(_ group: GroupID, _ bytes: Bytes, _ process: SimulatedProcess) {
         let since = (try? GroupDescriptor(decoding: bytes))?.revision ?? 0
         instances[StoredReplica(store: process.shard.store, group: group)] = since
-        // A start that tells of the past may make an empty one in the place of one that was given up; nobody hears it.
+        // Replaying old metadata at startup may recreate a removed replica, empty. No peer listens to it.
         let instance = instance(of: group, in: process)
         for ballot in votes.keys where ballot.group == group && ballot.voter == instance { votes[ballot] = nil }
     }
 
-    /// A copy goes with its queue, or when the group goes on without it. What it acknowledged counts for no other.
+    /// Checks that a replica is removed only with its queue, or when its group no longer needs it.
     func checkRemoval(of group: GroupID, _ process: SimulatedProcess) {
         let instance = instance(of: group, in: process)
-        // One that a start made while it told of the past has said nothing that counts.
+        // A replica that was created by replaying old metadata has acknowledged nothing.
         guard process.shard.topology.queue(group: group)?.isTransient == false,
-            // Nor is anything of a queue needed that was deleted since.
+            // A queue that has been deleted since needs no replica.
             !topology.isDeleted(group),
             acknowledgements.keys.contains(where: { $0.group == group && $0.instance == instance })
         else { return }
@@ -54,7 +54,7 @@ extension Checker {
             let others = (configurations[group]?.last?.descriptor.members ?? []).filter {
                 ReplicaInstance($0) != instance
             }
-            // The group had let it go before all the others were lost for good.
+            // The group had removed this member before all the others were permanently lost.
             guard !others.allSatisfy({ givenUp.contains($0.store) }) else { return simulation.abandon(group) }
             fail(
                 "removal",
@@ -68,7 +68,7 @@ extension Checker {
         } ?? []
     }
 
-    /// A leader has the votes of a majority of the stores that its configuration names.
+    /// Checks that a leader has the votes of a majority of the data directories in its configuration.
     func checkElection(_ process: SimulatedProcess, _ state: ReplicaState, in term: Term) {
         guard state.term == term else { return }
         let voters = voters(process, of: state.group)
@@ -82,7 +82,7 @@ extension Checker {
         }
     }
 
-    /// What a leader commits is on the disks of a majority of the stores that its configuration names.
+    /// Checks that a committed entry is durable in a majority of the data directories in the leader's configuration.
     func checkCommit(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState) {
         guard before.role == .leader, state.term == before.term, state.commit > before.commit,
             // The change that was proposed in the same tick was not in force yet.
@@ -103,13 +103,13 @@ extension Checker {
         }
     }
 
-    /// One change at a time, each one step from the one before, and the same everywhere.
+    /// Checks that membership changes come one at a time, alter at most one voter, and agree on all replicas.
     func checkConfigurations(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState?) {
         guard
             state.configurationIndex != before?.configurationIndex ?? .zero || before == nil
                 || state.commit > before?.commit ?? .zero
         else { return }
-        // Where the note of its members is damaged, the replica has lost its vote and knows no better.
+        // A replica whose stored membership is damaged has lost its vote, and may have an outdated configuration.
         guard state.mayVote else { return }
         let group = state.group
         let all = process.shard(of: group).inspector.configurations(of: group)
@@ -126,7 +126,7 @@ extension Checker {
                 "\(process.node) changes \(group) in \(state.term) before it has committed anything in it")
         }
         for (earlier, later) in zip(all, all.dropFirst()) {
-            // One that has its vote again since knows the members from then on.
+            // A damaged replica that has regained its vote may have missed configurations in between.
             let between = configurations[group]?.contains { $0.index > earlier.index && $0.index < later.index }
             if between ?? false && simulation.isSuspect(process.node) { continue }
             checkStep(earlier, later, in: group)
@@ -145,10 +145,10 @@ extension Checker {
         }
     }
 
-    /// Whoever becomes a voter has told the leader that proposes it what it has: its log is not empty.
+    /// Checks that a promoted learner has acknowledged at least one entry to the leader that promotes it.
     private func checkPromotion(_ earlier: GroupConfiguration, _ later: GroupConfiguration, _ state: ReplicaState) {
         for member in leveled(later).descriptor.voters where !earlier.descriptor.voters.contains(member) {
-            // What a copy says right after another on its directory was given up is taken for that one's word.
+            // Only data directories are compared: a new replica's first replies are attributed to its predecessor.
             let hasSpoken = acknowledgements.contains { name, index in
                 name.group == state.group && name.term == state.term && name.instance.store == member.store
                     && index > .zero
@@ -159,7 +159,7 @@ extension Checker {
         }
     }
 
-    /// Who was told of a lost majority has some of its members for learners; others go by the entries.
+    /// Demotes permanently lost members to learners, so that recovered and other replicas can be compared.
     func leveled(_ configuration: GroupConfiguration) -> GroupConfiguration {
         var next = configuration
         for index in next.descriptor.members.indices where givenUp.contains(next.descriptor.members[index].store) {
@@ -170,7 +170,7 @@ extension Checker {
 
     private func note(_ found: GroupConfiguration, in group: GroupID) {
         var found = leveled(found)
-        // There it says which copy it is, and each replica is its own.
+        // In the initial configuration, the revision identifies the replica and so differs between replicas.
         if found.index == .zero { found.descriptor.revision = 0 }
         guard let known = configurations[group]?.last(where: { $0.index <= found.index }) else {
             configurations[group, default: []].append(found)
@@ -180,7 +180,7 @@ extension Checker {
             if known.descriptor != found.descriptor { fail("equal configurations", "\(group): \(known), \(found)") }
             return
         }
-        // Of those below the newest all are known: they were noted when they were committed.
+        // Every configuration before the newest one was recorded when it was committed.
         guard known == configurations[group]?.last else {
             return fail("equal configurations", "\(group) has \(found), which was never committed")
         }

@@ -5,7 +5,7 @@ import Topology
 // What committed entries make of the metadata.
 extension Checker {
     func apply(metadata entry: Entry) {
-        // Before all nodes know it a request may take effect once more.
+        // Until this feature is enabled, a repeated request may take effect twice.
         let isOnce = topology.isEnabled(.singleRequests)
         for applied in topology.apply(entry) {
             let hasChanged = !applied.changes.isEmpty && applied.request != .none
@@ -25,14 +25,14 @@ extension Checker {
         if let difference = simulation.rounds.difference(in: topology) { fail("metadata", difference) }
     }
 
-    /// A queue that goes by itself has taken nobody since that was decided.
+    /// Checks that an auto-delete or expiring queue was sealed against new consumers before its deletion.
     private func checkEnd(of queue: QueueRecord) {
         simulation.coverage.add(.endedLease)
         guard let model = models[queue.group], model.version >= 3, !model.isSealed else { return }
         fail("queues in use stay", "\(queue.name), \(queue.group), is deleted and may have consumers")
     }
 
-    /// What a leader asks of a queue's machine is what the queue's type says, once the leader can know it.
+    /// Checks that a queue's rules match its type, once the leader can know the type.
     func checkType(_ model: QueueModel, of group: GroupID) {
         guard let queue = topology.queue(group: group), queue.followsType,
             let since = enabledAt[topology.hasClassicDefaults(queue) ? .untypedQueueDefaults : .queueTypes],

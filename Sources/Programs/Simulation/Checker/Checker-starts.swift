@@ -5,11 +5,11 @@ import Topology
 
 // What a start finds.
 extension Checker {
-    /// A process has recovered its store: what it promised before must be in it.
+    /// Checks that a recovered data directory has every term, vote and entry that it has acknowledged to its peers.
     func recovered(_ node: NodeID, _ store: RecoveredStore) {
         if !store.mayVote {
             guard simulation.lostNode == node else { return fail("recovery", "\(node) lost records to a crash") }
-            // It does not vote any more, and nobody counts on what it has acknowledged.
+            // The node no longer votes, so no group relies on its acknowledgements.
             forgetPromises(of: store.storeID)
         }
         disks[store.storeID] = DiskLog(store)
@@ -19,11 +19,11 @@ extension Checker {
             guard let created = group.created.flatMap({ try? GroupDescriptor(decoding: $0) }) else { continue }
             instances[StoredReplica(store: store.storeID, group: group.group)] = created.revision
         }
-        // Nothing that it has forgotten may count for anybody.
+        // A rolled-back data directory is expected to have lost acknowledged data.
         if !forgetful.contains(store.storeID) { checkPromises(of: node, store) }
     }
 
-    /// A process has made its replicas of what it recovered: on a disk that was never damaged each has its vote.
+    /// Checks that every recovered replica may vote, unless the disk was damaged or rolled back.
     func restored(_ process: SimulatedProcess) {
         guard !simulation.isSuspect(process.node), !forgetful.contains(process.shard.store) else { return }
         for group in process.replicaGroups where process.shard(of: group).replicaState(of: group)?.mayVote == false {

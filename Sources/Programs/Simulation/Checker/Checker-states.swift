@@ -34,15 +34,15 @@ extension Checker {
         }
     }
 
-    /// What a transfer leaves out, because a committed command behind its snapshot acknowledged it, is missing only
-    /// until the replica has applied that command, too.
+    /// Whether the model still needs an entry. A snapshot transfer omits entries whose messages a later committed
+    /// command acknowledges, so a replica may lack them until it applies that command.
     private func isLive(_ index: LogIndex, in group: GroupID) -> Bool {
         guard let model = models[group] else { return simulation.mqtt?.model.isLive(index, in: group) ?? true }
         return model.machine.liveIndices.contains { $0.contains(index) }
     }
 
-    /// Entries of an interrupted transfer may have taken the place of others, none of which can be committed: the last
-    /// one found is no less than any acknowledged one that is.
+    /// An interrupted snapshot transfer may overwrite only uncommitted entries. The recovered log must therefore be at
+    /// least as up to date as any committed entry that the replica has acknowledged.
     func checkBound(of promise: Promise, in found: RecoveredGroup, at node: NodeID) {
         let committed = committed[found.group] ?? []
         let index = promise.acknowledged

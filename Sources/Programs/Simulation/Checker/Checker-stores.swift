@@ -5,21 +5,21 @@ import Raft
 import Replication
 import Topology
 
-// Disks that leave their machines and come back, and the processes on them.
+// Checks for data directories that are unmounted, replaced or rolled back, and for the processes on them.
 extension Checker {
     /// A data directory is in no machine at the moment.
     func unmounted(_ store: StoreID) { displaced.insert(store) }
 
-    /// A data directory is lost for good, or set aside: another one speaks for the node.
+    /// Records that a data directory is permanently lost or set aside.
     func lost(_ store: StoreID) {
         forgetful.remove(store)
         forgetPromises(of: store)
     }
 
-    /// A data directory is an older copy of itself from now on.
+    /// Records that a data directory was rolled back to an older copy.
     func wentBack(_ store: StoreID?) { if let store { forgetful.insert(store) } }
 
-    /// Whether anything that was said on the data directory has counted for the metadata.
+    /// Whether the data directory has ever voted or acknowledged an entry in the metadata group.
     func hasCounted(_ store: StoreID) -> Bool {
         acknowledgements.keys.contains { $0.group == .topology && $0.instance.store == store }
             || votes.keys.contains { $0.group == .topology && $0.voter.store == store }
@@ -49,16 +49,16 @@ extension Checker {
 
     // MARK: Processes
 
-    /// A process is linked with another one, and may say something.
+    /// Checks the incarnation (start number) of a process that has opened a peer link.
     func linked(_ process: SimulatedProcess) {
-        // What was promised before its disk was put back is forgotten, and what is promised from now on is not.
+        // Acknowledgements from before a rollback are void, but those from now on are binding.
         if forgetful.remove(process.shard.store) != nil { forgetPromises(of: process.shard.store) }
         let name = (incarnation: process.shard.incarnation, since: process.startedAt)
         guard let known = speakers[process.node], known.incarnation >= name.incarnation else {
             speakers[process.node] = name
             return
         }
-        // One that comes behind a later one is not listened to for long.
+        // A lower incarnation is harmless, because peers soon refuse it.
         if known.incarnation == name.incarnation && known.since != name.since {
             fail(
                 "incarnations",
@@ -66,16 +66,16 @@ extension Checker {
         }
     }
 
-    /// A leader has met another process of a node than before, or does not let it in. What its predecessors have
-    /// acknowledged in this term counts no more until it has said the same.
+    /// Records that a leader has met or refused a new process of a node. The acknowledgements of the node's earlier
+    /// processes in this term no longer count until the new one repeats them.
     func restarted(_ process: SimulatedProcess, at leader: SimulatedProcess) {
         restarts[leader.node, default: [:]][0, default: []].append(process.identity)
     }
 
-    /// What a leader has committed in the tick in which it met them may have counted before.
+    /// Voids the acknowledgements of restarted peers after the tick, whose commits may still have relied on them.
     func forgetRestarted(at leader: SimulatedProcess, _ shard: Shard) {
         for process in restarts[leader.node]?.removeValue(forKey: shard.number) ?? [] {
-            // The workers hear of it with this tick of the main shard.
+            // The worker shards learn of the restart from this tick of the main shard.
             for worker in leader.workers where shard.number == 0 {
                 restarts[leader.node]?[worker.shard.number, default: []].append(process)
             }
@@ -91,7 +91,7 @@ extension Checker {
 
     // MARK: Stores
 
-    /// The metadata have another data directory in a node's place: it has lost its own, or that is away.
+    /// Checks that the metadata replaces a node's data directory only if that was lost or unmounted.
     func checkReplacement(of node: NodeID, by store: StoreID) {
         guard let old = topology.stores(of: node).dropLast().last?.store, !old.isAwaited, !store.isAwaited,
             !displaced.contains(old)
@@ -99,7 +99,7 @@ extension Checker {
         fail("replacement", "\(node) is recorded with \(store), but never lost \(old)")
     }
 
-    /// A node's data directory is refused for good: no group needs it.
+    /// Checks that no group needs a data directory that is permanently refused.
     func checkRetirement(of store: StoreID, at node: NodeID, by peer: NodeID) {
         for group in simulation.expectedGroups {
             guard let member = configurations[group]?.last?.descriptor.member(node), member.store == store,
@@ -110,17 +110,17 @@ extension Checker {
         }
     }
 
-    /// Whether a data directory has the last that is committed.
+    /// Whether a data directory has the group's last committed entry.
     func hasAllCommitted(_ store: StoreID, _ group: GroupID) -> Bool {
         guard let last = committed[group]?.last else { return true }
         return disks[store]?.has(group, LogIndex(UInt64(committed[group]?.count ?? 0)), of: last.term) ?? false
     }
 
-    /// Whether all that is committed is on the disks of a majority, of which these members count.
+    /// Whether the members selected by `counts` include a majority that has all committed entries on disk.
     func isKept(_ group: GroupID, by counts: (GroupDescriptor.Member) -> Bool) -> Bool {
         guard let last = committed[group]?.last else { return true }
         let index = LogIndex(UInt64(committed[group]?.count ?? 0))
-        // A leader may be about to have other members, by whom it counts already.
+        // A leader uses a new configuration before it is committed.
         let known = simulation.processes.compactMap { $0.shard(of: group).inspector.configurations(of: group).last }
         return ([configurations[group]?.last].compactMap(\.self) + known).contains { configuration in
             let voters = configuration.descriptor.members.filter { $0.role == .voter && !givenUp.contains($0.store) }

@@ -5,15 +5,14 @@ import Raft
 import Replication
 import Topology
 
-/// Watches every step of every process, and knows what must never happen. The first broken invariant ends the
-/// simulation.
+/// Checks the invariants after every step of every process. The first violation ends the simulation.
 final class Checker {
     struct GroupTerm: Hashable {
         var group: GroupID
         var term: Term
     }
 
-    /// A copy of a group in a data directory. What it promised binds no other, on its node or in its place.
+    /// One lifetime of a replica in a data directory. Its votes and acknowledgements do not bind a successor.
     struct ReplicaInstance: Hashable {
         var store: StoreID
         /// See `QueueReplica.since`.
@@ -50,7 +49,7 @@ final class Checker {
         func hash(into hasher: inout Hasher) { hasher.combine(group.rawValue << 8 ^ UInt64(node.rawValue)) }
     }
 
-    /// What a data directory has of a group.
+    /// Identifies a group's replica by its data directory.
     struct StoredReplica: Hashable {
         var store: StoreID
         var group: GroupID
@@ -58,7 +57,7 @@ final class Checker {
         func hash(into hasher: inout Hasher) { hasher.combine(store.low ^ group.rawValue) }
     }
 
-    /// What a replica said to others and so must still know after a crash.
+    /// The term and the acknowledgement that a replica has sent to its peers, and must still have after a crash.
     struct Promise {
         var term = Term.zero
         var acknowledged = LogIndex.zero
@@ -78,36 +77,36 @@ final class Checker {
     unowned let simulation: Simulation
     var leaders: [GroupTerm: NodeID] = [:]
     var votes: [Ballot: NodeID] = [:]
-    /// The highest index acknowledged by a copy, as far as it counts for whoever leads in that term.
+    /// The highest index that each replica has acknowledged to the leader of a term.
     var acknowledgements: [Acknowledger: LogIndex] = [:]
-    /// By node and shard, the restarted peers that it has met since it was last observed.
+    /// The restarted peers that each shard of each node has met since its last observed tick.
     var restarts: [NodeID: [Int: [PeerIdentity]]] = [:]
-    /// The members that committed entries brought, by group, ascending.
+    /// The committed configurations of each group, in log order.
     var configurations: [GroupID: [GroupConfiguration]] = [:]
     var entries: [EntryName: (checksum: UInt32, previous: Term?)] = [:]
-    /// Entries that nobody was seen to apply: who does may have no copy any more by then that can be read.
+    /// Entries that no replica has applied yet. By then, the replica's own copy may be unreadable.
     var unapplied: [EntryName: Entry] = [:]
     var promises: [StoredReplica: Promise] = [:]
-    /// Which of a node's copies of a group a data directory has; see `QueueReplica.since`.
+    /// The `QueueReplica.since` of the replica that each data directory currently holds.
     var instances: [StoredReplica: UInt64] = [:]
     var removedReplicas = RemovedReplicas()
     /// Data directories that were put back to an older copy.
     var forgetful: Set<StoreID> = []
     /// Data directories that were not in their machine at some time.
     var displaced: Set<StoreID> = []
-    /// Data directories that are lost for good, of those that were a majority.
+    /// The data directories that were permanently lost as part of a majority.
     var givenUp: Set<StoreID> = []
-    /// The newest process of each node that was linked with others: its number, and when it began.
+    /// The incarnation and start time of each node's newest process that has had a peer link.
     var speakers: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
     /// Requests that have changed the metadata.
     var changed: [TopologyRequestID: LogIndex] = [:]
-    /// All that was applied, where a majority may be lost.
+    /// All applied entries, kept only in runs that may lose committed entries.
     var history: [GroupID: [Entry]] = [:]
-    /// Where the longest log that a lost majority has left ends, until the group has a leader.
+    /// The end of each group's longest surviving log, from the loss of a majority until the next election.
     var longest: [GroupID: (index: LogIndex, term: Term)] = [:]
-    /// Per group, from index 1.
+    /// The committed entries of each group, from index 1.
     var committed: [GroupID: [Committed]] = [:]
-    /// What each living replica was seen to be at last.
+    /// The last observed state of each running replica.
     var seen: [Replica: ReplicaState] = [:]
     /// Leaders that have committed nothing in their term.
     var uncommitted: Set<Replica> = []
@@ -135,20 +134,20 @@ final class Checker {
         var isReceivedFresh = false
         /// The transaction that published it was taken back.
         var isWithdrawn = false
-        /// Nil for one that waits for a time before it takes its place.
+        /// The sequence within which the message must stay in order; nil for a delayed message.
         var line: PublisherLine?
     }
 
-    /// By number of the message, from 1.
+    /// All published messages, by message number from 1.
     var published: [Published] = []
-    /// Of messages that were moved in a transaction, what was published in their place.
+    /// The copies that were published for each message that a transaction moved.
     var movedCopies: [UInt64: [UInt64]] = [:]
-    /// Queues that somebody has deleted, and those that somebody wants to have deleted if they are empty.
+    /// Queues that clients have deleted. `deletions` counts the pending deletions with `if-empty`.
     var deletedGroups: Set<GroupID> = []
     var deletions: [GroupID: Int] = [:]
     /// Queues for dead letters.
     var letterGroups: Set<GroupID> = []
-    /// Most disks of such a queue were lost.
+    /// Whether a dead-letter queue has lost the majority of its disks.
     var hasLostLetters = false
     var publishers: [(group: GroupID, count: UInt64)] = []
     var confirmedCount: UInt64 = 0
@@ -159,7 +158,7 @@ final class Checker {
 
     // MARK: Ticks
 
-    /// A tick of a shard has ended with this output, of which nothing has happened yet.
+    /// Checks the output of a shard's tick, before any of it is written or sent.
     func observe(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
         takeovers.observe(process)
         guard isWatched(process, shard, output) else { return }
@@ -189,7 +188,7 @@ final class Checker {
             }
         }
         for (to, payload) in output.payloads {
-            // What a copy said last says nothing of the one that was made in its place since.
+            // The last messages of a removed replica must not be attributed to its successor.
             for item in PeerPayloadItem.items(of: payload) where item.kind == .raft {
                 let replica = StoredReplica(store: process.shard.store, group: item.group)
                 if let instance = removedReplicas.speaker(replica, at: simulation.now), !isOwnWord(item, of: process) {
@@ -214,8 +213,8 @@ final class Checker {
         forgetRestarted(at: process, shard)
     }
 
-    /// Whether the copy that is there now may say this: it has what it acknowledges. With a quick disk that is so soon
-    /// after the last one has gone.
+    /// Whether an acknowledgement can come from the current replica, because it has the entry on disk. With a fast
+    /// disk, that happens soon after its predecessor was removed.
     private func isOwnWord(_ item: PeerPayloadItem, of process: SimulatedProcess) -> Bool {
         guard case .appendReply(let reply)? = item.raftMessage, reply.isAccepted,
             let state = process.shard(of: item.group).replicaState(of: item.group), state.term == reply.term
@@ -232,10 +231,10 @@ final class Checker {
 
     // MARK: Raft
 
-    /// - Parameter isCertain: what precedes the entry is still what preceded it when it was appended.
+    /// - Parameter isCertain: whether the preceding entry is unchanged since this one was appended.
     private func appended(_ process: SimulatedProcess, _ entry: Entry, isCertain: Bool) {
-        // What came with a snapshot is not of the replica's own log; after a start among it, it may stand in there, and
-        // above the commit index nothing says what joins until everything that came is known to be committed.
+        // Entries that arrive with a snapshot may appear in the log after a restart during the transfer. Above the
+        // commit index, log matching holds again only when all of them are known to be committed.
         let state = process.shard(of: entry.group).replicaState(of: entry.group)
         let isCounted = state.map { $0.mayVote && $0.isJoined || entry.index <= $0.commit.next } ?? false
         let isOwn =
@@ -264,7 +263,7 @@ final class Checker {
 
     private func lowerPromise(_ replica: StoredReplica, below index: LogIndex) {
         guard let promise = promises[replica], promise.acknowledged >= index else { return }
-        // What lies below was durable with it; it is not followed entry by entry.
+        // Earlier entries were durable too, but only the last acknowledged one is tracked.
         promises[replica]?.acknowledged = .zero
     }
 
@@ -303,12 +302,12 @@ final class Checker {
             simulation.coverage.add(.transfer)
         case .leaderGone(let term):
             revealed = term
-            // A replica in doubt has the group go on in another term.
+            // A replica with an unverified log forces the group into a new term.
             if let latest = leaderTerms[item.group], latest.term < term {
                 leaderTerms[item.group]?.movedAt = simulation.now
             }
         }
-        // What was waiting for the disk when the group was deleted promises nothing.
+        // Messages that waited for a sync while the group was deleted are not binding.
         guard process.shard(of: item.group).replicaState(of: item.group) != nil else { return }
         if revealed > promises[replica]?.term ?? .zero { promises[replica, default: Promise()].term = revealed }
     }

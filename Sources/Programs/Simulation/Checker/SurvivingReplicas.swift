@@ -2,24 +2,24 @@ import LogStore
 import Primitives
 import Replication
 
-/// What is left of the groups when most disks are lost for good: by it the checker knows what may be gone.
+/// The logs that remain after the permanent loss of a majority. They tell the checker which entries may be gone.
 struct SurvivingReplicas {
-    /// A voter's copy of a group, on a disk that is left.
+    /// A voter's replica on a surviving disk.
     struct SurvivingReplica {
         var node: NodeID
         var found: RecoveredGroup
         var losses: GroupLosses
 
-        /// What an election goes by.
+        /// The last term and index, by which elections compare logs.
         var end: (Term, LogIndex) { (losses.lastTerm, losses.lastIndex) }
     }
 
     /// The nodes whose disks are left.
     let survivors: [NodeID]
     private var replicas: [GroupID: [SurvivingReplica]] = [:]
-    /// What the disks have of each group, be it of use or not.
+    /// Every surviving log of each group, including those of replicas that cannot vote.
     private var groups: [GroupID: [RecoveredGroup]] = [:]
-    /// All that is left of the logs, whoever has it.
+    /// The entries that any surviving disk holds.
     private var entries: Set<Checker.EntryName> = []
 
     /// One of the disks that are left is an older copy, so every group may have lost entries.
@@ -41,20 +41,20 @@ struct SurvivingReplicas {
         }
     }
 
-    /// Whether some copy of the group has to go on without a majority of the members that it knows, or none is left: a
-    /// member that had not begun one begins with nothing.
+    /// Whether some replica has lost the majority of its configuration, or no replica has survived. A member that had
+    /// not created its replica yet starts with an empty log.
     func isBroken(_ group: GroupID) -> Bool {
         hasOlderCopy || replicas[group]?.contains { $0.losses.quorumState != .goesOn } ?? (groups[group] == nil)
     }
 
     func has(_ name: Checker.EntryName) -> Bool { entries.contains(name) }
 
-    /// The copy with the longest log, of those that could lead: it has everything committed that any of them has.
+    /// The undamaged replica with the most up-to-date log. It has every committed entry that the others have.
     func longest(of group: GroupID) -> SurvivingReplica? {
         replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.max { $0.end < $1.end }
     }
 
-    /// Whether the longest copy finds those whose votes it needs.
+    /// Whether the replica with the longest log can get the votes that it needs.
     func canGoOn(_ group: GroupID) -> Bool {
         guard let longest = longest(of: group) else { return false }
         let whole = replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
@@ -64,8 +64,7 @@ struct SurvivingReplicas {
             ? heard == longest.losses.survivors.count : heard > longest.losses.members.count / 2
     }
 
-    /// How many of the committed entries the longest copy has. Where none could lead, the others still start with what
-    /// they have.
+    /// The number of committed entries in the longest log. If no replica can lead, any surviving log counts.
     func count(of committed: [Checker.Committed], in group: GroupID) -> Int {
         let logs = longest(of: group).map { [$0.found] } ?? groups[group] ?? []
         return logs.map { count(of: committed, in: $0) }.max() ?? 0

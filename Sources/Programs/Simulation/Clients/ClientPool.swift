@@ -4,7 +4,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Who is connected to one process: publishers and consumers of all queues, and who declares what is missing.
+/// The clients of one process: publishers and consumers of all queues, and a channel that declares missing queues.
 final class ClientPool {
     unowned let process: SimulatedProcess
     var simulation: Simulation { process.simulation }
@@ -13,9 +13,9 @@ final class ClientPool {
     private var connectionClients: [any SimulatedConnectionClient] = []
     private var users: [QueueWorkload] = []
     private var movers: [QueueMover] = []
-    /// Declares and deletes.
+    /// The channel that declares and deletes queues.
     private var adminChannel: SimulatedChannel?
-    /// Questions for counts that are not answered.
+    /// The number of unanswered requests for queue counts.
     private var openCounts = 0
     private var ticks: UInt64 = 0
 
@@ -32,7 +32,7 @@ final class ClientPool {
 
     func start() { scheduleOperation() }
 
-    /// The process is over. What had left it is read still.
+    /// Ends the clients of a dead process. They still read the bytes that it had sent.
     func crash() {
         for connection in connections {
             connection.socket.read()
@@ -46,7 +46,7 @@ final class ClientPool {
         simulation.mqtt?.crashed(process)
     }
 
-    /// Whether every question and every publish was answered.
+    /// Whether every request and every publish was answered.
     var isSettled: Bool {
         openCounts == 0 && adminChannel?.isSettled ?? true && users.allSatisfy(\.isSettled)
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
@@ -113,7 +113,7 @@ final class ClientPool {
     }
 
     private var queues: [QueueRecord] {
-        // Of some queues others take care, as long as anything happens there.
+        // Some queues are reserved for other workloads, most of them only until the final phase.
         process.broker.oldestTopology.queues(vhost: "/").filter {
             $0.name != ClientPool.passing && $0.type != .stream && !LinkRoute.isQueue($0.name)
                 && !LeasedQueues.contains($0)
@@ -194,7 +194,7 @@ final class ClientPool {
         }
     }
 
-    /// The final phase: every queue gets a consumer here that takes all there is.
+    /// Gives every queue a consumer on this node, for the final phase.
     private func drain() {
         for queue in queues {
             guard !simulation.plan.isMoved(queue.name) else {
@@ -241,13 +241,13 @@ final class ClientPool {
         } else if process.shard.topologyApplied.rawValue % 2 == 0 {
             declare(ClientPool.passing, [:], adminChannel)
         } else {
-            // This node has it alone.
+            // A transient queue has a replica on this node only.
             adminChannel.ask(.queueDeclare(QueueDeclare(queue: ClientPool.passing, autoDelete: true))) { _ in }
         }
         simulation.countOperation()
     }
 
-    /// Where dead letters go, before anything can die.
+    /// Declares the dead-letter exchange and its queue, before any queue that uses them.
     private func declareLetters(_ adminChannel: SimulatedChannel) {
         let name = QueueHabits.letters
         adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
@@ -255,7 +255,7 @@ final class ClientPool {
         adminChannel.ask(.queueBind(QueueBind(queue: name, exchange: name))) { _ in }
     }
 
-    /// As far as this node knows: one that is not heard may send messages by the bindings that it knows of.
+    /// Whether this node knows both bindings of `pair`. An unreachable node may route by outdated bindings.
     var isPairBound: Bool { process.broker.oldestTopology.bindings(source: ClientPool.pair, vhost: "/").count == 2 }
 
     private func bindPair(_ adminChannel: SimulatedChannel) {

@@ -1,8 +1,8 @@
 import Primitives
 
-/// What a message's body says of itself, so that whoever meets it knows what it is and whether it is whole.
+/// The identity that a message carries in its body, from which any reader can also verify the rest of the body.
 struct MessageStamp: Hashable {
-    /// Unique in the simulation, from 1.
+    /// The message's number, unique in the simulation, from 1.
     var message: UInt64
     /// Unique publisher session.
     var publisher: UInt64
@@ -11,7 +11,7 @@ struct MessageStamp: Hashable {
 
     static let size = 24
 
-    /// A body of so many bytes, at least `size`.
+    /// Returns a body of `count` bytes, which must be at least `size`.
     func body(count: Int) -> Bytes {
         var writer = ByteWriter(capacity: count)
         writer.append(maximum: count) { pointer in
@@ -33,7 +33,7 @@ struct MessageStamp: Hashable {
 }
 
 extension MessageStamp {
-    /// Nil when the body is not one that `write` made.
+    /// Fails if the body was not produced by `write`, or was altered.
     init?(_ body: UnsafeRawBufferPointer) {
         guard body.count >= MessageStamp.size else { return nil }
         message = body.loadUnaligned(fromByteOffset: 0, as: UInt64.self)

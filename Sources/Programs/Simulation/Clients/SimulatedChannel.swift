@@ -8,19 +8,19 @@ struct ReceivedMethod {
     var headers: FieldTable?
 }
 
-/// A client's end of a channel: puts frames together, and answers to questions.
+/// A client's end of a channel. It assembles frames into messages, and matches replies to requests.
 final class SimulatedChannel {
     private unowned let connection: SimulatedConnection
     let number: UInt16
     private(set) var isOpen = true
-    /// What was asked and is not answered, in order.
+    /// The unanswered requests, in order.
     private var requests = Ring<(asked: Method, answer: (ReceivedMethod) -> Void)>()
-    /// The method whose content is on its way, and how much of it there will be.
+    /// The method whose content frames are still arriving, and the size of its body.
     private var pending: (heard: ReceivedMethod, size: Int)?
     private var body = ByteWriter()
-    /// Somebody who is no `QueueWorkload` waits for confirms.
+    /// Whether a publisher other than a `QueueWorkload` is waiting for confirms.
     var isAwaitingConfirms = false
-    /// Gets what nobody asked for.
+    /// Receives the methods that are not replies to a request.
     var onMethod: (ReceivedMethod) -> Void = { _ in }
 
     init(_ connection: SimulatedConnection, number: UInt16) {
@@ -39,7 +39,7 @@ final class SimulatedChannel {
         if isOpen { connection.send(method, channel: number) }
     }
 
-    /// Says something that is answered; never, when the channel ends before.
+    /// Sends a request. `answer` is never called if the channel ends first.
     func ask(_ method: Method, _ answer: @escaping (ReceivedMethod) -> Void) {
         guard isOpen else { return }
         requests.append((method, answer))
@@ -50,7 +50,7 @@ final class SimulatedChannel {
         if isOpen { connection.publish(publish, properties, body, channel: number) }
     }
 
-    /// Ends it in order: what the broker has written until then is heard.
+    /// Closes the channel gracefully. Everything that the broker sends before `close-ok` is still received.
     func close(_ done: @escaping () -> Void) {
         ask(.channelClose(ChannelClose(replyCode: 200, replyText: "", classID: 0, methodID: 0))) { [self] _ in
             end()

@@ -43,9 +43,9 @@ struct OutgoingMessage {
     let routingKey: String
     var size = MessageStamp.size
     var options = PublishOptions()
-    /// Whether it carries a publisher name and a publishing ID, by which the queue drops duplicates.
+    /// Whether the message carries a publisher name and a publishing ID, by which the queue drops duplicates.
     var isNumbered = false
-    /// Whether the broker is asked to return it if it is unroutable, where the protocol can do that.
+    /// Whether the broker should return the message if it is unroutable, where the protocol can do that.
     var isMandatory = false
 
     init(_ stamp: MessageStamp, exchange: String, routingKey: String) {
@@ -70,7 +70,7 @@ struct IncomingMessage {
 enum ClientSettlement {
     case acknowledge
     case requeue
-    /// Requeues it as a failed delivery, where the protocol tells the two apart.
+    /// Requeues the message and counts a failed delivery, where the protocol can express that.
     case fail
     case discard
 }

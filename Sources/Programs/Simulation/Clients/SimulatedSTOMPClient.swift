@@ -6,8 +6,8 @@ import STOMPServer
 
 /// A `SimulatedClient` on a STOMP connection of its own. Receipts are its confirms.
 ///
-/// It draws the protocol version for the connection, and the acknowledgement mode for each subscription. It does not
-/// wait for an answer before the next frame, and its frames reach the broker in pieces of any size.
+/// The client draws its protocol version, and an acknowledgement mode for each subscription. It does not wait for an
+/// answer before the next frame, and its frames reach the broker in pieces of any size.
 final class SimulatedSTOMPClient: SimulatedConnectionClient {
     private enum State {
         case open

@@ -1,17 +1,15 @@
 import Primitives
 
-/// The virtual clock and everything that will happen: events in the order of their times, and of their scheduling where
-/// times are equal.
+/// The virtual clock and its pending events. Events run in order of time, and then in order of scheduling.
 final class Scheduler {
     private struct Event {
         var time: UInt64
         var sequence: UInt64
-        /// Where its action is: moving an event in the heap touches no reference.
+        /// The index into `actions`, so that moving an event in the heap needs no reference counting.
         var slot: Int
     }
 
-    /// What happens, and to whom: an action of a process happens only while the process lives, and when its strand
-    /// runs.
+    /// The work of an event. A process's action runs only while the process is alive and its thread is not paused.
     private struct Action {
         var process: SimulatedProcess?
         var strand = SimulatedProcess.Strand.loop
@@ -60,7 +58,7 @@ final class Scheduler {
 
     func after(_ delay: Interval, _ action: @escaping () -> Void) { at(now + delay, action) }
 
-    /// Lets the next event happen, if it is not after `limit`; else the clock moves there.
+    /// Runs the next event. If none is due by `limit`, advances the clock to `limit` and returns false.
     func step(until limit: Instant) -> Bool {
         guard let first = heap.first, first.time <= limit.nanoseconds else {
             now = limit

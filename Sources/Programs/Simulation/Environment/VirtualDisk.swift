@@ -1,7 +1,7 @@
 import Primitives
 
-/// A disk in memory that loses what was not synced: when power fails, every such sector is kept, lost or torn for
-/// itself, a file that grew may be shorter, and of the directory's changes a prefix stays.
+/// An in-memory disk that loses unsynced data. At a power failure, each unsynced sector is independently kept, lost or
+/// torn, a file that grew may shrink, and only a prefix of the directory changes survives.
 ///
 /// What a process wrote survives the process: the page cache shows it to the next one, synced or not.
 /// Confined to the simulation's one thread.
@@ -18,29 +18,29 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     static let sector = 512
 
     private var files: [VirtualFile] = []
-    /// Names as they are, as they are durable, and what was done in between.
+    /// The current directory, which is `durableNames` with `changes` applied.
     private var names: [String: Int] = [:]
     private var durableNames: [String: Int] = [:]
     private var changes: [DirectoryChange] = []
 
-    /// The next reads, so many, fail.
+    /// The number of upcoming reads that fail.
     var readErrorsLeft = 0
     /// The next sync fails, once.
     var failsNextSync = false
-    /// Power fails at the change after so many; nil for never.
+    /// The number of changes that succeed before power fails; nil for never.
     var changesLeft: Int?
     /// Power has failed: nothing works until `crash`.
     private(set) var isOff = false
     /// Called when power fails.
     var onPowerLoss: () -> Void = {}
-    /// Bytes that all files may take; nil while there is space enough.
+    /// The most bytes that all files together may take; nil for no limit.
     private var capacity: Int?
     /// Failures that the process has met.
     private(set) var readErrors: UInt64 = 0
     private(set) var failedSyncs: UInt64 = 0
     /// Writes, reservations and creations that a full disk refused.
     private(set) var refusals: UInt64 = 0
-    /// For a planted bug: a write of what the page cache shows anyway does nothing.
+    /// For a planted bug: writes that equal the contents of the page cache are skipped.
     var skipsEqualWrites = false
     /// For a planted bug: the directory is not synced.
     var skipsDirectorySyncs = false
@@ -154,7 +154,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         changes = []
     }
 
-    /// A change needs power.
+    /// Counts a change towards the planned power failure, and throws once power is off.
     private func draw(_ operation: String) throws(DiskFailure) {
         if changesLeft == 0 && !isOff {
             isOff = true
@@ -181,7 +181,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         }
     }
 
-    /// What the disk still takes.
+    /// The number of free bytes.
     private var space: Int {
         guard let capacity else { return .max }
         return max(0, capacity - names.values.reduce(0) { $0 + files[$1].bytes.count })
@@ -204,7 +204,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
 
     // MARK: Faults
 
-    /// Another disk with the same files, on the platters and in the page cache. What fails here works there.
+    /// Returns a disk with the same durable and cached contents, but without the planned failures.
     func copy() -> VirtualDisk {
         let copy = VirtualDisk()
         copy.files = files
@@ -214,7 +214,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         return copy
     }
 
-    /// Others take all space but for so many bytes.
+    /// Limits the capacity so that only `count` bytes are free.
     func fill(leaving count: Int) {
         capacity = names.values.reduce(count) { $0 + files[$1].bytes.count }
     }
@@ -222,7 +222,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     /// There is space enough again.
     func free() { capacity = nil }
 
-    /// Nothing fails any more that has not failed.
+    /// Cancels all planned failures. Existing damage stays.
     func recover() {
         readErrorsLeft = 0
         failsNextSync = false
@@ -248,7 +248,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         for change in changes[..<kept] { VirtualDisk.apply(change, to: &durableNames) }
         names = durableNames
         changes = []
-        // What no name leads to any more is free space.
+        // Files without a directory entry are freed.
         let named = Set(names.values)
         for number in files.indices where !named.contains(number) { files[number] = VirtualFile() }
         return loss
@@ -262,12 +262,12 @@ final class VirtualDisk: Disk, @unchecked Sendable {
 
     func count(of file: File) -> Int { files[file.number].bytes.count }
 
-    /// What the page cache shows, whatever the device would say.
+    /// Returns bytes from the page cache, ignoring read errors.
     func contents(_ file: File, _ range: Range<Int>) -> [UInt8] {
         Array(files[file.number].bytes[range.clamped(to: 0..<files[file.number].bytes.count)])
     }
 
-    /// Other bytes stand in the file, on the platter, too; it does not grow.
+    /// Overwrites bytes in the page cache and on the platter, without growing the file.
     func impose(_ bytes: [UInt8], on file: File, at offset: Int, except spared: Range<Int>? = nil) {
         for (position, byte) in zip(offset..., bytes) where position < files[file.number].bytes.count {
             if spared?.contains(position) ?? false { continue }
@@ -275,10 +275,10 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         }
     }
 
-    /// The device does not give these sectors any more, until they are written.
+    /// Makes reads of these sectors fail until they are written again.
     func makeUnreadable(_ file: File, _ range: Range<Int>) { files[file.number].makeUnreadable(range) }
 
-    /// The file is gone for good.
+    /// Deletes a file durably, without a directory sync.
     func lose(_ name: String) {
         names[name] = nil
         durableNames[name] = nil
@@ -290,7 +290,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         }
     }
 
-    /// Lets somebody look who is no part of the cluster: errors that pass do not meet him.
+    /// Runs `body` without transient read errors or power failure, for inspections from outside the cluster.
     func observed<T>(_ body: () -> T) -> T {
         let (left, wasOff) = (readErrorsLeft, isOff)
         (readErrorsLeft, isOff) = (0, false)

@@ -4,9 +4,9 @@ import Primitives
 struct VirtualFile {
     /// A sector that was written since it was last synced.
     private struct DirtySector {
-        /// What is on the platter; shorter where the file was.
+        /// The sector's durable contents, which are shorter if the file ended within it.
         var before: [UInt8]
-        /// A sync of it failed: it counts as clean, so no later sync writes it.
+        /// After a failed sync the sector counts as clean, so no later sync writes it.
         var isForgotten = false
     }
 
@@ -14,7 +14,7 @@ struct VirtualFile {
     private var dirty: [Int: DirtySector] = [:]
     /// Length at the last sync.
     private var durableLength = 0
-    /// Sectors that the device does not give.
+    /// The sectors whose reads fail.
     private var unreadable: Set<Int> = []
 
     private static func sectors(_ range: Range<Int>) -> ClosedRange<Int> {
@@ -29,14 +29,14 @@ struct VirtualFile {
         for number in VirtualFile.sectors(range) { unreadable.insert(number) }
     }
 
-    /// Makes room for a write and keeps what it overwrites.
+    /// Extends the file for a write, and saves the durable contents of the affected sectors.
     mutating func prepare(_ range: Range<Int>) {
         if bytes.count < range.upperBound {
             bytes.append(contentsOf: repeatElement(0, count: range.upperBound - bytes.count))
         }
         let size = VirtualDisk.sector
         for number in VirtualFile.sectors(range) {
-            // The device writes it elsewhere.
+            // The device remaps a bad sector when it is written.
             if !unreadable.isEmpty { unreadable.remove(number) }
             guard dirty[number] == nil else {
                 dirty[number]?.isForgotten = false
@@ -56,7 +56,7 @@ struct VirtualFile {
         durableLength = bytes.count
     }
 
-    /// As Linux has it: the pages count as clean, can be read, and are gone after the next power failure.
+    /// As on Linux, pages whose sync failed count as clean and stay readable, but are lost at the next power failure.
     mutating func failSync() {
         for number in dirty.keys { dirty[number]?.isForgotten = true }
     }
@@ -88,7 +88,7 @@ struct VirtualFile {
             }
             if kept > 0 { longest = max(longest, start + kept) }
         }
-        // The length is a datum of its own, somewhere between what must and what may be.
+        // The length is stored separately, so it may lie anywhere between the surviving data and the cached end.
         let excess = bytes.count - longest
         if excess > 0 && random.oneIn(2) {
             bytes.removeLast(random.oneIn(2) ? excess : Int(random.next(below: UInt64(excess) + 1)))

@@ -8,11 +8,11 @@ final class VirtualNetwork {
 
     private unowned let simulation: Simulation
     private let size: Int
-    /// By pair; see `pairIndex`.
+    /// The peer link of each pair of nodes; see `pairIndex`.
     private var peerLinks: [VirtualPeerLink?]
     /// By ordered pair: the number of partitions that silence this direction.
     private var cuts: [Int]
-    /// By pair: how many reasons there are for which no connection can be made.
+    /// The number of active faults that prevent data connections, for each pair of nodes.
     private var severances: [Int]
     private var slowness: [UInt64]
     private var disturbances: [Instant]
@@ -73,7 +73,7 @@ final class VirtualNetwork {
         }
     }
 
-    /// Has two processes look at each other. Who is not let in is told why.
+    /// Returns whether two processes admit each other. A refused process is told the reason.
     private func admit(_ lower: SimulatedProcess, _ upper: SimulatedProcess) -> Bool {
         let refusals = [upper.refusal(of: lower), lower.refusal(of: upper)]
         for (process, other, refusal) in [(lower, upper, refusals[0]), (upper, lower, refusals[1])] {
@@ -164,7 +164,7 @@ final class VirtualNetwork {
         }
     }
 
-    /// A message on its own, past others.
+    /// Delivers a message late and out of order.
     private func straggle(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualPeerLink) {
         guard !link.dropped.contains(link.connection(of: shard)) else { return }
         let wait = Interval(nanoseconds: random.next(below: random.oneIn(4) ? 400_000_000 : 10_000_000))
@@ -203,7 +203,7 @@ final class VirtualNetwork {
         disturbEnds(of: link)
     }
 
-    /// Counts both nodes as disturbed for as long as they use the link.
+    /// Counts both nodes as disturbed for as long as they use the peer link.
     private func disturbEnds(of link: VirtualPeerLink) {
         guard link.isUsable else { return }
         let next = simulation.now + .milliseconds(100)
@@ -217,7 +217,7 @@ final class VirtualNetwork {
             ?? .zero
     }
 
-    /// Every connection breaks: what a lossy one has swallowed, TCP would not have.
+    /// Resets all connections, because real TCP cannot lose messages without a reset.
     func resetAll() {
         for a in 1..<UInt16(size) {
             for b in a + 1...UInt16(size) { reset(NodeID(a), NodeID(b)) }
@@ -232,7 +232,7 @@ final class VirtualNetwork {
         }
     }
 
-    /// An end gave the link up; the other one is told if it can be.
+    /// Closes one end of a peer link, and notifies the other end once it is reachable.
     func close(_ link: VirtualPeerLink, by end: Int) {
         link.ends[end].peerLinkDown(link)
         if !link.isBroken { abandon(link) }
@@ -276,7 +276,7 @@ final class VirtualNetwork {
         disturbed(from, to)
     }
 
-    /// When something was wrong between two nodes at last, by pair.
+    /// Records until when a fault affects the traffic between two nodes.
     private func disturbed(_ a: NodeID, _ b: NodeID) {
         let heartbeat = simulation.process(a)?.heartbeats.outbound[b]?.lastArrival ?? .zero
         let message = peerLinks[pair(a, b)]?.lastArrival.max() ?? .zero
@@ -299,12 +299,12 @@ final class VirtualNetwork {
         let held = link.held[end]
         link.held[end] = []
         guard !link.isBroken else { return }
-        // TCP tries again in its own time.
+        // TCP retransmits only after a timeout.
         let time = simulation.now + Interval(nanoseconds: random.next(below: 200_000_000))
         for (payload, shard) in held { arrive(payload, at: time, end: end, shard: shard, over: link) }
     }
 
-    /// No data connection can be made between two nodes, and the one there is breaks; heartbeats go on.
+    /// Resets the data connection between two nodes and prevents new ones. Heartbeats continue.
     func sever(_ a: NodeID, _ b: NodeID) {
         severances[pair(a, b)] += 1
         disturbed(a, b)

@@ -1,30 +1,29 @@
 import PeerLink
 import Primitives
 
-/// One incarnation of the data connection between two nodes. What belongs to an end is indexed by it: 0 is the lower
-/// node.
+/// One data connection between two nodes. Its arrays are indexed by end, and end 0 is the lower node.
 ///
-/// Like a TCP connection it keeps the order and loses nothing until it breaks; then each end learns of it in its own
-/// time, and what was on its way arrives up to that moment or not at all. Two processes with the same number of workers
-/// also have a connection for each of them. These break together with the main one, but overtake it and each other.
+/// Like TCP, a peer link keeps order and loses nothing until it breaks. Each end then learns of the break separately,
+/// and data in flight arrives before that or never. Processes with equally many workers also have a connection per
+/// worker. These break together with the main one, but may overtake it and each other.
 final class VirtualPeerLink {
     let ends: [SimulatedProcess]
-    /// The end has been told of the link.
+    /// Whether each end knows that the peer link has opened.
     var isUp = [false, false]
-    /// The end has been told that it is gone, or has given it up.
+    /// Whether each end has closed the peer link, or knows that it is broken.
     var isClosed = [false, false]
     /// Nothing that is sent arrives any more.
     var isBroken = false
-    /// What was on its way to the end when the link broke still arrives.
+    /// Whether the data in flight to each end still arrives after the break.
     var deliversLeftovers = [false, false]
     var lastArrival = [Instant.zero, Instant.zero]
     /// By end and shard, when the last payload of that shard's connection arrives.
     var shardArrivals: [[Int: Instant]] = [[:], [:]]
-    /// What waits for the direction to be open again.
+    /// The payloads for each end that wait for a partition to heal.
     var held: [[(payload: Bytes, shard: Int)]] = [[], []]
-    /// Bytes on their way to the end.
+    /// The bytes in flight to each end.
     var bytes = [0, 0]
-    /// The sender to the end was told that it has to wait.
+    /// Whether the sender to each end is under backpressure.
     var isBackedUp = [false, false]
     /// The connections whose packets are dropped in both directions. The main one has number 0.
     var dropped: Set<Int> = []

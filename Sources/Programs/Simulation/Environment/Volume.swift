@@ -1,26 +1,26 @@
 import PeerLink
 import Primitives
 
-/// What stands in a node's machine and can be taken out: a disk, and what is known of it.
+/// A node's removable disk, with the simulator's knowledge of its contents.
 struct Volume {
     var disk = VirtualDisk()
     var atlas = FaultAtlas()
-    /// The data directory on it; nil before the first start.
+    /// The ID of the data directory; nil before the first start.
     var store: StoreID?
-    /// The number of the last start on it.
+    /// The number of the last start on this disk.
     var incarnation = Incarnation(0)
-    /// Bytes of it were damaged at some time.
+    /// Whether the disk was ever damaged.
     var isSuspect = false
-    /// The store on it has lost records whose identity nobody knows.
+    /// Whether the log has lost records that cannot be identified.
     var hasLostRecords = false
-    /// Files `store` of which one copy is damaged.
+    /// The identity files (`store`) in which one of the two copies is damaged.
     var damagedIdentities: Set<VirtualDisk.File> = []
-    /// The next start gets this number at least, as a process has left word (`NextStart`).
+    /// The lowest number for the next start, which a server keeps in `NextStart`.
     var leastIncarnation = Incarnation(1)
-    /// How far other nodes' data directories had come, as a process has left word (`KnownStores`).
+    /// The last known log position of other nodes' data directories, which a server keeps in `KnownStores`.
     var knownStores: [StoreID: ProcessFrame] = [:]
 
-    /// What a snapshot of the volume holds: as much as a power failure would leave now.
+    /// Returns a block-level snapshot, which holds what a power failure would leave now.
     func snapshot(_ random: inout SeededRandom) -> Volume {
         var copy = self
         copy.disk = disk.copy()

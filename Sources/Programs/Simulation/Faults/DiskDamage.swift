@@ -36,7 +36,7 @@ struct DiskDamage {
         harm(FaultAtlas.name(of: atlas.segments[position].number), footer)
     }
 
-    /// One of the two copies of a segment's header.
+    /// Damages one of the two copies of a segment's header.
     private func damageHeader() {
         let atlas = simulation.atlas(of: node)
         let choice = atlas.segments.indices.filter { !atlas.segments[$0].isHeaderDamaged }
@@ -46,7 +46,7 @@ struct DiskDamage {
         harm(FaultAtlas.name(of: atlas.segments[position].number), start..<start + 512)
     }
 
-    /// One of the two copies of the store's identity.
+    /// Damages one of the two copies of the data directory's identity.
     private func damageIdentity() {
         let start = simulation.random.oneIn(2) ? 0 : 4_096
         guard let file = disk.find("store"), !simulation.volume(of: node).damagedIdentities.contains(file) else {
@@ -88,7 +88,7 @@ struct DiskDamage {
         harm(FaultAtlas.name(of: atlas.segments[site.segment].number), atlas.range(of: site))
     }
 
-    /// Damages a part of a range that one frame, footer or copy has to itself.
+    /// Damages part of a range that lies within one log frame, footer or header copy.
     private func harm(_ name: String, _ range: Range<Int>) {
         guard let file = disk.find(name), range.upperBound <= disk.count(of: file) else { return }
         simulation.setVolume(of: node) { $0.isSuspect = true }
@@ -117,8 +117,8 @@ struct DiskDamage {
         var before: [UInt8]
     }
 
-    /// The write went elsewhere: to another place of the file, or into another segment. It shows from now on, when the
-    /// page cache has given it up and the next write attests it.
+    /// Moves a write to another offset or another segment. This takes effect only now, when the page cache has evicted
+    /// the data and the next write attests it.
     func misdirect(_ write: Misdirection, next: Range<Int>?) {
         let atlas = simulation.atlas(of: node)
         guard node == simulation.damagedNode, let site = atlas.site(of: write.range.lowerBound, in: write.segment),

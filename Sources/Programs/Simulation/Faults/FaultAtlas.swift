@@ -1,9 +1,8 @@
-/// What lies where on the disk of a node, as far as syncs have told, and which of it was damaged.
+/// Maps the synced log frames, headers and footers on a node's disk, and which of them are damaged.
 ///
-/// The log survives the damage of one place, whatever it is, because the identity of every record stands twice. So the
-/// atlas lets nothing be damaged whose copy is: of two frames that follow each other only one, of a segment either its
-/// frames or its footer, of two copies one. Nor anything that nobody attests yet: the last frame cannot be told from a
-/// torn one.
+/// The log survives damage in any one place, because it stores every record's identity twice. The atlas therefore
+/// allows damage to only one of two adjacent log frames, to either a segment's frames or its footer, and to one of two
+/// header copies. It also protects the last frame, whose damage cannot be told from a torn write.
 struct FaultAtlas {
     struct Frame {
         var range: Range<Int>
@@ -27,7 +26,7 @@ struct FaultAtlas {
         var frame: Int
     }
 
-    /// Ascending by number.
+    /// The segments, in ascending order of number.
     private(set) var segments: [Segment] = []
 
     static func name(of segment: UInt32) -> String {
@@ -61,7 +60,7 @@ struct FaultAtlas {
 
     // MARK: What may be damaged
 
-    /// Whether the frame may be damaged, as far as a whole frame goes.
+    /// Whether every record can still be identified if this whole log frame is damaged.
     func mayDamage(_ site: FrameSite) -> Bool {
         let segment = segments[site.segment]
         guard !segment.isFooterDamaged else { return false }
@@ -81,7 +80,7 @@ struct FaultAtlas {
         }
     }
 
-    /// Segments whose footer may be damaged: nothing else of it is, and the next frame is there.
+    /// The segments whose footer may be damaged, because their log frames and the following one are intact.
     var footers: [Int] {
         segments.indices.dropLast().filter { position in
             let segment = segments[position]

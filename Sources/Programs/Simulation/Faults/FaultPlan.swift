@@ -6,7 +6,7 @@ import Topology
 /// Which faults a seed has, and how often: drawn at random for each seed (swarm testing, Groce et al. 2012), so that
 /// some seeds are about one fault only and others about all of them.
 struct FaultPlan {
-    /// Mean time between two of a kind; nil for never.
+    /// The mean time between two crashes; nil for never. The other optional intervals work the same way.
     var crash: Interval?
     var crashAll: Interval?
     var pause: Interval?
@@ -29,17 +29,17 @@ struct FaultPlan {
     var diskStall: Interval?
     /// Power fails while something is written, between any two changes of the disk.
     var powerLoss: Interval?
-    /// How often damage is a footer's, a header's, the identity's, an entry's, any frame's.
+    /// The relative frequencies of damage to footers, headers, the identity file, entries and any log frame.
     var damageWeights: [UInt64] = []
-    /// A disk takes no more than what it has.
+    /// A disk runs out of space for a while.
     var fullDisk: Interval?
     /// A disk is lost, with everything on it, and another takes its place.
     var diskLoss: Interval?
-    /// A member of a group is let go, and taken in again.
+    /// A member is removed from its group and added again.
     var dismissal: Interval?
-    /// An operator gives a queue other members; only where there are more nodes than that.
+    /// An operator moves a queue to other nodes. This happens only in clusters of five.
     var move: Interval?
-    /// A process is stopped in order: it hands its leaderships over and ends.
+    /// A process stops gracefully, after transferring its leaderships.
     var stop: Interval?
     /// A leader hands a group over to any voter.
     var transfer: Interval?
@@ -54,11 +54,11 @@ struct FaultPlan {
     var misnaming: Interval?
     /// No data connection can be made between nodes that hear each other.
     var severance: Interval?
-    /// A node is stopped while that is so, when its probe allows it.
+    /// An operator stops a node when `check quorum` allows it, often while data connections are severed.
     var maintenance: Interval?
-    /// A queue's copy is taken off a node and put there again, unheard by it.
+    /// A queue's replica is removed from a node and added again, while that node gets no metadata updates.
     var readmission: Interval?
-    /// The same things are made and unmade in the metadata through one node after the other.
+    /// The same metadata objects are created and deleted repeatedly, through changing nodes.
     var rounds: Interval?
     /// Queues are declared through one node, published to through another, and deleted.
     var freshQueues: Interval?
@@ -70,43 +70,43 @@ struct FaultPlan {
     /// What is in `q2` is moved to `q1` in transactions.
     var hasMoves = false
     var disks = DiskFaults()
-    /// Raft messages dropped, doubled or delayed past others, of a thousand.
+    /// The Raft messages per thousand that are dropped, duplicated or reordered.
     var rawLoss: UInt64 = 0
-    /// Likewise messages between queue clients and leaders.
+    /// The messages per thousand between queue clients and leaders that are dropped, duplicated or reordered.
     var clientLoss: UInt64 = 0
 
-    /// Of the disk and the links when nothing is wrong with them.
+    /// The latencies of a healthy disk and network.
     var write = Interval.microseconds(20)
     var sync = Interval.microseconds(100)
     var latency = Interval.microseconds(50)
     var jitter = Interval.microseconds(50)
-    /// Bytes on their way at which a link counts as backed up.
+    /// The bytes in flight at which a peer link applies backpressure.
     var backedUpBytes = 8 << 20
 
     /// Nodes of the cluster.
     var nodes = 3
-    /// On five nodes: queues have three members, or all nodes, or some of them this and others that.
+    /// In clusters of five, small groups have three members and large ones five. A run may have both.
     var hasSmallGroups = false
     var hasLargeGroups = true
     var shard = ShardConfiguration()
     var load = LoadPlan()
     var queues = 1
-    /// Of each queue; empty where none has rules.
+    /// The arguments and client behaviour of each queue; empty if all queues are plain.
     var habits: [QueueHabits] = []
     var largestPadding: UInt64 = 256
     /// Requests for counts among a thousand operations.
     var reads: UInt64 = 30
     /// Mean time between two bursts of client operations of one node.
     var operation = Interval.milliseconds(32)
-    /// Operations of a burst at most; on average about half as many. One for clients that wait for each answer.
+    /// The most operations in a burst, about twice the mean. It is 1 for clients that wait for each answer.
     var burst: UInt64 = 1
 
-    /// What the nodes' release knows.
+    /// The feature level that the nodes support.
     var featureLevel = FeatureLevel.newest
 
     /// No disk is damaged, lost or away.
     var keepsDisks: Bool { damage == nil && diskLoss == nil && disks == DiskFaults() }
-    /// It happens to one disk, until its node has everything again.
+    /// Whether the plan has faults that affect one disk at a time, until its node has fully recovered.
     var harmsOneDisk: Bool { damage != nil || diskLoss != nil || disks.away != nil || disks.copies != nil }
 
     /// What is special about the queue of that name, one of `q1` and so on.
@@ -118,14 +118,14 @@ struct FaultPlan {
     /// Some queue has dead letters.
     var hasDeadLetters: Bool { policies != nil || habits.contains { $0.arguments["x-dead-letter-exchange"] != nil } }
 
-    /// Not to a queue that messages which failed too often can fill for good: they wait for an operator there.
+    /// Whether a `QueueMover` empties the queue. Messages over the delivery limit must not fill its target for ever.
     func isMoved(_ queue: String) -> Bool {
         guard hasMoves, queue == "q2" else { return false }
         let target = habits(of: "q1").arguments
         return target["x-max-length"] == nil || target["x-dead-letter-exchange"] != nil
     }
 
-    /// How many copies a queue is declared with; nil for as many as usual.
+    /// The number of replicas with which a queue is declared; nil for the default.
     func replicaCount(of queue: String) -> Int? {
         guard nodes > 3 else { return nil }
         let isSmall = hasSmallGroups && (!hasLargeGroups || queue.utf8.last.map { $0 % 2 == 0 } ?? true)
@@ -204,7 +204,7 @@ struct FaultPlan {
         if plant == nil {
             apply(disks)
         } else {
-            // Each bug shows by what there is for it.
+            // A planted bug gets these faults only if it needs them.
             (misnaming, severance, maintenance, readmission, rounds) = (nil, nil, nil, nil, nil)
             clocks.mayBeSlow = false
         }
@@ -212,7 +212,7 @@ struct FaultPlan {
         policies = maybe(40, 20, 500)
         hasPair = queues > 1 && random.oneIn(3)
         hasMoves = queues > 1 && random.oneIn(3)
-        // What was answered may be lost with most of the disks.
+        // Acknowledged changes may be lost with a majority of the disks.
         if disks.losesEntries || !(plant?.isBrokers ?? true) {
             (freshQueues, policies, hasPair, hasMoves) = (nil, nil, false, false)
         }
@@ -225,9 +225,9 @@ struct FaultPlan {
             habits[0].arguments["x-max-length"] = random.oneIn(2) ? .int64(8) : nil
             habits[0].arguments["x-max-length-bytes"] = nil
         }
-        // The bugs lie beneath the queues' rules, and show sooner where every message stays until somebody takes it.
+        // Bugs below the queue rules show sooner if every message stays until it is consumed.
         if !(plant?.isBrokers ?? true) { habits = [] }
-        // The cluster has as much to do whatever its size.
+        // The total load does not depend on the number of nodes.
         operation = Interval(nanoseconds: operation.nanoseconds * UInt64(nodes) / 3)
         if plant == nil { leasedQueues = freshQueues }
         switch plant {
@@ -267,7 +267,7 @@ struct FaultPlan {
         self.disks = disks
         guard disks.needsOthersWhole else { return }
         (damage, misdirection, diskLoss) = (nil, 0, nil)
-        // All entries stay in memory, for what is left of them.
+        // The checker keeps all entries in memory, to rewind to those that survive.
         if disks.losesEntries { largestPadding = 256 }
     }
 }
@@ -282,11 +282,11 @@ struct ClockFaults {
     var mayBeSlow = false
 }
 
-/// What becomes of whole disks beside their loss. Of each seed at most one thing.
+/// Faults of whole disks, other than a single loss. A seed has at most one kind.
 struct DiskFaults: Equatable {
     /// A node starts on an empty disk, and gets its own back later.
     var away: Interval?
-    /// Meanwhile another disk is lost for good.
+    /// While a disk is away, another one is permanently lost.
     var losesAnother = false
     /// A disk is put back to an older copy of itself.
     var copies: Interval?

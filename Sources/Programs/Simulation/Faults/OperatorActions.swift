@@ -40,7 +40,7 @@ final class OperatorActions {
 
     // MARK: Probes
 
-    /// What `check quorum` answers: the groups that would be without a majority if the node stopped.
+    /// Returns the groups that would lose their majority if the node stopped, as `check quorum` does.
     private func groupsThatNeed(_ process: SimulatedProcess) -> [GroupID] {
         var apart: [NodeID: Set<NodeID>] = [:]
         for one in simulation.processes {
@@ -75,8 +75,8 @@ final class OperatorActions {
         simulation.replaceDisk(of: node)
     }
 
-    /// Whether no group is about to let a member go, or has done so: nobody replaces disks at the same time. Nothing is
-    /// said of the members on `exempt`, which the probes have to know.
+    /// Whether no group is removing a member or lacks one, as an operator would ensure before replacing a disk. Members
+    /// on `exempt` are left for the health checks to judge.
     private func isComplete(but exempt: [NodeID]) -> Bool {
         simulation.expectedGroups.allSatisfy { group in
             let others = simulation.members(of: group).filter { !exempt.contains($0) }
@@ -91,16 +91,16 @@ final class OperatorActions {
 
     // MARK: Maintenance
 
-    /// Stops a node where the probe allows it, while others may hear each other without a link. Nothing else happens
-    /// meanwhile: within seconds every queue has a leader without it.
+    /// Stops a node if `check quorum` allows it, while other nodes may have heartbeats but no peer link. No other fault
+    /// happens meanwhile, so every queue must have a leader within seconds.
     private func maintain() {
         guard simulation.truceUntil <= simulation.now else { return }
-        // What is wrong already is over after six seconds.
+        // Faults that have already begun end within six seconds.
         simulation.truceUntil = simulation.now + .seconds(13)
         let severed = simulation.anyNode
         if !simulation.random.oneIn(3) { sever(severed, someOthers(than: severed), for: .seconds(12)) }
         simulation.scheduler.after(.seconds(7)) { [self] in
-            // A voter whose disk is in doubt cannot help to elect anybody, which no probe tells.
+            // A voter with an unverified log cannot help to elect a leader, and no health check reports that.
             guard simulation.hasFaults, simulation.canSpare([]), isCalm(since: simulation.now),
                 simulation.leaderlessGroup == nil,
                 let process = simulation.pick(simulation.processes.filter { groupsThatNeed($0).isEmpty })
@@ -141,7 +141,7 @@ final class OperatorActions {
         }
     }
 
-    /// Whether nothing was wrong since then with the nodes that run, nor between them, but for links that are severed.
+    /// Whether the running nodes and their network have had no fault since `start`, except severed peer links.
     private func isCalm(since start: Instant) -> Bool {
         simulation.processes.allSatisfy { one in
             simulation.isCalm(one, since: start)

@@ -21,7 +21,7 @@ extension PlantedBug {
         case .changeBeforeBarrier: "change after commit"
         case .twoChangesAtOnce: "one change at a time"
         case .learnerCounts, .removedLeaderCountsItself, .unwrittenEntryCounts, .dismissedCopyCounts: "commit quorum"
-        // Groups keep counting on the lost store, so they never admit its replacement as a voter.
+        // Groups keep counting on the lost data directory, so they never admit its replacement as a voter.
         case .emptyStoreVotes: "liveness"
         case .leaderNotHeldOnTo, .noPreVote: "elections have a cause"
         case .matchingEntriesTruncated: "acknowledged entries stay"

@@ -17,7 +17,7 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case commitOldTermByCounting = "commit-old-term-by-counting"
     /// Records count as durable when they are handed to the disk, before fdatasync returned.
     case ackBeforeFsync = "ack-before-fsync"
-    /// A snapshot holds the queue's messages and not its sessions, so that what clients send again is new to it.
+    /// A snapshot omits the queue's client sessions, so that resent commands are applied again.
     case snapshotForgetsSessions = "snapshot-forgets-sessions"
     /// A snapshot does not name the last of the entries that its state refers to.
     case liveEntryDropped = "live-entry-dropped"
@@ -25,15 +25,15 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case footerBeforeData = "footer-before-data"
     /// Relocated copies count as durable before fdatasync returned, so that their segment goes too early.
     case relocationBeforeFsync = "relocation-before-fsync"
-    /// A start takes damage for a torn tail: from the first bad frame on the log is cut.
+    /// Recovery mistakes damage for a torn tail, and truncates the log at the first bad frame.
     case damageCut = "damage-cut"
-    /// A store that has lost records votes and leads as if nothing had happened.
+    /// A data directory that has lost records still votes and leads.
     case lostRecordsVote = "lost-records-vote"
-    /// A start takes what the first transfer to an empty log has left for a log that lost its beginning.
+    /// Recovery mistakes an interrupted snapshot transfer into an empty log for the loss of the log's beginning.
     case transferTakenForLoss = "transfer-taken-for-loss"
-    /// After a failed fdatasync the next one counts for what the first was to bring to the disk.
+    /// A failed fdatasync is retried, and the retry's success is trusted.
     case failedSyncRetried = "failed-sync-retried"
-    /// A start does not write the last frame once more: what the page cache shows counts as durable.
+    /// Recovery does not rewrite the last log frame, and so takes the page cache's contents for durable.
     case pageCacheTrusted = "page-cache-trusted"
     /// A new leader changes the members before it has committed an entry of its term (the bug of July 2015).
     case changeBeforeBarrier = "change-before-barrier"
@@ -43,7 +43,7 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case learnerCounts = "learner-counts"
     /// A leader that its group's members do not include any more counts itself.
     case removedLeaderCountsItself = "removed-leader-counts-itself"
-    /// An empty store counts as the one that was lost.
+    /// An empty data directory votes in place of the lost one.
     case emptyStoreVotes = "empty-store-votes"
     /// The completed write of an entry that was overwritten counts for the entry in its place (ra #516).
     case overwrittenWriteCounts = "overwritten-write-counts"
@@ -53,9 +53,9 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case leaderNotHeldOnTo = "leader-not-held-on-to"
     /// A node that hears no leader enters a new term without asking first, and disturbs the others when it is back.
     case noPreVote = "no-pre-vote"
-    /// An append that is older or shorter than the log ends the log.
+    /// A stale or short append truncates the matching entries after it.
     case matchingEntriesTruncated = "matching-entries-truncated"
-    /// A follower takes its leader's commit index without regard to how far its own log is the leader's.
+    /// A follower adopts the leader's commit index beyond the entries that are known to match.
     case unverifiedCommit = "unverified-commit"
     /// Votes are granted without a look at the candidate's log.
     case blindVote = "blind-vote"
@@ -69,9 +69,9 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case unpacedElections = "unpaced-elections"
     /// A leader that stepped down because of a damaged entry campaigns again at once.
     case damagedLeaderCampaigns = "damaged-leader-campaigns"
-    /// An append joins an entry whose term is another.
+    /// A follower accepts an append although the term of the previous entry differs.
     case blindAppend = "blind-append"
-    /// Leadership goes to whoever has not the whole log, by votes that trust the old leader.
+    /// Leadership is transferred to a replica with an incomplete log, and the voters do not check it.
     case blindTransfer = "blind-transfer"
     /// A read is answered before a quorum has confirmed that the leader still leads.
     case unconfirmedRead = "unconfirmed-read"
@@ -81,33 +81,33 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case applyBeforeCommit = "apply-before-commit"
     /// A leader's snapshot is acknowledged before it is durable.
     case snapshotAckBeforeFsync = "snapshot-ack-before-fsync"
-    /// Consumers are served in the order of a `Dictionary`, which is another in every process.
+    /// Consumers are served in the order of a `Dictionary`, which differs between processes.
     case dictionaryOrder = "dictionary-order"
-    /// What a session has sent last is applied again when it is sent again.
+    /// A client session's newest command is applied again when it is resent.
     case resentCommandsRepeated = "resent-commands-repeated"
-    /// A command of a session that has expired opens it anew, so that what is sent again is new to it.
+    /// A command reopens its expired client session, so that resent commands are applied again.
     case expiredSessionRevived = "expired-session-revived"
     /// A new term does not reach the disk as long as no vote is given in it.
     case termNotPersisted = "term-not-persisted"
     /// New files and names are not synced with their directory.
     case directoryNotSynced = "directory-not-synced"
-    /// A snapshot has what consumers hold as if nobody had been given it.
+    /// A snapshot stores unacknowledged messages as if they had never been delivered.
     case snapshotForgetsDeliveries = "snapshot-forgets-deliveries"
     /// A change of the metadata that is sent again takes effect again.
     case requestRepeated = "request-repeated"
-    /// A copy that its group has let go counts for the one that comes in its place.
+    /// The acknowledgements of a removed replica count for its successor.
     case dismissedCopyCounts = "dismissed-copy-counts"
-    /// What a process acknowledged counts for the next one on its node, and nobody looks whether its disk was put back.
+    /// A process's acknowledgements count for the node's next process, without a check for a rolled-back disk.
     case olderCopyTrusted = "older-copy-trusted"
-    /// A start counts on from what is on its disk alone, and where that was put back, uses a number twice.
+    /// A node derives its incarnation (start number) only from its disk, and so reuses one after a rollback.
     case incarnationReused = "incarnation-reused"
-    /// A data directory is refused as soon as another has come in its place, needed or not.
+    /// A replaced data directory is refused at once, even if a group still needs it.
     case awayDiskRetired = "away-disk-retired"
-    /// After the loss of a majority the first election waits for nobody.
+    /// After the loss of a majority, the first election does not wait for the other survivors.
     case survivorsNotHeard = "survivors-not-heard"
-    /// Entries have the time of their leader's clock, whatever the others say.
+    /// A leader stamps entries with its own clock, without comparing it to its peers' clocks.
     case ownClockCounts = "own-clock-counts"
-    /// What a node's copy of the metadata has no way for counts as unrouted.
+    /// A node treats a message as unroutable without checking that its metadata is current.
     case oldMetadataTrusted = "old-metadata-trusted"
     /// A queue's refusal does not reach the publisher.
     case refusalForgotten = "refusal-forgotten"
@@ -115,13 +115,13 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case settledBeforeStored = "settled-before-stored"
     /// A dead letter is settled before its queue has it.
     case buriedEarly = "buried-early"
-    /// The conditions of a deletion are judged by the counts of a moment ago.
+    /// The conditions of a queue deletion are checked against stale counts.
     case deletionNotSealed = "deletion-not-sealed"
-    /// A queue that goes by itself takes consumers until the metadata delete it.
+    /// An auto-delete or expiring queue accepts consumers while its deletion is being committed.
     case leaseNotSealed = "lease-not-sealed"
     /// A change of the metadata is answered when one node has it.
     case answeredByOne = "answered-by-one"
-    /// A witness of a restore links with nodes that have gone on from the restored directory.
+    /// A node that saw a data directory's later writes joins nodes that have continued from its restored copy.
     case historiesMerged = "histories-merged"
     /// A heartbeat connection whose handshake ends late replaces a newer one, so its sender seems to have lost frames.
     case lateConnectionOpens = "late-connection-opens"
@@ -319,7 +319,7 @@ extension PlantedBug {
     /// Whether only an AMQP 1.0 client can reach the bug.
     var needsAMQP10: Bool { [.linkCreditIgnored, .acceptedBeforeStore, .drainedWithoutQueue].contains(self) }
 
-    /// It lies above the queues, and shows where clients use all that there is.
+    /// Whether the bug lies above the queues, and so needs the full client workload.
     var isBrokers: Bool { brokerBug != nil || self == .leaseNotSealed }
 
     /// As a bug of the queues' machine in the process of a node, when it is one.

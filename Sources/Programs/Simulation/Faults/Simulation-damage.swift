@@ -2,8 +2,7 @@ import LogStore
 import Primitives
 import Replication
 
-// What becomes of the bytes on one node's disk. The other nodes' keep theirs, until that node has everything again: a
-// majority keeps every datum.
+// Disk faults. Only one node's disk is damaged until that node is fully repaired, so a majority keeps all data.
 extension Simulation {
     func beginDamage() {
         chain(plan.damage) { [unowned self] in DiskDamage(self, on: damagedNode).damageAnything() }
@@ -20,12 +19,12 @@ extension Simulation {
                 plan.disks.copies == nil || voteless == nil
             else { return }
             if isSuspect(damagedNode) { coverage.add(.healedNode) }
-            // Whatever is away of it is not needed any more.
+            // The node's unmounted disk and its older copy are no longer needed.
             strays.forget(damagedNode)
             damagedNode = anyNode
         }
         chain(plan.readErrors) { [unowned self] in
-            // Fewer in a row than a read is tried again.
+            // Fewer consecutive reads fail than the log retries.
             disk(of: anyNode).readErrorsLeft = 1 + Int(random.next(below: 2))
         }
         chain(plan.syncFailure) { [unowned self] in disk(of: anyNode).failsNextSync = true }
@@ -37,7 +36,7 @@ extension Simulation {
         chain(plan.powerLoss) { [unowned self] in
             let node = anyNode
             let disk = disk(of: node)
-            // Between any two changes that a step makes.
+            // Power may fail between any two disk operations of one step.
             disk.changesLeft = Int(random.next(below: 64))
             disk.onPowerLoss = { [unowned self] in
                 scheduler.after(.zero) { [unowned self] in crash(node, isMachine: true) }
@@ -46,15 +45,15 @@ extension Simulation {
         chain(plan.fullDisk) { [unowned self] in fillDisk(of: anyNode) }
     }
 
-    /// The disk whose bytes may be damaged is lost altogether: the others' are whole. Not before every member of every
-    /// group votes and has its word counted, so that the others are a majority that knows everything.
+    /// Replaces the damaged node's disk with an empty one. All members of all groups must be able to vote, so that the
+    /// other nodes are a majority with all committed entries.
     private func loseDisk() {
         guard lostNode == nil || lostNode == damagedNode, strays.isSettled, voteless == nil, canSpare([damagedNode])
         else { return }
         replaceDisk(of: damagedNode)
     }
 
-    /// Whether the others are a majority of every group, up, and have their word counted.
+    /// Whether every group has a running majority of voters without the nodes `few`.
     func canSpare(_ few: [NodeID]) -> Bool {
         checker.topologyApplied > .zero
             && expectedGroups.allSatisfy { group in
@@ -63,7 +62,7 @@ extension Simulation {
             }
     }
 
-    /// Everybody else is up, and what they say counts.
+    /// Whether all nodes are up, and all members of the group except `few` can vote.
     func canSpare(_ few: [NodeID], in group: GroupID) -> Bool {
         processes.count == size
             && members(of: group).allSatisfy { member in
@@ -73,8 +72,8 @@ extension Simulation {
             }
     }
 
-    /// The node has every replica that it should have, as a voter whose word counts. A member that was let go may not
-    /// know it yet: the others are asked, too.
+    /// Whether the node can vote in all of its groups. The other members must agree, because a removed member may not
+    /// know of its removal yet.
     private func votesEverywhere(_ node: NodeID) -> Bool {
         guard let process = process(node), processes.count == size else { return false }
         return expectedGroups.allSatisfy { group in
@@ -94,7 +93,7 @@ extension Simulation {
         }
     }
 
-    /// Somebody else takes the space of a node's disk, and gives it back after a while.
+    /// Fills a node's disk, and frees it after a while.
     private func fillDisk(of node: NodeID) {
         let disk = disk(of: node)
         disk.fill(leaving: random.oneIn(2) ? 0 : Int(random.next(below: 256 << 10)))
@@ -111,8 +110,7 @@ extension Simulation {
         choice.isEmpty ? nil : choice[Int(random.next(below: UInt64(choice.count)))]
     }
 
-    /// An fdatasync failed. The process ends; whoever starts it again may find everything in the page cache, until
-    /// power fails.
+    /// Ends a process after a failed fdatasync. The next process may find the data in the page cache until power fails.
     func syncFailed(_ node: NodeID) {
         crash(node, isMachine: false)
         guard random.oneIn(2) else { return }
@@ -132,7 +130,7 @@ extension Simulation {
 }
 
 extension RecoveredStore {
-    /// For a planted bug: nothing was lost.
+    /// For a planted bug: hides that recovery found lost records.
     mutating func forgetLoss() {
         guard !mayVote else { return }
         mayVote = true
@@ -142,7 +140,7 @@ extension RecoveredStore {
         }
     }
 
-    /// For a planted bug: an empty log to which a snapshot was on its way has lost its beginning.
+    /// For a planted bug: treats an empty log that was receiving a snapshot as one that has lost its beginning.
     mutating func treatTransfersAsLosses() {
         for (position, group) in groups.enumerated() where group.lastIndex == .zero {
             guard let metadata = group.configuration.flatMap({ try? ReplicaMetadata(decoding: $0) }) else { continue }

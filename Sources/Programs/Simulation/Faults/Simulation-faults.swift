@@ -74,7 +74,7 @@ extension Simulation {
         revive()
     }
 
-    /// A group that the process leads is handed over, or kept if that takes long.
+    /// Transfers one of the process's leaderships, and cancels the transfer after 300 ms.
     private func transfer(from process: SimulatedProcess, to target: NodeID) {
         let led = process.replicaGroups.filter { process.shard(of: $0).replicaState(of: $0)?.role == .leader }
         guard let group = pick(led) else { return }
@@ -86,7 +86,7 @@ extension Simulation {
         }
     }
 
-    /// The process ends in order, as far as that goes: it hands over what it leads first.
+    /// Stops a process gracefully, after trying to transfer its leaderships.
     private func stop(_ process: SimulatedProcess, attempts: Int) {
         process.loop(after: .milliseconds(20)) { [unowned self] in
             guard hasFaults else { return process.revive() }
@@ -113,7 +113,7 @@ extension Simulation {
         }
     }
 
-    /// Nobody hears the node any more, and soon it crashes.
+    /// Drops all outgoing traffic of a node, and crashes it soon after.
     func mute(_ node: NodeID) {
         let others = nodes.filter { $0 != node }
         for other in others { network.cut(node, other) }
@@ -134,13 +134,13 @@ extension Simulation {
         return (a, b)
     }
 
-    /// A time between the two, short ones more often.
+    /// Returns a random duration between `low` and `high`, biased towards short ones.
     func some(_ low: Interval, _ high: Interval) -> Interval {
         let span = high.nanoseconds - low.nanoseconds
         return low + Interval(nanoseconds: min(random.next(below: span), random.next(below: span)))
     }
 
-    /// Does something again and again, with this mean time between.
+    /// Repeats an action at random intervals with this mean, until the faults end.
     func chain(_ mean: Interval?, _ action: @escaping () -> Void) {
         guard let mean else { return }
         scheduler.after(Interval(nanoseconds: random.next(below: 2 * mean.nanoseconds))) { [unowned self] in
@@ -178,7 +178,7 @@ extension Simulation {
             cut([(a, b), (b, a)])
         case 2: isolate(anyNode, isOneWay: true)
         case 3 where size > 3:
-            // Into two halves, of which one is a majority.
+            // The cluster splits into two sides, of which one is a majority.
             let side = nodes.filter { _ in random.oneIn(2) }
             let others = nodes.filter { !side.contains($0) }
             cut(side.flatMap { a in others.flatMap { b in [(a, b), (b, a)] } })

@@ -4,7 +4,7 @@ import Replication
 
 // Liveness while one fault lasts. The checks after healing would not notice a cluster that merely waits for it to end.
 extension Simulation {
-    /// Cuts one link for a while. Every queue with three voters has to get a leader that all nodes reach.
+    /// Cuts one peer link for a while. Every queue with three voters has to get a leader that all nodes reach.
     func endureCutPeerLink() {
         guard failure == nil, options.leaderKills == 0, options.scenario == nil, random.oneIn(3), lostNode == nil,
             canSpare([]),

@@ -3,14 +3,14 @@ import Primitives
 import Replication
 import Topology
 
-// Most disks are lost for good, and an operator has the others go on without them, as with `warren recover`.
+// A majority of the disks is permanently lost, and an operator recovers the rest, as with `warren recover`.
 extension Simulation {
-    /// One or two nodes keep their disks. Where there are two, one of them lags behind a change of members that names
-    /// the other: each knows other members than the other does.
+    /// Destroys all disks but one or two. Of two survivors, one misses a membership change that concerns the other, so
+    /// their configurations differ.
     func loseMajority() {
         guard checker.topology.isEnabled(.returningStores), now + .seconds(15) < end, voteless == nil, canSpare([])
         else { return }
-        // Nothing else comes between.
+        // No other fault may interfere.
         truceUntil = now + .seconds(3)
         let first = anyNode
         guard size > 3, let second = pick(nodes.filter { $0 != first }),
@@ -39,7 +39,7 @@ extension Simulation {
         }
     }
 
-    /// Groups that the process leads and that all nodes are to have.
+    /// The groups that the process leads and that have a member on every node.
     private func ledByAll(_ process: SimulatedProcess) -> [GroupID] {
         ledGroups(of: process).filter { members(of: $0).count == size }
     }
@@ -62,7 +62,7 @@ extension Simulation {
             stores.append((node, contents))
         }
         let surviving = SurvivingReplicas(stores, lost: lost)
-        // The cluster's metadata are in doubt there. The others' disks turn out to be whole.
+        // If the survivors cannot recover the metadata, the loss is cancelled.
         guard surviving.canGoOn(.topology) else { return }
         trace.note(survivors[0], "majority lost", UInt64(lost.count), 0)
         coverage.add(.majorityLoss)
@@ -81,7 +81,7 @@ extension Simulation {
         deleteOrphans()
     }
 
-    /// As `RecoverCommand` does it.
+    /// Records the lost nodes in a survivor's log, as `RecoverCommand` does.
     private func notify(_ node: NodeID, of lost: Set<NodeID>) {
         var entropy = SeededRandom(seed: random.next())
         do throws(LogStoreFailure) {
@@ -93,7 +93,7 @@ extension Simulation {
         }
     }
 
-    /// Whether a queue goes on. Its copies must be those that the metadata, as they are left, know.
+    /// Whether a queue survives. Its replicas must be the ones that the surviving metadata names.
     private func isLeft(_ queue: QueueRecord, of surviving: SurvivingReplicas) -> Bool {
         let nodes = queue.replicas.map(\.node)
         if nodes.allSatisfy({ surviving.survivors.contains($0) }) { return true }
@@ -110,7 +110,7 @@ extension Simulation {
         deleteOrphans()
     }
 
-    /// An operator deletes the queues that have no leader for good. Whoever misses one declares it anew.
+    /// Deletes the queues that can never have a leader again, as an operator would. Their clients redeclare them.
     private func deleteOrphans() {
         let left = abandoned.sorted().compactMap { checker.topology.queue(group: $0) }
         guard !left.isEmpty, failure == nil else { return }

@@ -18,8 +18,8 @@ extension Simulation {
         chain(plan.readmission) { [unowned self] in readmit() }
     }
 
-    /// A group that a process leads lets a member go, perhaps that process itself, and takes it in again. Where disks
-    /// are damaged it is the damaged one's: the others must be able to do without.
+    /// Removes a member, possibly the leader, from a group that the process leads; the group then adds it again. In
+    /// runs with disk damage this is the damaged node, so that the intact replicas stay.
     func dismissSomebody(at process: SimulatedProcess) {
         process.loop(after: .zero) { [unowned self] in
             let member = plan.damage == nil ? anyNode : damagedNode
@@ -44,7 +44,7 @@ extension Simulation {
         }
     }
 
-    /// Three nodes are to have a queue, whoever has it now; fewer where no disk is lost or damaged.
+    /// Moves a queue to three random nodes, or to one to three in runs without disk faults.
     func moveQueue(by process: SimulatedProcess) {
         process.loop(after: .zero) { [unowned self] in
             guard hasFaults, let queue = pick(process.shard.topology.groups.filter { !$0.isTransient }) else { return }
@@ -60,8 +60,8 @@ extension Simulation {
 
     // MARK: Taken off a node, and put there again
 
-    /// A queue's copy is taken off a node and put there again while the metadata's leader cannot reach that node, and
-    /// everybody else can: the node goes on with the copy that its group has let go.
+    /// Removes a queue's replica from a node and adds it again, while only the metadata leader cannot reach that node.
+    /// The node therefore keeps running the removed replica.
     private func readmit() {
         guard let metadata = leader(of: .topology), let process = process(metadata),
             let queue = pick(checker.topology.queues(vhost: "/").filter { isReadmittable($0) }),
@@ -94,12 +94,12 @@ extension Simulation {
             && queue.replicas.allSatisfy { !$0.isLeaving }
     }
 
-    /// Who leads a group, as far as anybody serves it.
+    /// Returns a node that is serving as the group's leader.
     func leader(of group: GroupID) -> NodeID? {
         processes.first { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }?.node
     }
 
-    /// Goes on when something is so, or when it takes too long.
+    /// Calls `action` when the condition holds or `limit` has passed, and passes whether it holds.
     func wait(
         for limit: Interval, step: Interval = .milliseconds(1), until isMet: @escaping () -> Bool,
         then action: @escaping (_ isSo: Bool) -> Void

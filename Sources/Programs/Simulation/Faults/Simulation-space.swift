@@ -5,7 +5,7 @@ import StreamLog
 
 // What the disks hold once all queues are empty.
 extension Simulation {
-    /// A disk that holds more than it needs; nil when there is none. Damaged ones may: what cannot be read stays.
+    /// Describes a disk that holds more than it needs. Damaged disks are exempt, because unreadable data stays.
     var overfull: String? {
         for process in processes where !isSuspect(process.node) {
             if let excess = excess(of: process) { return "\(process.node): \(excess)" }
@@ -41,7 +41,7 @@ extension Simulation {
         let accounts = process.log.segmentAccounts
         let segment = process.log.configuration.segmentSize
         let live = accounts.reduce(0) { $0 + $1.liveBytes }
-        // A group's log may be as long as is not worth a snapshot, and end in an entry of the largest size.
+        // A log may grow until a snapshot is worthwhile, and then by one entry of the largest size.
         let group = 4 * plan.shard.snapshotThreshold + 3 * Int(plan.largestPadding) + (64 << 10)
         let groups = process.replicaGroups.count + 1
         // Messages that were delivered too often stay until an operator sees to them.
@@ -54,7 +54,7 @@ extension Simulation {
         return nil
     }
 
-    /// Where the replicas of a group stand, for messages.
+    /// Describes the replicas of a group, for failure messages.
     func states(of group: GroupID) -> String {
         processes.compactMap { process in
             process.shard(of: group).replicaState(of: group).map { state in

@@ -8,27 +8,27 @@ import Topology
 
 /// Disks that are not where they were.
 struct StrayDisks {
-    /// An older copy of a node's disk, and how far the node had come with it at most.
+    /// An older copy of a node's disk, with an upper bound on its log position.
     struct OldCopy {
         var volume: Volume
         var mark: StoreMark
     }
 
-    /// The other disk of a node that has two, of which one is in its machine.
+    /// The unmounted disk of each node that has two.
     var away: [NodeID: Volume] = [:]
     var copies: [NodeID: OldCopy] = [:]
-    /// Nodes that run on an older copy of their disk, which everybody else can tell.
+    /// The nodes that run on a rolled-back disk, which all their peers can detect.
     var outdated: Set<NodeID> = []
     /// Data directories that were put back at some time.
     var putBack: Set<StoreID> = []
-    /// The node whose other disk has to come back, as a third one was lost meanwhile.
+    /// The node whose unmounted disk must return, because another node's disk was lost meanwhile.
     var owed: NodeID?
     /// The only witness of a restored directory, after the other nodes have gone on without it.
     var stranded: NodeID?
-    /// The highest number that a process of the node had.
+    /// The highest incarnation (start number) that each node has used.
     var newest: [NodeID: Incarnation] = [:]
 
-    /// No disk is needed but those that are in their machines.
+    /// Whether no rollback is unresolved, and no unmounted disk must return.
     var isSettled: Bool { outdated.isEmpty && owed == nil && stranded == nil }
     var volumes: [Volume] { away.keys.sorted().compactMap { away[$0] } }
 
@@ -38,8 +38,7 @@ struct StrayDisks {
     }
 }
 
-// Disks that leave their machines and come back, late, or older than they were. It happens to the node whose disk may
-// be damaged, so that the others' disks are whole.
+// Faults that unmount disks and return them late or rolled back. They hit `damagedNode`, so the others stay intact.
 extension Simulation {
     func beginStoreFaults() {
         chain(plan.disks.away) { [unowned self] in
@@ -48,7 +47,7 @@ extension Simulation {
         chain(plan.disks.copies) { [unowned self] in
             if strays.copies[damagedNode] == nil { copyDisk(of: damagedNode) } else { putBack() }
         }
-        // In production once a minute.
+        // A server reports its log position only once a minute.
         chain(plan.disks.copies == nil ? nil : .seconds(4)) { [unowned self] in
             for process in processes {
                 process.shard.rollbacks.reportSoon()
@@ -59,29 +58,29 @@ extension Simulation {
         chain(plan.misnaming) { [unowned self] in startUnderAnotherNumber(anyNode) }
     }
 
-    /// Whether the cluster keeps an eye on its nodes' data directories.
+    /// Whether the cluster tracks its nodes' data directories.
     private var knowsStores: Bool { checker.topology.isEnabled(.returningStores) }
 
     // MARK: Starts
 
-    /// As `OpenedStore` chooses it.
+    /// Returns the lowest incarnation (start number) for a node's next process, as `OpenedStore` chooses it.
     func firstIncarnation(of node: NodeID) -> Incarnation {
         let volume = volume(of: node)
         guard plant != .incarnationReused || volume.store == nil else { return volume.leastIncarnation }
         let least = max(seconds(of: node), volume.leastIncarnation)
         let next = max(least, Incarnation(volume.incarnation.rawValue + 1))
-        // Two disks changed places within a second, and the clock was put right in between.
+        // The number is taken if two disks were swapped within a second and the clock was corrected in between.
         let isTaken = next == strays.newest[node] && next != volume.incarnation
         return isTaken ? Incarnation(next.rawValue + 1) : least
     }
 
-    /// The seconds of a node's clock. Here nodes start fifty times as often as anywhere else: so a second is as much
-    /// shorter, and they are counted from when the slowest clock began.
+    /// Converts a node's clock to an incarnation (start number), counted from `epoch`. Simulated nodes restart fifty
+    /// times as often as real ones, so the unit is 20 ms instead of a second.
     func seconds(of node: NodeID) -> Incarnation {
         Incarnation(UInt32(clamping: 1 + (wall(of: node).milliseconds - Simulation.epoch) / 20))
     }
 
-    /// Whether another process of the node, on another disk, has begun in this second: nobody is that fast.
+    /// Whether the node has started on another disk within the same clock unit. No real disk swap is that fast.
     func isTooSoon(_ node: NodeID) -> Bool {
         let newest = strays.newest[node]
         return newest == seconds(of: node) && newest != volume(of: node).incarnation
@@ -97,7 +96,7 @@ extension Simulation {
         strays.newest[node] = max(strays.newest[node] ?? Incarnation(0), recovered.incarnation)
     }
 
-    /// Another machine takes a node's place, whose clock is behind until somebody sets it.
+    /// Sets a node's clock back for a while, like that of a replacement machine.
     func slowClock(of node: NodeID) {
         skew(node, to: random.next(below: Simulation.slowness))
         scheduler.after(some(.milliseconds(200), .seconds(20))) { [unowned self] in
@@ -135,7 +134,7 @@ extension Simulation {
         start(node)
     }
 
-    /// The one of a node's two disks that is away comes back, and takes the place of the other.
+    /// Swaps a node's mounted disk with its unmounted one.
     private func exchangeDisks(of node: NodeID) {
         guard let other = strays.away.removeValue(forKey: node) else { return }
         crash(node, isMachine: true)
@@ -145,9 +144,8 @@ extension Simulation {
         start(node)
     }
 
-    /// The metadata have another data directory in a node's place, and only their leader knows it so far. Where the one
-    /// before is merely away, a third one may be lost for good now: what is away is a part of the only majority that is
-    /// left, and has to come back.
+    /// Called when the metadata leader has replaced a node's data directory. If the old one is only unmounted, another
+    /// node's disk may now be destroyed, so that the unmounted disk is needed for a majority and must return.
     func storeReplaced(of node: NodeID) {
         guard plan.disks.losesAnother, hasFaults, now + .seconds(6) < end, strays.isSettled,
             let away = strays.away[node], !away.isSuspect
@@ -158,8 +156,7 @@ extension Simulation {
             }
             crash(other, isMachine: false)
             keptDown.insert(other)
-            // Which leader would let the one go that is away, taking the other one to be there, cannot be known before
-            // all have noticed.
+            // Until all nodes have noticed the crash, a leader may still remove the unmounted member.
             wait(for: .seconds(1)) { [unowned self] in
                 !processes.contains { $0.shard.isUp(other) }
             } then: { [unowned self] isNoticed in
@@ -168,8 +165,7 @@ extension Simulation {
                 replaceDisk(of: other)
                 damagedNode = other
                 strays.owed = node
-                // A replica that is killed while it is sent a snapshot has no vote before it is whole, and every one
-                // counts now.
+                // Every vote is needed now, and a crash during a snapshot transfer would suspend one.
                 truceUntil = now + .seconds(4)
                 coverage.add(.secondLoss)
                 scheduler.after(some(.milliseconds(10), .seconds(2))) { [unowned self] in returnOwedDisk() }
@@ -187,8 +183,8 @@ extension Simulation {
     private func isMajorityLeft(without lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
         let left = processes.filter { $0.node != lost }
         return expectedGroups.allSatisfy { group in
-            // The newest members may come to nothing, and then it is those before. What the lost one was about to
-            // change may have left it.
+            // The newest configuration may be truncated, so the previous one counts too. The lost node may also have
+            // sent a membership change already.
             processes.flatMap { $0.shard(of: group).inspector.configurations(of: group).suffix(2) }.allSatisfy {
                 configuration in
                 let voters = configuration.descriptor.members.filter { $0.role == .voter }
@@ -212,8 +208,7 @@ extension Simulation {
         exchangeDisks(of: node)
     }
 
-    /// Some queues may count on one of a node's disks, others on the other already. The operator mounts the one that
-    /// the cluster misses, until it misses none.
+    /// Mounts whichever of a node's two disks a leaderless group needs. Different groups may need different ones.
     func mountMissedDisks() {
         for _ in 1...4 {
             advance(to: now + .seconds(4))
@@ -234,8 +229,7 @@ extension Simulation {
         }
     }
 
-    /// A data directory is refused for good, and its process ends. The operator does what the refusal says, and starts
-    /// the node on the one that has taken its place.
+    /// Restarts a node whose data directory is permanently refused on the replacement directory, as an operator would.
     func giveUp(_ process: SimulatedProcess, refusedBy peer: NodeID) {
         let node = process.node
         checker.checkRetirement(of: process.shard.store, at: node, by: peer)
@@ -256,13 +250,13 @@ extension Simulation {
     func copyDisk(of process: SimulatedProcess) {
         let node = process.node
         guard knowsStores, !process.disk.isOff else { return }
-        // One frame more may be on its way to the disk, and stay.
+        // One more log frame may be in flight, and end up in the copy.
         let mark = StoreMark(incarnation: process.shard.incarnation, frame: process.log.lastFrame + 1)
         strays.copies[node] = StrayDisks.OldCopy(volume: volume(of: node).snapshot(&random), mark: mark)
     }
 
-    /// A disk is put back to its older copy, on five nodes sometimes another one with it. The others are a majority
-    /// that knows everything, and have heard or read how far the nodes had come.
+    /// Rolls a disk back to its older copy, and on five nodes sometimes a second one. The other nodes must be a
+    /// majority with all entries, and must know of later writes to those disks.
     private func putBack() {
         var few = [damagedNode]
         if size > 3 && random.oneIn(2), let other = pick(strays.copies.keys.sorted().filter { $0 != damagedNode }) {
@@ -292,14 +286,14 @@ extension Simulation {
             strays.copies[node] = nil
             return false
         }
-        // Not while the clock is behind what the node has counted up to: its number would be one that was there.
+        // While the node's clock is behind its last start number, the next start would reuse a number.
         let next = seconds(of: node)
         guard next > strays.newest[node] ?? Incarnation(0) else { return false }
         let identity = PeerIdentity(node: node, store: store, incarnation: next)
         return nodes.allSatisfy { other in
             guard !few.contains(other) else { return true }
             process(other)?.hearFrames(of: node, on: store)
-            // It may start anew before it meets the node.
+            // The peer may restart before it meets the node, so its stored evidence must suffice too.
             var memory = StoreHighWaterMarks()
             memory.restore(volume(of: other).knownStores)
             return memory.hasRolledBack(identity, found: copy.mark)
@@ -307,7 +301,8 @@ extension Simulation {
         }
     }
 
-    /// What a node has heard of others goes with its disk: one that nobody has refused yet loses its older copy, too.
+    /// Replaces the rolled-back disks that no peer has refused yet, because the evidence may be lost with a peer's
+    /// disk.
     private func forgetOutdated() {
         while let outdated = strays.outdated.min() {
             replaceDisk(of: outdated)
@@ -315,8 +310,7 @@ extension Simulation {
         }
     }
 
-    /// The others have refused a process, as its data directory is an older copy: the node starts on an empty one, as
-    /// `ReplicationNode` has it do.
+    /// Restarts a node on an empty data directory after peers refused its rolled-back one, as `ReplicationNode` does.
     func setAside(_ process: SimulatedProcess) {
         let node = process.node
         if strays.stranded == node {
@@ -336,7 +330,7 @@ extension Simulation {
         restart(node)
     }
 
-    /// The others know a later process of the node: it starts once more, with a number above that one's.
+    /// Restarts a node with an incarnation (start number) above the one that its peers know.
     func startAgain(_ process: SimulatedProcess, after known: Incarnation) {
         let node = process.node
         crash(node, isMachine: false)
@@ -352,12 +346,12 @@ extension Simulation {
 
     // MARK: Numbers
 
-    /// A file of the configuration lists the nodes in another order, and a process starts on its own disk as another
-    /// node. Production refuses that before it says anything.
+    /// Starts a process on its own disk under another node's ID, as if the configuration listed the nodes in another
+    /// order. A server must refuse that before it sends anything.
     private func startUnderAnotherNumber(_ node: NodeID) {
         guard let other = pick(nodes.filter { $0 != node }), let store = volume(of: node).store, knowsStores,
             checker.hasCounted(store),
-            // What says whose the disk is may be damaged: then it waits for the others to say so.
+            // A damaged disk may not know its node, and then waits for its peers to name it.
             !isSuspect(node)
         else { return }
         crash(node, isMachine: false)

@@ -10,7 +10,7 @@ extension Simulation {
     private struct Roles {
         let witness: NodeID
         let restored: NodeID
-        /// It is down from before the snapshot is taken until the restore.
+        /// The node that is down from before the snapshot until the restore.
         let absent: NodeID
     }
 
@@ -77,7 +77,7 @@ extension Simulation {
 
     /// Whether the witness has recorded more of a directory than the copy holds. It has not if nothing was written.
     private func hasEvidence(_ witness: NodeID, against copy: StrayDisks.OldCopy, of store: StoreID) -> Bool {
-        // With this bug no histories are exchanged.
+        // With this bug, nodes do not exchange their start histories.
         if plant == .historiesMerged { return true }
         let metadata = contents(of: disk(of: witness))?.groups.first { $0.recovered.group == .topology }
         let stored = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }

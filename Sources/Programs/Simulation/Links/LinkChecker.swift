@@ -4,16 +4,16 @@ import QueueHost
 import QuorumQueue
 import Topology
 
-/// The invariants of shovels and federation. It reads from the committed logs what their queues have stored.
+/// Checks shovels and federation links against the committed logs of their queues.
 final class LinkChecker {
     private struct Queue {
         let name: String
         var machine = QueueMachine()
         /// Replaces `machine` for a stream.
         var stream: StreamModel?
-        /// The numbers in the bodies of all messages that it has ever stored, in order.
+        /// The numbers in the bodies of all messages that the queue has ever stored, in order.
         var stored: [UInt64] = []
-        /// How many messages with each number it has ever stored.
+        /// How many messages with each number the queue has ever stored.
         var copies: [UInt64: Int] = [:]
         /// For a source, the numbers of the messages that it still has, and how many with each number have left it.
         var live: [MessageID: UInt64] = [:]

@@ -14,7 +14,7 @@ struct LinkRoute {
         case fanOut
         /// A shovel from a stream, with its `x-stream-offset` if it has one.
         case stream(start: String?)
-        /// Its source is the queue that the link declares for itself.
+        /// An exchange federation link, whose source is the queue that the link declares for itself.
         case federatedExchange
         case federatedQueue
     }

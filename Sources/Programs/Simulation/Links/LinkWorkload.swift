@@ -209,7 +209,7 @@ final class LinkWorkload {
         else { return }
         if isWaiting { return toggleConsumer(of: queue, on: channel) }
         guard random.oneIn(3) else {
-            // Single messages keep the target near its limit, so that room appears between two batches of a shovel.
+            // Single gets keep the target near its limit, so that space appears between two batches of a shovel.
             for _ in 0..<12 { channel.ask(.basicGet(BasicGet(queue: queue, noAck: true))) { _ in } }
             return
         }

@@ -105,7 +105,7 @@ final class SimulatedLinkSocket: LinkSocket {
 
     // MARK: Faults
 
-    /// Loses what is on its way. After `silence`, both sides see that the connection is gone.
+    /// Drops the data in flight. The link sees a reset after `silence`, and the server after twice that.
     func cut(silence: Interval) {
         isSilent = true
         origin?.loop(after: silence) { [self] in delegate.take()?.socketFailed("connection reset") }

@@ -7,22 +7,22 @@ final class MQTTApplication {
     struct Habits {
         var name: String
         var isPersistent = true
-        /// It publishes to the topic of its own name.
+        /// The QoS with which the client publishes to the topic of its own name.
         var publishes: QoS?
         var retains = false
         var subscriptions: [(filter: String, qos: QoS)] = []
         /// Without retained messages, nothing but the mesh delays a clean session's SUBACK packet.
         var wantsRetained = true
         var hasWill = false
-        /// As a subscriber, it keeps adding the next topic below `news/`. As a publisher, it uses the latest of them.
+        /// A subscriber keeps adding the next topic below `news/`, and a publisher uses the latest of them.
         var followsNews = false
-        /// It never gives up a connection that the broker has accepted.
+        /// Whether the client keeps every connection that the broker has accepted.
         var isSteady = false
-        /// Each of its connections publishes to a new topic below its name, so that a topic's messages have one order.
+        /// Whether each connection publishes to a new topic, so that a topic's messages have one order.
         var hasTopicPerConnection = false
-        /// It joins the steady subscriber's node, subscribes just as a retained message is published, and soon leaves.
+        /// The client joins the steady subscriber's node, subscribes as a retained message is published, and leaves.
         var racesUpdates = false
-        /// Its persistent session expires, and it sometimes stays away for longer than that takes.
+        /// Whether the client's persistent session expires. The client sometimes stays away for longer than that.
         var expires = false
     }
 
@@ -38,7 +38,7 @@ final class MQTTApplication {
     let habits: Habits
     private var random: SeededRandom
     private(set) var connection: SimulatedMQTTConnection?
-    /// The connections that it has left without closing them.
+    /// The connections that the client has left without closing them.
     private var abandoned: [SimulatedMQTTConnection] = []
     /// The number of the present connection.
     private var attempt: UInt64 = 0
@@ -46,10 +46,10 @@ final class MQTTApplication {
     private(set) var isSubscribed = false
     private var awaitsNews = false
     private var hasSentSubscribe = false
-    /// The node to which a scenario has moved it.
+    /// The node to which a scenario has moved the client.
     private var home: NodeID?
     private var sleepsUntil = Instant.zero
-    /// How often its session had expired when the last CONNACK packet arrived.
+    /// How often the session had expired when the last CONNACK packet arrived.
     private var expiries = 0
     private var outgoing: [Outgoing] = []
     private var lastPacketID: UInt16 = 0
@@ -243,7 +243,7 @@ final class MQTTApplication {
     private func accepted(_ answer: Connack, _ connection: SimulatedMQTTConnection) {
         guard answer.code == 0 else { return drop() }
         connection.isAccepted = true
-        // MQTT 3.1 has no such flag.
+        // MQTT 3.1 has no Session Present flag.
         if connection.version != .v31 && !habits.expires {
             checker.connected(habits, hadSession: hasSession, isPresent: answer.isSessionPresent)
         }

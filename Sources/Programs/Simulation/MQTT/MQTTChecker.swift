@@ -27,30 +27,30 @@ final class MQTTChecker {
         var owed: Set<Message> = []
         var packetIDs: [Message: UInt16] = [:]
         var highest: [String: UInt64] = [:]
-        /// It is owed the messages that are published from this count on.
+        /// The subscriber must get the messages from this `Publication.position` on.
         var owedFrom = UInt64.max
-        /// Whether it subscribed without a fault in sight.
+        /// Whether the cluster had no fault when the client subscribed.
         var hasSubscribedCalmly = false
         /// The owed messages that no fault can have delayed, so that no later one may overtake them.
         var urgent: Set<Message> = []
-        /// The retained messages that had been acknowledged when it subscribed.
+        /// The retained messages that had been acknowledged when the client subscribed.
         var retained: [String: UInt64] = [:]
-        /// The newest message of each topic that it has got, retained or not.
+        /// The newest received message of each topic, retained or not.
         var values: [String: UInt64] = [:]
-        /// The retained messages that it has got, until a newer message of their topic follows.
+        /// The received retained messages, until a newer message of their topic follows.
         var replayed: [String: UInt64] = [:]
-        /// The latest connection from which it has got a message, for each publisher with a will.
+        /// The latest connection from which a message has arrived, for each publisher with a will.
         var connections: [String: UInt64] = [:]
     }
 
     private struct Publication {
-        /// The count of all messages before it.
+        /// The number of earlier messages of all clients.
         let position: UInt64
         let isCalm: Bool
-        /// The number of its connection, if that has a will.
+        /// The number of the publisher's connection, if that has a will.
         var connection: UInt64?
         var isAcknowledged = false
-        /// A subscriber that has got the retained message before it and then a message after it.
+        /// A subscriber that got the previous message as retained, and then a later one instead of this one.
         var skippedBy: String?
     }
 
@@ -61,11 +61,11 @@ final class MQTTChecker {
     private var published: UInt64 = 0
     private var publications: [Message: Publication] = [:]
     private var lastRetained: [String: UInt64] = [:]
-    /// The wills that DISCONNECT has cancelled. They are true once that is certain to have reached the store.
+    /// The wills that DISCONNECT has cancelled. The value is true once the MQTT store must know of that.
     private var cancelledWills: [Message: Bool] = [:]
     /// The wills of the connections that got their CONNACK packet and have ended.
     private var dueWills: Set<Message> = []
-    /// A scenario sets this while its only fault is a cut link, which clients must not notice.
+    /// A scenario sets this while its only fault is a cut peer link, which clients must not notice.
     var isOnePeerLinkCut = false
 
     init(_ simulation: Simulation) { self.simulation = simulation }
@@ -73,7 +73,7 @@ final class MQTTChecker {
     /// A run that may lose committed entries promises nothing to its clients.
     var isComparable: Bool { !simulation.plan.disks.losesEntries && !simulation.options.losesRecords }
 
-    /// Whether the nodes are undisturbed, and their gateways have had time to find each other after a lost link.
+    /// Whether the nodes are undisturbed, and their gateways have had time to reconnect after a lost peer link.
     private var isCalm: Bool {
         guard !isOnePeerLinkCut else { return true }
         guard simulation.isUndisturbed else { return false }

@@ -34,13 +34,13 @@ final class MQTTStoreModel {
         return true
     }
 
-    /// The group's entries are applied again from the first.
+    /// Resets a group's model, so that its entries can be applied again from the first.
     func forget(_ group: GroupID) { machines[group] = machines[group].map { _ in MQTTStoreMachine() } }
 
-    /// The group has never existed, and a queue may get its number.
+    /// Drops a group whose declaration was lost, because a queue may reuse its ID.
     func remove(_ group: GroupID) { machines[group] = nil }
 
-    /// Returns nil if the group is not a store.
+    /// Whether an MQTT store still needs an entry; nil for other groups.
     func isLive(_ index: LogIndex, in group: GroupID) -> Bool? {
         machines[group]?.liveIndices.contains { $0.contains(index) }
     }
@@ -55,7 +55,7 @@ final class MQTTStoreModel {
         }
     }
 
-    /// What remains in a store although every client has acknowledged everything.
+    /// Describes messages that remain in an MQTT store although every client has acknowledged everything.
     var leftovers: String? {
         for (group, machine) in machines.sorted(by: { $0.key < $1.key })
         where simulation.checker.topology.queue(group: group) != nil {

@@ -107,7 +107,7 @@ final class MQTTWorkload {
         }
     }
 
-    /// Waits until every client has all that it is owed, and the store is empty.
+    /// Waits until every client has received its messages, and the MQTT store is empty.
     func finish() {
         guard checker.isComparable, simulation.checker.topology.isEnabled(.mqtt) else { return }
         simulation.reach("MQTT clients finish", within: .seconds(30)) {

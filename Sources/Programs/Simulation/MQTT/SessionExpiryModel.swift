@@ -3,14 +3,14 @@ import Primitives
 
 /// Checks that a sleeping client's session ends with the first entry whose time is past its expiry interval.
 ///
-/// It goes by the timestamps of committed entries, so it also holds when the clocks jump.
+/// The model uses the timestamps of committed entries, so it also holds when the clocks jump.
 struct SessionExpiryModel {
     let clientID: String
     /// The number of sessions that have expired.
     private(set) var expiries = 0
-    /// The store's number of the present session.
+    /// The MQTT store's number for the current session.
     private(set) var session: UInt64?
-    /// In milliseconds; nil while the client is connected.
+    /// The session's expiry time in milliseconds; nil while the client is connected.
     private var deadline: UInt64?
     private var time = WallTime.zero
 

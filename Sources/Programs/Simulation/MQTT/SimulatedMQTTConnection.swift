@@ -9,7 +9,7 @@ final class SimulatedMQTTConnection {
     let openedAt: Instant
     /// Whether its CONNECT packet has been accepted.
     var isAccepted = false
-    /// The client no longer uses it. The broker may not know that.
+    /// Whether the client has abandoned the connection. The broker may not know that.
     private(set) var isGivenUp = false
     var onPacket: (Packet) throws(MQTTError) -> Void = { _ in }
     /// Called when the broker has closed the socket and the client has read all of it.

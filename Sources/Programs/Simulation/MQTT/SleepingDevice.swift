@@ -3,7 +3,7 @@ import Primitives
 
 /// An MQTT client whose persistent session expires. It sleeps for less or for more than its expiry interval.
 ///
-/// It never acknowledges a message, so the store drains only if the expiry releases the session's messages.
+/// The client never acknowledges, so the MQTT store drains only if the expiry releases the session's messages.
 final class SleepingDevice {
     static let name = "sleeper"
     static let expirySeconds: UInt32 = 1

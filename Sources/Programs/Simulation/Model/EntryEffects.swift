@@ -6,27 +6,27 @@ struct CommandName: Hashable {
     var sequence: UInt64
 }
 
-/// The effects of an entry, by what they concern.
+/// The effects of one queue entry, sorted by kind.
 struct EntryEffects {
-    /// What gets were given.
+    /// The deliveries that answer `basic.get`.
     var gets: [CommandName: Delivery] = [:]
     /// The answers to drains.
     var drains: [CommandName: (through: UInt64, ready: UInt64)] = [:]
     /// Changes of the single active consumer: first the former one, then the new one.
     var activity: [(id: ConsumerID, isActive: Bool)] = []
-    /// Deletions on conditions that hold.
+    /// The conditional deletions whose conditions hold.
     var sealed: Set<CommandName> = []
-    /// Messages that were not taken, and consumers.
+    /// The commands whose message or consumer was refused.
     var refused: Set<CommandName> = []
     /// Sessions that had commands in the entry.
     var heard: Set<SessionID> = []
     /// Sessions that the leader's commands closed.
     var closed: [SessionID] = []
-    /// Given to consumers while the entry was being applied, each with the number of gets and drains before it.
+    /// The deliveries in the middle of the entry, each with the number of gets and drains before it.
     var early: [(answers: Int, delivery: Delivery)] = []
     /// The gets and drains that the model has applied.
     var answersDone = 0
-    /// Given to consumers at its end.
+    /// The deliveries at the end of the entry.
     var deliveries: [Delivery] = []
 
     /// - Parameter applied: the last sequence number of each session before the entry.

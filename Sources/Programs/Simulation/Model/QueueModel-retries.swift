@@ -30,7 +30,7 @@ extension QueueModel {
         consumer.suspect.map { $0.until > time && consumer.held[$0.number] != nil } ?? false
     }
 
-    /// The invariant that forbids giving so many messages to a consumer that has room for them.
+    /// Returns the invariant that forbids `count` more deliveries to a consumer, despite its free capacity.
     func objection(toGiving count: Int, to consumer: Consumer) -> String? {
         if isPaused(consumer) { return "one suspect at a time" }
         guard retries.backOffEnd > time else { return nil }
@@ -60,7 +60,7 @@ extension QueueModel {
 
     /// Checks that a dead letter does not overtake a refused one.
     ///
-    /// - Returns: whether it had to be refused for that reason.
+    /// - Returns: whether the dead letter had to be refused to keep that order.
     mutating func checkLetterOrder(
         _ options: PublishOptions, _ session: SessionID, _ sequence: UInt64, isRefused: Bool
     ) -> Bool {

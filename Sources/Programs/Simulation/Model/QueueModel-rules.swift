@@ -1,9 +1,9 @@
 import Primitives
 import QuorumQueue
 
-// What arguments ask of a queue: when a message may end, die or wait, and when it must.
+// The rules of queue arguments: when a message may or must be dropped, dead-lettered or delayed.
 extension QueueModel {
-    /// What a message's priority comes to among those of the queue.
+    /// Returns a message's effective priority in this queue.
     func rank(of priority: UInt8?) -> UInt8 {
         guard rules.isClassic else { return min(31, priority ?? ReadyOrder.usualPriority) }
         return rules.maxPriority.map { min(priority ?? 0, $0) } ?? ReadyOrder.usualPriority
@@ -41,7 +41,7 @@ extension QueueModel {
         return min(rules.delayedRetryMin * UInt64(max(1, failures)), rules.delayedRetryMax ?? rules.delayedRetryMin)
     }
 
-    /// A consumer has rejected the message for good.
+    /// Handles a rejection without requeue.
     mutating func discard(_ position: UInt64) {
         guard rules.hasDeadLetterExchange, live[position]?.death == nil else { return end(position, as: .discarded) }
         live[position]?.location = .waiting
@@ -52,14 +52,14 @@ extension QueueModel {
     mutating func purge() {
         for (position, message) in live {
             guard case .waiting = message.location, message.death == nil, !message.isSpent else { continue }
-            // What had expired before, or was beyond the limit, is a dead letter already.
+            // Messages that had expired or exceeded the length limit are dead letters already.
             if message.expiry <= time, wait(of: position) != nil { continue }
             if version >= 2, isDeadLetter(position) { continue }
             end(position, as: .purged)
         }
     }
 
-    /// Whether the machine has the message among the dead letters behind this entry.
+    /// Whether the state machine holds the message as a dead letter after this entry.
     private mutating func isDeadLetter(_ position: UInt64) -> Bool {
         switch wait(of: position) {
         case .dead: true
@@ -70,7 +70,7 @@ extension QueueModel {
 
     // MARK: Deaths
 
-    /// Why a message cannot have died of this; nil if it can.
+    /// Returns why the message cannot be dead-lettered for `reason`, or nil if it can.
     func objection(to reason: DeathReason, of message: Message) -> String? {
         switch reason {
         case .rejected: message.isRejected ? nil : "no consumer rejected it"
@@ -82,7 +82,7 @@ extension QueueModel {
         }
     }
 
-    /// Holds the places of all messages behind an entry against what is known of them.
+    /// Compares the state of every message in the state machine with the model, after an entry.
     mutating func reconcile() {
         var hasDropped = false
         // The lowest position is reported, whatever the order of the dictionary.
@@ -141,7 +141,7 @@ extension QueueModel {
         if worst.map({ position < $0.position }) ?? true { worst = (position, invariant, detail) }
     }
 
-    /// A queue that drops its oldest holds no more than it may, and drops no more than it has to.
+    /// Checks that a `drop-head` queue keeps its length limit, and drops no more than necessary.
     private mutating func checkLength(hasDropped: Bool) {
         guard rules.overflow == .dropHead, let limit = rules.maxLength else { return }
         let ready = UInt64(machine.messagesReady)
@@ -165,7 +165,7 @@ extension QueueModel {
 
     // MARK: Deliveries
 
-    /// - Parameter isLast: with the last of the entry, when everything else in it was done.
+    /// - Parameter isLast: whether the delivery happens at the end of the entry, after all of its commands.
     mutating func deliver(_ delivery: Delivery, isLast: Bool) {
         let id = delivery.consumer
         guard let consumer = consumers[id], consumer.isAttached, sessions[id.session] != nil else {
@@ -239,22 +239,22 @@ extension QueueModel {
     }
 }
 
-/// In which order messages leave the queue: by priority, then by age. Those that come back are older than all that
-/// never left, but for delayed ones.
+/// Checks that messages are delivered by priority, and then by age. Requeued messages are older than all undelivered
+/// ones, except delayed ones.
 struct ReadyOrder {
     static let usualPriority: UInt8 = 4
 
     /// By priority, the last message that left the queue for the first time.
     private var last: [UInt8: UInt64] = [:]
-    /// The lowest priority of a message that was given with the last deliveries of the entry.
+    /// The lowest priority among the deliveries at the end of the entry.
     private var lowestGiven: UInt8?
-    /// That of those that left the queue for the first time, and the last of them.
+    /// The lowest priority among the first-time deliveries at the end of the entry, and its last position.
     private var lowestFresh: (priority: UInt8, position: UInt64)?
 
     /// Another entry begins.
     mutating func forgetGiven() { (lowestGiven, lowestFresh) = (nil, nil) }
 
-    /// A message is delivered; false when an older one of its kind should have been.
+    /// Records a delivery, and returns false if a newer message of the same priority has overtaken it.
     mutating func give(_ message: QueueModel.Message, at position: UInt64, isLast: Bool) -> Bool {
         if isLast { lowestGiven = min(lowestGiven ?? .max, message.priority) }
         guard !message.isReturned else { return true }
@@ -265,7 +265,7 @@ struct ReadyOrder {
         return previous.map { $0 < position } ?? true
     }
 
-    /// Which rule a message breaks by being ready still, behind the last deliveries.
+    /// Returns the invariant that a message violates by still being ready after the entry's deliveries.
     func objection(toWaiting message: QueueModel.Message, at position: UInt64) -> String? {
         if let lowestGiven, message.priority > lowestGiven { return "priorities" }
         guard message.isReturned, let lowestFresh, message.priority >= lowestFresh.priority,
@@ -275,20 +275,20 @@ struct ReadyOrder {
     }
 }
 
-/// The one consumer that is served where only one is.
+/// The queue's single active consumer.
 struct ActiveConsumer: CustomStringConvertible {
     var id: ConsumerID?
-    /// Its node was not heard at some time since it was served.
+    /// Whether the consumer's node has been unreachable since its last delivery.
     private(set) var wasSuspended = false
 
     init(id: ConsumerID? = nil) { self.id = id }
 
-    /// Whether another one may be served now.
+    /// Whether the consumer `next` may get messages now.
     func yields(
         to next: ConsumerID, of priority: Int32, _ rules: QueueRules, _ consumers: [ConsumerID: QueueModel.Consumer]
     ) -> Bool {
         guard let id, id != next, !wasSuspended, let old = consumers[id], old.isAttached else { return true }
-        // One of a higher priority takes over as soon as the other has nothing left, unless the queue is classic.
+        // Except in classic queues, a consumer of higher priority takes over once the active one holds nothing.
         return old.held.isEmpty && priority > old.priority && !rules.isClassic
     }
 

@@ -3,7 +3,7 @@ import QuorumQueue
 
 // Sessions and their consumers: who may say what, and what it does.
 extension QueueModel {
-    /// How many of the command's numbers are new; the last ones of them.
+    /// Deduplicates a command, and returns how many of its trailing sequence numbers are new.
     mutating func accept(_ command: Command, _ turn: inout Turn, _ closed: inout [SessionID]) -> Int {
         guard let session = turn.session, !turn.isRefused, !command.isLeaderOnly else { return 0 }
         if isSealed && turn.sequence + UInt64(command.count) > (sessions[session] ?? 0) + 1 {
@@ -69,7 +69,7 @@ extension QueueModel {
         }
     }
 
-    /// Closes those of `closed` that a command of the leader closed; one that is opened behind it waits for another.
+    /// Closes the sessions in `closed` that one leader command ends. Sessions opened after it stay in the list.
     private mutating func takeClosed(_ closed: inout [SessionID], where isMeant: (SessionID) -> Bool) {
         let meant = closed.filter { sessions[$0] != nil && isMeant($0) }
         for session in meant { close(session) }
@@ -155,8 +155,7 @@ extension QueueModel {
         deadLetterConsumer = id
     }
 
-    /// A consumer that has to be alone, or that finds one who has to be, takes the place of those whose nodes are not
-    /// heard.
+    /// Detaches the consumers of unreachable nodes that conflict with a new consumer, if either is exclusive.
     private mutating func preempt(for id: ConsumerID, _ consumer: Consumer) {
         guard id.number != 0, !consumer.takesDeadLetters else { return }
         let others = consumers.filter { $0.key.number != 0 && $0.value.isAttached && !$0.value.takesDeadLetters }
@@ -180,7 +179,7 @@ extension QueueModel {
         }
     }
 
-    /// Where one consumer is served and its node is not heard, another takes over, and all that the old one holds.
+    /// Requeues the messages of a single active consumer on an unreachable node, if another consumer can take over.
     mutating func replaceSuspendedActive() {
         guard rules.singleActiveConsumer, let id = active.id, suspended.contains(id.session),
             consumers[id]?.isAttached ?? false, consumers.contains(where: { canTakeOver($0, $1) })
@@ -196,12 +195,13 @@ extension QueueModel {
 
     /// Takes messages from their consumer.
     private mutating func take(_ numbers: ClosedRange<UInt64>, from consumer: ConsumerID) -> [UInt64] {
-        // A client may name more than it holds.
+        // A client's range may include deliveries that it does not hold.
         let held = consumers[consumer]?.held.keys.filter(numbers.contains).sorted() ?? []
         return held.compactMap { consumers[consumer]?.held.removeValue(forKey: $0) }
     }
 
-    /// A lost consumer has failed at its suspects, or else at its oldest message. Each `basic.get` was a try.
+    /// Requeues a lost consumer's messages. A failure counts for the suspected poison messages, or else for the oldest
+    /// one. Every message from `basic.get` counts as failed.
     private mutating func requeueRemaining(_ numbers: ClosedRange<UInt64> = 1...UInt64.max, by consumer: ConsumerID) {
         if version >= 2, consumers[consumer]?.takesDeadLetters ?? false { return requeueAll(of: consumer, .unused) }
         let held = take(numbers, from: consumer)

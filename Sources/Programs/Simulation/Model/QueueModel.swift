@@ -2,8 +2,8 @@ import Messages
 import Primitives
 import QuorumQueue
 
-/// What a queue should hold, computed from the committed log in the simplest way, beside a state machine of its own
-/// that decides who gets what. Every decision is checked against the rules.
+/// A simple model of a queue's contents, computed from the committed log. A real state machine beside it chooses the
+/// deliveries, and the model checks each choice against the rules.
 struct QueueModel {
     /// Where a message is.
     enum MessageLocation { case waiting, held(ConsumerID, number: UInt64) }
@@ -12,31 +12,31 @@ struct QueueModel {
         var stamp: MessageStamp
         var location = MessageLocation.waiting
         var wasDelivered = false
-        /// Higher ones go first, among those that never left the queue.
+        /// Among undelivered messages, higher priorities go first.
         var priority = ReadyOrder.usualPriority
-        /// Whether it came back or waited for a time: such ones go before the others.
+        /// Whether the message was requeued or delayed, which puts it ahead of the others.
         var isReturned = false
-        /// Wall time in milliseconds, as the next.
+        /// The expiry time, in milliseconds of wall time.
         var expiry = UInt64.max
-        /// It cannot be delivered before.
+        /// The earliest delivery time, in milliseconds of wall time.
         var due: UInt64 = 0
         /// Deliveries that count as failed.
         var failures: UInt32 = 0
-        /// Consumers that were lost while they held it.
+        /// The number of consumers that were lost while they held the message.
         var losses: UInt32 = 0
-        /// Those of `losses` that happened while the queue had a delivery limit.
+        /// The part of `losses` that happened while the queue had a delivery limit.
         var lossesUnderLimit: UInt32 = 0
-        /// Its delay is the default one after repeated refusals.
+        /// Whether the message waits for the default back-off after repeated refusals.
         var isBackedOff = false
         /// A consumer did not want it, for good.
         var isRejected = false
-        /// It failed too often.
+        /// Whether the message has exceeded the delivery limit.
         var isSpent = false
-        /// An AMQP 1.0 receiver has annotated it with its mark.
+        /// Whether an AMQP 1.0 receiver has added the annotation `SimulatedAMQP10Receiver.mark`.
         var isMarked = false
-        /// Set once it is known to be a dead letter.
+        /// The reason for dead-lettering, once the message is known to be a dead letter.
         var death: DeathReason?
-        /// No consumer gets it any more.
+        /// Whether ordinary consumers can no longer get the message.
         var hasEnded: Bool { isSpent || death != nil }
     }
 
@@ -51,14 +51,14 @@ struct QueueModel {
         /// Positions held, by delivery number.
         var held: [UInt64: UInt64] = [:]
         var tag = ""
-        /// The highest delivery number that it may get; nil unless it uses credit.
+        /// The highest delivery number that the consumer may get; nil unless it uses credit.
         var creditLimit: UInt64?
-        /// The dead letters that it has reported as blocked.
+        /// The number of dead letters that the consumer has reported as blocked.
         var blocked = 0
-        /// The delivery number of the last suspect for which it was paused, and the end of that pause.
+        /// The delivery number of the last suspected poison message, and the end of the pause that it caused.
         var suspect: (number: UInt64, until: UInt64)?
 
-        /// How many more messages it may get now.
+        /// How many more messages the consumer may get now.
         var capacity: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
     }
 
@@ -73,22 +73,22 @@ struct QueueModel {
         case settled, discarded, purged
         /// The queue was full.
         case refused
-        /// A rule of the queue ended it, and there was no dead letter exchange. Or it was sent as settled on an
-        /// AMQP 1.0 link, whose client may have discarded it while it detached.
+        /// The queue dropped the message and had no dead-letter exchange. Or it sent the message as settled on an AMQP
+        /// 1.0 link, whose client may have discarded it while detaching.
         case dropped
         /// Taken and settled as a dead letter.
         case deadLettered
     }
 
     let group: GroupID
-    /// What other queues have buried comes here, now and then twice, and in no order.
+    /// Whether the queue receives dead letters, which may arrive twice and in any order.
     let takesLetters: Bool
     var machine = QueueMachine()
-    /// By position: index and ordinal.
+    /// The messages in the queue, by position (log index and ordinal within the entry).
     var live: [UInt64: Message] = [:]
-    /// Of every message that was ever enqueued: nil while it is in the queue.
+    /// The outcome of every message that was ever enqueued; nil while it is in the queue.
     var fates: [UInt64: Fate?] = [:]
-    /// Of every message that was ever delivered.
+    /// The processes to which each message was ever delivered.
     var receivers: [UInt64: [Receiver]] = [:]
     var sessions: [SessionID: UInt64] = [:]
     var suspended: Set<SessionID> = []
@@ -102,7 +102,7 @@ struct QueueModel {
     /// Messages that were refused and became dead letters.
     private var refusedLetters: Set<UInt64> = []
 
-    /// Of the machine's behaviour.
+    /// The version of the state machine's behaviour.
     var version: UInt32 = 1 { didSet { if version >= 3, oldValue < 3 { numbered.beginGaps() } } }
     var rules = QueueRules()
     var rulesIndex = LogIndex.zero
@@ -117,9 +117,9 @@ struct QueueModel {
     var sealConditions: SealConditions = []
     /// Who takes dead letters.
     var deadLetterConsumer: ConsumerID?
-    /// Whether messages can have been dropped in the middle of the entry at hand, before others left.
+    /// Whether the current entry may have dropped messages before it delivered or removed others.
     private(set) var isStepwise = false
-    /// What the machine says of each message after the entry at hand; nil until somebody asks.
+    /// The state machine's state of each message after the current entry, computed on demand.
     private var waits: [UInt64: MessageWait]?
 
     /// The first broken rule.
@@ -133,10 +133,10 @@ struct QueueModel {
     }
 
     var applied: LogIndex { machine.appliedIndex }
-    /// Milliseconds.
+    /// The queue's time, in milliseconds.
     var time: UInt64 { machine.time.milliseconds }
-    /// Messages that somebody still has to take. What failed too often waits for an operator where there is no dead
-    /// letter exchange.
+    /// The number of messages still to be consumed. Without a dead-letter exchange, those over the delivery limit wait
+    /// for an operator instead.
     var owedCount: Int { rules.hasDeadLetterExchange ? live.count : live.values.count { !$0.hasEnded } }
 
     /// Whether a message waits for an operator.
@@ -159,7 +159,7 @@ struct QueueModel {
 
     // MARK: Applying
 
-    /// One command batch in the making.
+    /// The progress through one session's batch of commands.
     struct Turn {
         var session: SessionID?
         /// The number of the next command.
@@ -201,10 +201,10 @@ struct QueueModel {
                             isRefused: isRefused, isBehindRefusal: isBehindRefusal, identify: identify)
                     }
                     ordinal += run.count
-                    // A message that waits for its time needs no room.
+                    // A delayed message does not count towards the length limit.
                     if run.options.delay ?? 0 == 0 { deliverEarly(&reported) }
                 default:
-                    // A command finds delivered what came before it.
+                    // The messages before an ordered command are delivered before it runs.
                     if version >= 2, command.isOrdered {
                         deliverEarly(&reported)
                         isStepwise = true
@@ -251,8 +251,8 @@ struct QueueModel {
         return hasOptions || rules != plain
     }
 
-    /// A queue that refuses messages when it is full first gives away what it can. The log does not say when, but what
-    /// is possible now was possible then.
+    /// Applies the deliveries that a full queue makes before it refuses messages. The effects do not say when they
+    /// happened, so each is applied as soon as it is possible.
     private mutating func deliverEarly(_ reported: inout EntryEffects) {
         if !reported.early.isEmpty || hasActiveGivenBack(reported) { replaceSuspendedActive() }
         while let (answers, delivery) = reported.early.first, answers <= reported.answersDone, isPossible(delivery) {
@@ -261,8 +261,8 @@ struct QueueModel {
         }
     }
 
-    /// Whether another consumer has taken over from one whose node is not heard, without being given anything: what
-    /// that one held may have expired. What it gives back itself in this entry says nothing.
+    /// Whether the single active consumer of an unreachable node was replaced without a delivery, because its messages
+    /// may have expired. Messages that it returns itself in this entry are no evidence.
     private mutating func hasActiveGivenBack(_ reported: EntryEffects) -> Bool {
         guard rules.singleActiveConsumer, let id = active.id, suspended.contains(id.session),
             !reported.heard.contains(id.session)
@@ -285,7 +285,7 @@ struct QueueModel {
         }
     }
 
-    /// What the machine says of a message behind this entry.
+    /// Returns the state machine's state of a message after the current entry.
     mutating func wait(of position: UInt64) -> MessageWait? {
         if waits == nil {
             var found: [UInt64: MessageWait] = [:]
@@ -310,14 +310,14 @@ struct QueueModel {
         }
         stamp.message = number
         if let id = options.publishingID {
-            // Sent again: it is dropped, and confirmed.
+            // A duplicate is dropped and confirmed.
             if numbered.knows(id) { return }
             if !isRefused { numbered.record(id) }
         }
         if takesLetters {
-            // Whoever buried it may not have lived to say so.
+            // Dead letters may repeat, because the source's node may crash before it settles them.
         } else if refusedLetters.contains(stamp.message) {
-            // It went where dead letters go, and its number is free for another try.
+            // The refused message was dead-lettered, and its publisher may send it again.
         } else if let known = fates[stamp.message] {
             guard case .refused? = known else { return fail("dedup", "message \(stamp.message) was stored twice") }
         } else if let newest = newestOfPublisher[stamp.publisher], newest >= stamp.number {
@@ -354,8 +354,7 @@ struct QueueModel {
         if let message = live.removeValue(forKey: position) { fates[message.stamp.message] = fate }
     }
 
-    /// The oldest message that somebody needs. What was given away without acknowledgement does not count before
-    /// version 4 of the machine.
+    /// The oldest message that makes the queue non-empty. Auto-ack deliveries count from machine version 4 on.
     var oldestNeeded: Message? {
         live.sorted { $0.key < $1.key }.map(\.value).first { message in
             guard case .held(let consumer, _) = message.location else { return true }
@@ -376,7 +375,7 @@ struct QueueModel {
             + "\(machine.messagesUnacknowledged) held messages (\(held)); suspended \(machine.suspendedNodes)"
     }
 
-    /// Compares everything: costs time in proportion to the queue.
+    /// Compares all message positions with the state machine's, in time proportional to the queue's length.
     mutating func compareAll() {
         var expected: [UInt64] = []
         expected.reserveCapacity(live.count)
@@ -387,10 +386,10 @@ struct QueueModel {
     }
 }
 
-/// Which messages of publishers that number them the queue has taken.
+/// The publishing IDs that the queue has accepted, for deduplication.
 struct NumberedMessages {
     private var taken: [UInt64: Set<UInt64>] = [:]
-    /// By publisher, up to which number all count as taken: before version 3 of the machine the highest one.
+    /// The ID up to which each publisher's messages are duplicates: the highest one before machine version 3.
     private var floors: [UInt64: UInt64] = [:]
     private var hasGaps = false
 
@@ -406,7 +405,7 @@ struct NumberedMessages {
 }
 
 extension Command {
-    /// Whether it finds delivered what came before it in its entry.
+    /// Whether the earlier messages of the entry are delivered before this command runs.
     fileprivate var isOrdered: Bool {
         switch self {
         case .get, .peek, .purge, .seal, .serve: true

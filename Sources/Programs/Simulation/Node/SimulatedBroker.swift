@@ -16,7 +16,7 @@ final class SimulatedBroker {
     private(set) var wiring: NodeWiring!
     /// The broker of the main loop.
     var loop: GatewayLoop { wiring.brokers.main }
-    /// The brokers of all loops that have started, the main one first.
+    /// The gateways of all loops that have started, the main one first.
     var loops: [GatewayLoop] { wiring.brokers.accessors.compactMap { $0() } }
 
     init(_ process: SimulatedProcess, seed: UInt64) {
@@ -54,7 +54,7 @@ final class SimulatedBroker {
     /// The copy of the topology on the loop that is furthest behind. Clients may rely on what it contains.
     var oldestTopology: Topology { loops.map(\.node.topology).min { $0.lastApplied < $1.lastApplied } ?? topology }
 
-    /// Makes the brokers release their queues when the process ends, so that no reference cycle is left in memory.
+    /// Makes the gateways release their queues when the process ends, so that no reference cycle is left in memory.
     func crash() {
         for loop in loops {
             for queue in loop.node.topology.groups {

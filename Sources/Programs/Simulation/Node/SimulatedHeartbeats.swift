@@ -7,7 +7,7 @@ import Replication
 final class HeartbeatStream {
     /// Weak, because two processes have streams to each other.
     private(set) weak var receiver: SimulatedProcess?
-    /// Its number in the receiver's `ConnectionOrder`.
+    /// The connection's number in the receiver's `ConnectionOrder`.
     let number: UInt64
     let began: Instant
     /// When the last heartbeat that was sent arrives.
@@ -39,7 +39,7 @@ struct SimulatedHeartbeats {
 extension SimulatedProcess {
     private static let limits = PeerLinkLimits()
 
-    /// Sends a heartbeat to every peer, turns the failure detector, and gives up the links of silent peers.
+    /// Sends a heartbeat to every peer, ticks the failure detector, and closes the peer links of silent peers.
     func pulse() {
         heartbeats.sequence += 1
         if loopTime.beginProbe(now: now) { loop(after: .zero) { [unowned self] in loopTime.probeAnswered() } }

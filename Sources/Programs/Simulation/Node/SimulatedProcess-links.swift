@@ -6,25 +6,25 @@ import Topology
 
 /// Why a process is not let in.
 enum PeerLinkRefusal: Hashable {
-    /// Another data directory has taken the place of its own, and nobody counts on that any more.
+    /// The process's data directory was replaced, and no group needs it any more.
     case retired
-    /// Its data directory is an older copy of itself, and the others can give it everything anew.
+    /// The data directory was rolled back, and the other nodes can replace all of its data.
     case wentBack
-    /// The same, and they may not be able to.
+    /// The data directory was rolled back, and the other nodes may be unable to replace its data.
     case older
-    /// A process of its node is up on another data directory.
+    /// Another process of the same node is running on another data directory.
     case twice
-    /// A later process of its node is known.
+    /// A process of the same node with a higher start number is known.
     case outrun(by: Incarnation)
 }
 
-// Who is linked with whom, as `PeerLinks` and `ReplicationNode` have it.
+// Admits peers and tracks peer links, as `PeerLinks` and `ReplicationNode` do.
 extension SimulatedProcess {
     var identity: PeerIdentity { PeerIdentity(node: node, store: shard.store, incarnation: shard.incarnation) }
 
     // MARK: Admission
 
-    /// Why another process is not let in; nil for one that is.
+    /// Returns the reason to refuse a peer, or nil to admit it.
     func refusal(of far: SimulatedProcess) -> PeerLinkRefusal? {
         let judgement = judgement(of: far)
         refused[far.shard.store] = judgement == nil ? nil : far.shard.incarnation
@@ -38,26 +38,26 @@ extension SimulatedProcess {
         return nil
     }
 
-    /// By `ReplicationNode.refusal(of:)`.
+    /// Mirrors `ReplicationNode.refusal(of:)`.
     private func judgement(of far: SimulatedProcess) -> PeerLinkRefusal? {
         let store = far.shard.store
         let isReplaced = simulation.plant == .awayDiskRetired && shard.topology.isReplaced(store, of: far.node)
         if isReplaced || shard.stores.isRetired(store, of: far.node) { return .retired }
-        // A store that has lost records has gone back, too.
+        // A data directory that has lost records also looks rolled back.
         if simulation.plant == .olderCopyTrusted || simulation.plant == .lostRecordsVote { return nil }
         hearFrames(of: far.node, on: store)
         if heartbeats.witness.isRewound(far.identity) { shard.rollbacks.rewound(far.identity) }
         let verdict = shard.rollbacks.verdict(on: far.identity, found: far.found, knowing: simulation.plan.featureLevel)
         if case .isOutrun(let known) = verdict { return .outrun(by: known) }
         guard verdict != .welcome else { return nil }
-        // What its node had acknowledged here counts no more.
+        // The refused node's earlier acknowledgements no longer count.
         simulation.checker.restarted(far, at: self)
         setNeedsFlush()
         if verdict == .awaitsHistory { return nil }
         return verdict == .isReplaceable ? .wentBack : .older
     }
 
-    /// What was heard of a node's disk up to this moment counts.
+    /// Passes the log positions from a peer's heartbeats to the shard's rollback detection.
     func hearFrames(of peer: NodeID, on store: StoreID) {
         for heard in heartbeats.witness.frames(of: store) {
             shard.rollbacks.heard(
@@ -65,7 +65,7 @@ extension SimulatedProcess {
         }
     }
 
-    /// The other side does not let this process in.
+    /// Handles a peer's refusal of this process.
     func refused(_ refusal: PeerLinkRefusal, by peer: NodeID) {
         guard !isEnding else { return }
         simulation.trace.log("\(node) is refused by \(peer): \(refusal)")
@@ -83,7 +83,7 @@ extension SimulatedProcess {
     /// The others know a later process of this node.
     func outrun(by known: Incarnation) { end { $0.startAgain($1, after: known) } }
 
-    /// Makes room for another process, once this turn of the loop is over.
+    /// Lets `successor` replace this process after the current pass of the loop.
     private func end(_ successor: @escaping (Simulation, SimulatedProcess) -> Void) {
         guard !isEnding else { return }
         isEnding = true
@@ -92,10 +92,10 @@ extension SimulatedProcess {
 
     /// A process is linked: perhaps another one than the last on its node.
     private func meet(_ far: SimulatedProcess) {
-        // One whose own disk was put back with the other's cannot tell.
+        // A node whose own disk was also rolled back cannot detect the peer's rollback.
         if !simulation.strays.outdated.contains(node) && !shard.histories.suspects(far.identity) {
             simulation.checker.linked(far)
-            // If its disk is an older copy, it is too late to notice that.
+            // Once a peer is admitted, it is too late to detect its rollback.
             simulation.strays.outdated.remove(far.node)
         }
         guard met[far.node] != far.identity else { return }
@@ -103,7 +103,7 @@ extension SimulatedProcess {
         simulation.checker.restarted(far, at: self)
     }
 
-    /// A new handshake is to tell the peer what the last one could not.
+    /// Ends the process if an event requires it, or closes a peer link so that the next handshake can refuse the peer.
     func heed(_ event: ShardEvent) {
         switch event {
         case .foreignStore(let peer, let store), .wentBack(let peer, let store):
@@ -144,7 +144,7 @@ extension SimulatedProcess {
         setNeedsFlush()
     }
 
-    /// Pings a connection and resets the link when it is silent, as `PeerChannelHandler` does.
+    /// Pings a connection and resets the peer link when it is silent, as `PeerChannelHandler` does.
     private func schedule(_ watchdog: ConnectionWatchdog, for connection: Int, of link: VirtualPeerLink) {
         loop(after: ConnectionWatchdog.interval) { [unowned self] in
             let end = link.end(of: self)

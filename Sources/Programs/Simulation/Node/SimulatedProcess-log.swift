@@ -107,7 +107,7 @@ extension SimulatedProcess {
         thread(after: scaled(simulation.plan.sync)) { [unowned self] in synced(frame, misdirected) }
     }
 
-    /// A full disk holds the log up; its age counts from the first attempt.
+    /// Retries a write to a full disk. The write's age counts from the first attempt.
     private func waitForSpace(_ again: @escaping () -> Void) {
         simulation.coverage.add(.fullDisk)
         if writeBegan == nil { writeBegan = now }
@@ -115,7 +115,7 @@ extension SimulatedProcess {
         thread(after: .milliseconds(20), again)
     }
 
-    /// What it takes to make the write one that went elsewhere, if that is its fate.
+    /// Decides whether a write will be misdirected, and if so saves the bytes that it overwrites.
     private func misdirection(of frame: FrameWrite<VirtualDisk.File>) -> DiskDamage.Misdirection? {
         let odds = simulation.plan.misdirection
         guard odds > 0, simulation.hasFaults, node == simulation.damagedNode, random.oneIn(odds) else { return nil }
@@ -190,9 +190,9 @@ extension SimulatedProcess {
         }
     }
 
-    /// A step of reclamation, and the next one after a while.
+    /// Runs one step of log reclamation, and schedules the next.
     func reclaim() {
-        // What is dead in the shard must be dead by the log's records, too.
+        // The log must have the records that make entries obsolete before it reclaims them.
         flush()
         for worker in workers { worker.flush() }
         guard !workers.contains(where: \.isHoldingOutput) else {
@@ -204,7 +204,7 @@ extension SimulatedProcess {
         do throws(LogStoreFailure) {
             progress = try log.reclaimStep { $0.flatMap { shard(of: $0.group).lifecycle.isLive([$0]) } }
         } catch {
-            // It is tried again, as production does; only a device that fails or is full is a reason.
+            // A server retries too. Only a failing or full device excuses the error.
             guard error.isOutOfSpace || disk.failedSyncs > failedSyncs || disk.readErrors > readErrors else {
                 return failed("cannot reclaim: \(error)")
             }
@@ -226,7 +226,7 @@ extension SimulatedProcess {
         loop(after: pause) { [unowned self] in reclaim() }
     }
 
-    /// The log store met what it should not, unless that is the end of its machine.
+    /// Reports an unexpected error of the log, unless a power failure caused it.
     private func failed(_ detail: String) {
         if !disk.isOff { simulation.fail("log store", "\(node): \(detail)") }
     }

@@ -3,7 +3,7 @@ import Primitives
 import Replication
 
 extension SimulatedProcess {
-    /// A cold segment is read, and the next one after a while.
+    /// Verifies one cold log segment, and schedules the next.
     func scrub() {
         if let job = log.nextScrub() {
             let report = log.scrubbed(job.run(on: disk))
@@ -16,7 +16,7 @@ extension SimulatedProcess {
         loop(after: .milliseconds(400 + random.next(below: 1_200))) { [unowned self] in scrub() }
     }
 
-    /// A place at which an entry that is needed cannot be read.
+    /// The location of a needed entry that cannot be read.
     var rottenEntry: EntryLocation? {
         for group in replicaGroups {
             let locations = shard(of: group).inspector.locations(of: group).filter { $0.segment < log.activeSegment }

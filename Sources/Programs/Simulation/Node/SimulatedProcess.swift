@@ -9,8 +9,8 @@ import Topology
 
 /// One process of a node: production's shard, node log, detector and queue clients, with a virtual shell around them.
 ///
-/// It drives them as `ReplicationNode` and `NodeBroker` do: all inputs of one moment share a tick, whose work is done
-/// at its end. It lives from a start to a crash; the disk survives it.
+/// The shell works like `ReplicationNode` and `NodeBroker`: simultaneous inputs share a tick, whose work is done at its
+/// end. A process lives from a start to a crash, and its disk survives it.
 final class SimulatedProcess {
     unowned let simulation: Simulation
     let node: NodeID
@@ -19,12 +19,12 @@ final class SimulatedProcess {
     private(set) var workers: [SimulatedWorker] = []
     let disk: VirtualDisk
     private(set) var isAlive = true
-    /// What has come for a strand while it did not run, in order.
+    /// The actions that became due while each `Strand` was paused, in order.
     private var backlogs: [Ring<() -> Void>] = [Ring(), Ring()]
     /// Nothing of the process runs before this moment.
     var pausedUntil = Instant.zero
     var loopTime = LoopTime()
-    /// By shard.
+    /// The selection of replicas to check, for each shard.
     var activeGroups: [Int: ActiveGroups] = [:]
     let startedAt: Instant
 
@@ -36,16 +36,16 @@ final class SimulatedProcess {
     private lazy var streamFiles = SimulatedStreamFiles(self)
     var liveness: NodeLiveness
     var formation: Formation?
-    /// What the handshake of a link tells the peer.
+    /// The encoded `StoreReport` that the handshake of a peer link sends.
     var bootstrap: Bytes
-    /// The same of the disk: how far the processes before this one had come with it.
+    /// The log position that recovery found, which the handshake also sends.
     let found: StoreMark
     var peerLinks: [NodeID: VirtualPeerLink] = [:]
-    /// The processes that were linked last.
+    /// The process of each node with which this one last had a peer link.
     var met: [NodeID: PeerIdentity] = [:]
-    /// The processes that are not listened to, by their stores.
+    /// The refused processes, whose heartbeats are ignored, by data directory.
     var refused: [StoreID: Incarnation] = [:]
-    /// It is about to make room for another one, and is linked to nobody any more.
+    /// Whether the process is about to be replaced, and opens no more peer links.
     var isEnding = false
     var heartbeats = SimulatedHeartbeats()
     var publishedDigests: [NodeID: UInt64] = [:]
@@ -63,17 +63,17 @@ final class SimulatedProcess {
     var isAttestationDue = false
     /// The last attempt to make a segment ready met a full disk.
     var lacksSegments = false
-    /// After a segment could not be made ready, the next attempt.
+    /// The earliest time to retry after the preparation of a segment has failed.
     var nextPreparation = Instant.zero
-    /// A disk that is slow at the moment takes so many times as long.
+    /// The factor by which the disk is currently slowed.
     var diskSlowness: UInt64 = 1 { didSet { simulation.disturbed(node, until: now + .seconds(4)) } }
     /// The disk answers nothing before this moment.
     var diskStalledUntil = Instant.zero {
         didSet { simulation.disturbed(node, until: diskStalledUntil + .seconds(1)) }
     }
-    /// What was asked of the disk while there were faults is done then.
+    /// When the disk operations that began during the fault phase are complete.
     var diskBusyUntil = Instant.zero
-    /// The write before, if it went elsewhere.
+    /// The previous write, if it is to be misdirected.
     var misdirection: DiskDamage.Misdirection?
 
     var plantedLog = PlantedLogState()
@@ -144,7 +144,7 @@ final class SimulatedProcess {
         simulation.scheduler.at(now + delay, .threads, of: self, action)
     }
 
-    /// What runs by itself: the event loop, and all other threads.
+    /// The parts of a process that can be held up separately: the event loop, and all other threads.
     enum Strand: Int {
         case loop
         case threads
@@ -153,7 +153,7 @@ final class SimulatedProcess {
     /// When the strand runs again.
     private func free(_ strand: Strand) -> Instant { strand == .loop ? busyUntil : pausedUntil }
 
-    /// Does something of this process now, or as soon as the strand runs.
+    /// Runs an action now, or queues it while its thread is paused.
     func enter(_ strand: Strand, _ action: @escaping () -> Void) {
         guard isAlive else { return }
         let free = free(strand)
@@ -179,7 +179,7 @@ final class SimulatedProcess {
         simulation.disturbed(node, until: now + time)
     }
 
-    /// When all of the process runs again.
+    /// When no thread of the process is paused or busy any more.
     var busyUntil: Instant { max(pausedUntil, loopTime.freeAt) }
 
     /// Ends the draining of the node, as `NodeBroker` does at an operator's request.
@@ -203,7 +203,7 @@ final class SimulatedProcess {
         needsFlush = true
         guard !isFlushScheduled, !isFlushing else { return }
         isFlushScheduled = true
-        // A pass of the loop takes its time; what comes meanwhile is done with the next one.
+        // A pass of the loop takes time, so the inputs that arrive meanwhile share one flush.
         loop(after: .microseconds(5 + random.next(below: 60))) { [unowned self] in
             isFlushScheduled = false
             flush()
@@ -267,7 +267,7 @@ final class SimulatedProcess {
         for work in output.snapshotWork { perform(work, for: shard) }
     }
 
-    /// Passes the news of any shard to the brokers.
+    /// Passes the events of any shard to the gateways.
     func deliver(_ output: ShardOutput, _ queueOutput: QueueOutput) {
         // Without streams there is only the search for orphaned files, which must not draw random numbers.
         if simulation.streams != nil || simulation.shovels != nil {
@@ -339,7 +339,7 @@ final class SimulatedProcess {
 
     // MARK: Liveness
 
-    /// Lets the detector see something and hands its verdicts to the loop.
+    /// Gives the failure detector an input, and hands its verdicts to the loop.
     func watch(_ body: (inout NodeLiveness, inout [LivenessVerdict]) -> Void) {
         var verdicts: [LivenessVerdict] = []
         body(&liveness, &verdicts)

@@ -6,7 +6,7 @@ import Replication
 
 /// A worker shard of a simulated process, driven as `WorkerLoop` drives it.
 ///
-/// Its mail and its reports are late by delays of their own. It pauses and stalls together with the main loop.
+/// The worker's inputs and reports have separate delays. It pauses and stalls together with the main loop.
 final class SimulatedWorker {
     private unowned let process: SimulatedProcess
     private let worker: WorkerShard
@@ -16,7 +16,7 @@ final class SimulatedWorker {
     private var timerDeadline = Instant.distantFuture
     private var lastReport = Instant.zero
     private var routes: [NodeID: PeerRoute] = [:]
-    /// Payloads of links that the worker has not heard of. A real connection would not have opened yet.
+    /// Payloads of peer links that the worker does not know yet. A real connection would not have opened yet.
     private var early: [(route: PeerRoute, payload: Bytes)] = []
 
     init(_ worker: WorkerShard, of process: SimulatedProcess, seed: UInt64) {
@@ -104,7 +104,7 @@ final class SimulatedWorker {
         }
     }
 
-    /// Whether the worker's connection to a peer belongs to this link.
+    /// Whether the worker's connection to a peer belongs to this peer link.
     func uses(_ route: PeerRoute) -> Bool { routes[route.peer.node] == route }
 }
 

@@ -48,7 +48,7 @@ struct NetworkScenarios {
         }
     }
 
-    /// Retained messages reach the subscribers' node long before they reach the store's leader.
+    /// Retained messages reach the subscribers' node long before they reach the MQTT store's leader.
     func delayRetainedMessages() throws {
         try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
         let store = try script.unwrap(simulation.checker.topology.groups.first(where: \.isMQTTStore), "MQTT store")

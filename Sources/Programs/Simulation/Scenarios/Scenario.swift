@@ -105,7 +105,7 @@ extension FaultPlan {
         switch scenario {
         case .massRestart, .massPause:
             nodes = seed.isMultiple(of: 2) ? 3 : 5
-            // About a twentieth of a core.
+            // This cost corresponds to about a twentieth of a core.
             load = LoadPlan(workCost: .microseconds(400), idleQueues: 1_200)
             operation = operation * 4
         case .damagedLeader: shard.cacheLimit = 8 << 10

@@ -20,7 +20,7 @@ struct StorageScenarios {
         script.kill(lagging)
         try queue.publish(through: leader)
         let entry = try newestMessages(of: queue, on: leader)
-        // The later entries push it out of the cache.
+        // Later entries evict the entry from the cache.
         try queue.fill(bytes: 3 * simulation.plan.shard.cacheLimit, through: leader)
         DiskDamage(simulation, on: leader).makeUnreadable(entry)
         let term = try script.state(of: queue.group, on: leader).term

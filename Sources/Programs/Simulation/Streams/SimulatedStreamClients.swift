@@ -9,7 +9,7 @@ protocol SimulatedStreamClient: AnyObject {
     var isOpen: Bool { get }
 
     func publish(_ messages: [(number: UInt64, body: Bytes)])
-    /// The application hears nothing more.
+    /// Closes the connection. The application gets no further events.
     func close()
 }
 

@@ -24,10 +24,10 @@ final class StreamApplication {
     private var line: UInt64
     /// The numbers of the messages without a confirm, ascending.
     private var unconfirmed: [UInt64] = []
-    /// The offset after the last message that it received.
+    /// The offset after the last received message.
     private(set) var nextOffset: UInt64 = 0
     var isActiveMember = false
-    /// Whether it never reconnects of its own accord.
+    /// Whether the application never reconnects of its own accord.
     var staysConnected = false
 
     init(

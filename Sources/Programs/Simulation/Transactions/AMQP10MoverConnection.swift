@@ -5,7 +5,7 @@ import Primitives
 
 /// A mover's AMQP 1.0 connection. Its coordinator, its receiver and its sender each draw one of three sessions.
 ///
-/// Like Qpid JMS, it ignores the outcomes of the messages in a transaction, and commits even after it has lost a link.
+/// Like Qpid JMS, the client ignores the outcomes of a transaction's messages, and commits even after a link detaches.
 final class AMQP10MoverConnection: MoverConnection {
     private enum Role: UInt32, CaseIterable { case coordinator, receiver, sender }
 
@@ -16,7 +16,7 @@ final class AMQP10MoverConnection: MoverConnection {
     let gateway: GatewayConnection
     var onEvent: (MoverEvent) -> Void = { _ in }
     private(set) var isImpaired = false
-    /// Such a client leaves its deliveries unsettled until the commit.
+    /// If this is set, the client leaves its deliveries unsettled until the commit.
     let keepsJobsAfterRollback: Bool
     private var random: SeededRandom
     /// The channel of each role.

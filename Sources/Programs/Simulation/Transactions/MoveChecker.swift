@@ -7,7 +7,7 @@ final class MoveChecker {
     /// One transaction. Messages are named by the checker's numbers.
     final class Move {
         let jobs: [UInt64]
-        /// Everything that was sent in it, including what the broker had to refuse.
+        /// All messages sent in the transaction, including those that the broker had to refuse.
         fileprivate(set) var results: [UInt64] = []
         var isCommitRequested = false
         fileprivate var outcome: TransactionOutcome?

@@ -8,7 +8,7 @@ import Topology
 final class TransactionWorkload {
     static let jobs = "move-jobs"
     static let targets = ["move-results", "move-audit"]
-    /// In milliseconds.
+    /// The job queue's `x-consumer-timeout`, in milliseconds.
     static let consumerTimeout: UInt64 = 800
     /// The nodes' `max_message_size`, which is above the size of all other workloads' messages.
     static let maxMessageSize = 100_000

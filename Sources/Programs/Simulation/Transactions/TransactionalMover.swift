@@ -17,7 +17,7 @@ final class TransactionalMover {
     private var random: SeededRandom
     /// The jobs that the client holds, oldest first.
     private var jobs: [Job] = []
-    /// Set from the request for a transaction to its outcome. It takes the first jobs.
+    /// The open transaction, from its request to its outcome. It covers a prefix of `jobs`.
     private var move: MoveChecker.Move?
     private var hasLeft = false
 

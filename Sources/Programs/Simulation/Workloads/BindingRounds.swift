@@ -3,7 +3,7 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// Checks that what happens after an answer obeys it, on every node and event loop.
+/// Checks that a binding change is in effect on every node and event loop once it is answered.
 ///
 /// Each round binds two queues with a new routing key, and unbinds them again. As soon as the second queue's binding or
 /// unbinding is answered, a message is published through some node. It has to reach that queue exactly if the queue is

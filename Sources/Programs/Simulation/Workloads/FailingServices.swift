@@ -49,7 +49,7 @@ enum FailingServices {
         }
     }
 
-    /// A dead letter that waits although its own target has room; nil if there is none.
+    /// Describes a dead letter that waits although its own target is not full.
     static func delayedLetter(_ simulation: Simulation) -> String? {
         guard let queue = simulation.checker.topology.queue(delay, vhost: "/"),
             let model = simulation.checker.models[queue.group], model.version >= 6

@@ -11,7 +11,7 @@ final class FreshQueues {
     private static let limit = 4
 
     private unowned let simulation: Simulation
-    /// Of which a client was told that they are there.
+    /// The queues whose declaration and binding were confirmed to a client.
     private var names: [String] = []
     private var number = 0
 
@@ -41,7 +41,7 @@ final class FreshQueues {
         let name = "\(FreshQueues.prefix)\(number)"
         channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
             guard simulation.random.oneIn(3) else { return bind(name, channel) }
-            // Nodes that are cut off meanwhile will know the one that has no name any more.
+            // Nodes that are cut off meanwhile will still know the deleted queue under this name.
             process.loop(after: simulation.some(.milliseconds(1), .seconds(1))) { [unowned self] in
                 replace(name, channel)
             }
@@ -68,7 +68,7 @@ final class FreshQueues {
 
     private func publish(to name: String, _ channel: SimulatedChannel) {
         let checker = simulation.checker!
-        // Somebody may have deleted it, and not heard so.
+        // The queue may have been deleted by a client that never got the answer.
         guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
         simulation.coverage.add(.freshPublish)
         if simulation.random.oneIn(3) {
@@ -102,7 +102,7 @@ final class FreshQueues {
     private func delete(_ name: String, _ channel: SimulatedChannel) {
         let checker = simulation.checker!
         guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
-        // Before all nodes know how to seal a queue, a condition is judged by the counts of a moment ago.
+        // Until all nodes can seal a queue, `if-empty` is checked against possibly stale counts.
         let knowSeals = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }
         let isConditional = !simulation.random.oneIn(3) && knowSeals
         simulation.trace.log("\(name), \(group), is to be deleted" + (isConditional ? " if it is empty" : ""))

@@ -2,8 +2,7 @@ import AMQP
 import Primitives
 import Topology
 
-/// Queues that go by themselves, with their last consumer or when nobody has used them for a time, while consumers come
-/// and go on all nodes.
+/// Auto-delete queues and queues with `x-expires`, whose consumers come and go on all nodes.
 final class LeasedQueues {
     private static let prefix = "leased-"
     private static let count: UInt64 = 3
@@ -14,7 +13,7 @@ final class LeasedQueues {
 
     static func contains(_ queue: QueueRecord) -> Bool { queue.name.hasPrefix(prefix) }
 
-    /// Somebody declares one of them and consumes from it for a while.
+    /// Declares one of the queues, and consumes from it for a while.
     func turn() {
         guard let process = simulation.process(simulation.anyNode) else { return }
         let number = simulation.random.next(below: LeasedQueues.count)

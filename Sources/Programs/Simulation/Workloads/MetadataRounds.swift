@@ -2,10 +2,10 @@ import Primitives
 import Replication
 import Topology
 
-/// Somebody who makes and unmakes the same things in the metadata, each time through another node, and goes on as soon
-/// as a change shows anywhere. So a node that was cut off may still ask for what others have undone.
+/// Creates and deletes the same metadata objects through random nodes, and continues as soon as any node applies a
+/// change. A node that was cut off may therefore resend a request that has since been undone.
 ///
-/// Nobody else touches these things: behind every committed entry they are as the last change that took effect asked.
+/// No other client uses these objects, so after every committed entry they must match the last applied change.
 final class MetadataRounds {
     /// What there should be.
     private struct State: Equatable {
@@ -23,14 +23,14 @@ final class MetadataRounds {
     }
 
     private unowned let simulation: Simulation
-    /// Of the virtual host.
+    /// The number in the name of the current virtual host.
     private var number = 1
-    /// Earlier ones that may be there still.
+    /// Earlier virtual hosts that may still exist.
     private var leftovers: [String] = []
     private var state = State()
     private var change: Change?
 
-    /// What was not applied for so long has been given up by its node.
+    /// The time after which a node has given up a request that was not applied.
     private static let timeout = Interval.seconds(12)
 
     init(_ simulation: Simulation) { self.simulation = simulation }
@@ -55,7 +55,7 @@ final class MetadataRounds {
         change = Change(request: request, next: next, since: simulation.now)
     }
 
-    /// Nobody knows what becomes of the last change: it goes on with a host of another name.
+    /// Continues with a new virtual host, because the outcome of the last change is unknown.
     func restart() {
         leftovers.append(host)
         number += 1
@@ -106,19 +106,19 @@ final class MetadataRounds {
         self.change = nil
         switch applied.outcome {
         case .done, .queue: state = change.next
-        // Its process was over.
+        // The requesting process had already ended.
         case .stale: return
         default: return simulation.fail("metadata", "a change was refused: \(applied.outcome)")
         }
         simulation.coverage.add(.metadataRound)
-        // The node that asked has not heard of it yet, and does not for a while.
+        // Isolating the requesting node keeps it from learning the outcome for a while.
         let node = change.request.node
         if simulation.hasFaults && simulation.now >= simulation.truceUntil && simulation.random.oneIn(4) {
             simulation.isolate(node, isOneWay: simulation.random.oneIn(2))
         }
     }
 
-    /// What is not as the last change asked for; nil when all is.
+    /// Describes how the metadata differs from the last applied change; nil if it matches.
     func difference(in topology: Topology) -> String? {
         var found = State(hasHost: topology.virtualHost(host) != nil)
         found.hasQueue = topology.queue("kept", vhost: host) != nil

@@ -4,18 +4,18 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// Sets and clears the policy that gives a queue a dead letter exchange. What is rejected once a change was answered
-/// obeys it, whoever leads the queue.
+/// Sets and clears the policy that gives a queue a dead-letter exchange. Once a change is answered, it must apply to
+/// every rejection, whichever node leads the queue.
 final class PolicyRounds {
     static let queue = "ruled"
     private static let timeout = Interval.seconds(12)
 
     private unowned let simulation: Simulation
-    /// Nil when nobody knows.
+    /// Whether the policy is set; nil if that is unknown.
     private var isSet: Bool?
-    /// A change is under way since.
+    /// When the pending change was requested.
     private var changingSince: Instant?
-    /// Rejected while the policy was in force, with the time: what became of them is not known yet.
+    /// The messages that were rejected under the policy, and whose outcome is not known yet.
     private var rejected: [(message: UInt64, at: Instant)] = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }
@@ -32,7 +32,7 @@ final class PolicyRounds {
                     "policies", "message \(message) was rejected under a policy, but was not dead-lettered")
             }
         }
-        // One that nobody hears of was given back with its channel.
+        // A message without an outcome was requeued when its channel closed.
         rejected.removeAll { message, at in
             checker.hasDied(message, in: queue.group) || simulation.now - at >= PolicyRounds.timeout
         }
@@ -55,7 +55,7 @@ final class PolicyRounds {
         let command: TopologyCommand = next ? .putPolicy(policy) : .deletePolicy(.user, vhost: "/", name: "letters")
         process.broker.propose(command) { [unowned self] result in
             changingSince = nil
-            // Nodes that are not heard hear of it later.
+            // Unreachable nodes learn of the change later.
             guard case .success = result, simulation.isUndisturbed else { return }
             isSet = next
             simulation.coverage.add(.policyChange)

@@ -6,10 +6,10 @@ import QuorumQueue
 struct QueueHabits {
     var arguments: FieldTable
     var publishers = PublisherHabits()
-    /// Whoever consumes wants to be alone.
+    /// Whether the queue's consumers are exclusive.
     var isExclusive = false
 
-    /// Every message is to be taken in the end, however often consumers die with it.
+    /// No delivery limit, so every message must be consumed eventually, however many consumers die with it.
     static let plain = QueueHabits(arguments: ["x-delivery-limit": .int64(-1)])
     /// The exchange and the queue that dead letters go to.
     static let letters = "letters"
@@ -38,7 +38,7 @@ struct QueueHabits {
             number("x-max-priority", oneIn: 2, upTo: 6)
         default: break
         }
-        // The default else.
+        // One queue in three keeps the default delivery limit.
         if !random.oneIn(3) { fields.append(("x-delivery-limit", .int64(Int64(random.next(below: 6)) - 1))) }
         number("x-message-ttl", oneIn: 2, upTo: 13)
         number("x-max-length", oneIn: 3, upTo: 8)
@@ -65,7 +65,7 @@ struct PublisherHabits {
     var hasPriorities = false
     var hasExpirations = false
     var hasDelays = false
-    /// They number their messages, and send some of them twice.
+    /// Whether publishers add publishing IDs, and send some messages twice.
     var hasNumbers = false
 
     init() {}

@@ -3,8 +3,7 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// A client that moves messages from one queue to another, each in a transaction: a copy is published there, the
-/// original acknowledged here.
+/// A client that moves messages between queues in transactions: it publishes a copy and acknowledges the original.
 final class QueueMover {
     private unowned let pool: ClientPool
     private let channel: SimulatedChannel
@@ -46,7 +45,7 @@ final class QueueMover {
         case .basicCancel: checker.expectGone(source.group, "the mover of \(source.name) was cancelled")
         case .channelClose(let close):
             pool.forget(self)
-            // The target is full: nothing was taken here.
+            // A full target fails the commit, which leaves the source unchanged.
             guard close.replyCode != ReplyCode.internalError.rawValue, !close.replyText.contains("partial tx") else {
                 return
             }
@@ -55,7 +54,7 @@ final class QueueMover {
         }
     }
 
-    /// Some of what waits, in one transaction, which is taken back now and then.
+    /// Moves some waiting messages in one transaction, which is sometimes rolled back.
     private func move() {
         guard channel.isOpen, !isCommitting, !waiting.isEmpty else { return }
         isCommitting = true

@@ -204,13 +204,13 @@ final class QueueWorkload: CustomStringConvertible {
 /// A client's consumer; one without a tag stands for a `basic.get`.
 final class SimulatedConsumer {
     let tag: String
-    /// The highest that was asked for.
+    /// The highest prefetch limit that was ever requested.
     var prefetch: Int
     var isAutoAck = false
     var isExclusive = false
     var hasPriority = false
     var isCancelled = false
-    /// Per line the number of the newest message that came for the first time.
+    /// The number of the newest first-time delivery, for each publisher and priority.
     var newest: [PublisherLine: UInt64] = [:]
 
     init(_ tag: String, prefetch: Int) {

@@ -14,8 +14,8 @@ enum RetryCycle {
     /// The messages that the worker takes in a turn before it rejects them, which is more than both queues and
     /// their letters under way hold.
     private static let burst = 32
-    /// The dead letters that a queue has under way in seeds with a cycle. These take no room in their queue, so that
-    /// the usual number would hide a deadlock.
+    /// The most dead letters that a queue has in flight in seeds with a cycle. They do not count towards its length
+    /// limit, so the default would hide a deadlock.
     static let deadLetterWindow: UInt32 = 8
 
     static func contains(_ queue: String) -> Bool { queue == work || queue == retry }
@@ -46,7 +46,7 @@ enum RetryCycle {
         channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
     }
 
-    /// Publishes and takes messages in turn, so that the queue has room for each, and then rejects them all.
+    /// Publishes and gets messages in turn, to stay within the length limit, and then rejects them all.
     private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: Checker) {
         let publisher = checker.newPublisher(of: queue.group)
         for _ in 0..<burst {
