@@ -125,17 +125,14 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
 package struct Coverage: Sendable {
     private var counts: [CoveragePoint: UInt64] = [:]
 
-    /// Nothing reached yet.
     package init() {}
 
-    /// How often the point was reached.
     package subscript(point: CoveragePoint) -> UInt64 { counts[point] ?? 0 }
 
     mutating func add(_ point: CoveragePoint, _ count: UInt64 = 1) {
         if count > 0 { counts[point, default: 0] += count }
     }
 
-    /// Adds what another run has reached.
     package mutating func add(_ other: Coverage) {
         for point in CoveragePoint.allCases { add(point, other[point]) }
     }

@@ -75,10 +75,8 @@ extension Simulation {
     /// The groups that should exist, except those of transient queues.
     var expectedGroups: [GroupID] { [.topology] + checker.topology.groups.filter { !$0.isTransient }.map(\.group) }
 
-    /// Who should be the members of a group.
     func members(of group: GroupID) -> [NodeID] { checker.topology.queue(group: group)?.members ?? nodes }
 
-    /// A replicated group without a leader; nil when there is none.
     var leaderlessGroup: String? {
         if checker.topologyApplied == .zero { return "the cluster was not bootstrapped" }
         for group in expectedGroups

@@ -15,7 +15,6 @@ package final class Simulation {
     var trace: Trace
     var random: SeededRandom
     private var volumes: [Volume] = []
-    /// Disks that are not where they were.
     var strays = StrayDisks()
     /// The process of each node; nil while the node is down.
     private var running: [SimulatedProcess?] = []
@@ -33,7 +32,6 @@ package final class Simulation {
     var damagedNode = NodeID(1)
     /// The end of each node's latest fault.
     private var disturbances: [NodeID: Instant] = [:]
-    /// Who makes and unmakes things in the metadata.
     private(set) var rounds: MetadataRounds!
     private(set) var freshQueues: FreshQueues!
     private(set) var leasedQueues: LeasedQueues!
@@ -55,12 +53,10 @@ package final class Simulation {
     var abandoned: Set<GroupID> = []
     /// The leaders that are still to be hit in this series, and the earliest start of the next series.
     private var hunts = (left: UInt64(0), next: Instant.zero)
-    /// Faults still happen.
     var hasFaults = true
     /// Whether clients have stopped publishing, and only consume.
     var isDraining = false
 
-    /// Nodes of the cluster.
     var size: Int { plan.nodes }
     /// Whether this run's faults include putting a disk back to an older copy.
     package var restoresOlderCopies: Bool { plan.disks.copies != nil }
@@ -72,7 +68,6 @@ package final class Simulation {
     /// The time of the slowest possible clock at the start.
     static let epoch = begin - slowness
 
-    /// A cluster that has not started yet; `run` does everything.
     package init(_ options: SimulationOptions) {
         self.options = options
         var random = SeededRandom(seed: options.seed &* 0x9E37_79B9 &+ 0x5EED)
@@ -158,7 +153,6 @@ package final class Simulation {
 
     func countOperation() { operations += 1 }
 
-    /// Something is wrong with a node until then.
     func disturbed(_ node: NodeID, until time: Instant) {
         disturbances[node] = max(disturbances[node] ?? .zero, time)
     }
@@ -186,7 +180,6 @@ package final class Simulation {
 
     // MARK: Processes
 
-    /// Starts a node on its disk.
     func start(_ node: NodeID) {
         guard process(node) == nil, !keptDown.contains(node) else { return }
         guard !isTooSoon(node) else {
@@ -317,7 +310,6 @@ package final class Simulation {
 
     // MARK: The run
 
-    /// Runs it all.
     package func run() -> SimulationResult {
         for node in nodes {
             scheduler.after(Interval(nanoseconds: random.next(below: 300_000_000))) { [unowned self] in start(node) }

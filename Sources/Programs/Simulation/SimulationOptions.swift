@@ -3,11 +3,9 @@ package import Primitives
 
 /// What one simulation is to do. Equal options give equal simulations, on every machine.
 package struct SimulationOptions: Sendable {
-    /// The source of all chance.
     package var seed: UInt64
     /// How long faults and load last; the final phase without faults comes on top.
     package var duration: Interval
-    /// The bug to put in.
     package var plant: PlantedBug?
     /// Whether the damaged node may permanently lose records, and with them its vote. A planted bug may turn this on.
     package var losesRecords: Bool
@@ -35,7 +33,6 @@ package struct SimulationOptions: Sendable {
     /// Called with each line of the trace, when set.
     package var traceLine: (@Sendable (String) -> Void)?
 
-    /// A run of `seed`; a minute under faults unless told otherwise.
     package init(
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
         hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false, hasAMQP10: Bool = false,
@@ -69,47 +66,32 @@ package struct SimulationOptions: Sendable {
     }
 }
 
-/// A broken invariant.
 package struct SimulationFailure: Hashable, Sendable {
-    /// The invariant's name.
     package var invariant: String
-    /// What was seen.
     package var detail: String
     /// The time of the violation on the virtual clock.
     package var time: Instant
 }
 
-/// What came of one simulation.
 package struct SimulationResult: Sendable {
-    /// The seed that was run.
     package var seed: UInt64
-    /// Nodes of the cluster that it drew.
     package var nodes: Int
-    /// Queues that clients used.
     package var queues: Int
     /// A digest of everything that happened, in order.
     package var hash: UInt64
     /// The number of client operations.
     package var operations: UInt64
-    /// Leaderships won.
     package var elections: UInt64
-    /// Processes that crashed.
     package var crashes: UInt64
-    /// Snapshots that replicas took of themselves.
     package var snapshotsTaken: UInt64
-    /// Snapshots that followers were sent.
     package var snapshotsInstalled: UInt64
     /// Log segments whose files were given up.
     package var segmentsRetired: UInt64
     /// Damaged entries that were fetched from other nodes.
     package var repairs: UInt64
-    /// Messages confirmed to publishers.
     package var confirmed: UInt64
-    /// Events of the virtual clock.
     package var events: UInt64
-    /// The virtual time that passed.
     package var simulated: Interval
-    /// How often rare paths of the storage were reached.
     package var coverage: Coverage
     /// The first broken invariant; nil when all held.
     package var failure: SimulationFailure?

@@ -19,7 +19,6 @@ final class SimulatedAMQP10Sender {
     private var random: SeededRandom
     private let usesRelay: Bool
     private let usesTransactions: Bool
-    /// By name, which is the address.
     private var links: [String: AMQP10ClientLink] = [:]
     private var waiting: [OutgoingMessage] = []
     /// The messages outside transactions that have no outcome yet, in order.

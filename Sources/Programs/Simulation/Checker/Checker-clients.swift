@@ -3,7 +3,6 @@ import QuorumQueue
 import Replication
 import Topology
 
-// What clients were told and got: checked against what the committed log says of every message.
 extension Checker {
     func newPublisher(of group: GroupID) -> UInt64 {
         publishers.append((group, 0))
@@ -48,7 +47,6 @@ extension Checker {
         simulation.abandoned.contains(group) || deletedGroups.contains(group)
     }
 
-    /// Somebody deletes the queue, whatever is in it.
     func deleted(_ group: GroupID) {
         deletedGroups.insert(group)
         deletions[group] = nil

@@ -71,9 +71,7 @@ struct DiskLog {
     }
 }
 
-// What is said to be durable is.
 extension Checker {
-    /// What a tick hands to the disk.
     func stage(_ process: SimulatedProcess, _ output: ShardOutput) {
         var records: [DiskLog.Record] = []
         for record in output.records {

@@ -11,7 +11,6 @@ struct EventTotals {
     var snapshotsInstalled: UInt64 = 0
 }
 
-// The events that a process reports.
 extension Checker {
     func observe(_ event: ShardEvent, _ process: SimulatedProcess) {
         switch event {

@@ -5,7 +5,6 @@ import Topology
 
 // Checks the quorums of elections, commits and membership changes. Members are identified by data directory.
 extension Checker {
-    /// Which copy of a group a process has.
     func instance(of group: GroupID, in process: SimulatedProcess) -> ReplicaInstance {
         let store = process.shard.store
         return ReplicaInstance(store: store, since: instances[StoredReplica(store: store, group: group)] ?? 0)

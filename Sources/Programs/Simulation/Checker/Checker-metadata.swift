@@ -2,7 +2,6 @@ import Primitives
 import QuorumQueue
 import Topology
 
-// What committed entries make of the metadata.
 extension Checker {
     func apply(metadata entry: Entry) {
         // Until this feature is enabled, a repeated request may take effect twice.

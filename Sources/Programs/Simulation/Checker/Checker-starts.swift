@@ -3,7 +3,6 @@ import Primitives
 import Replication
 import Topology
 
-// What a start finds.
 extension Checker {
     /// Checks that a recovered data directory has every term, vote and entry that it has acknowledged to its peers.
     func recovered(_ node: NodeID, _ store: RecoveredStore) {

@@ -7,7 +7,6 @@ import Topology
 
 // Checks for data directories that are unmounted, replaced or rolled back, and for the processes on them.
 extension Checker {
-    /// A data directory is in no machine at the moment.
     func unmounted(_ store: StoreID) { displaced.insert(store) }
 
     /// Records that a data directory is permanently lost or set aside.

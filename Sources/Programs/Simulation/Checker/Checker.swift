@@ -64,7 +64,6 @@ final class Checker {
         var acknowledgedTerm = Term.zero
     }
 
-    /// A committed entry.
     struct Committed {
         var term: Term
         /// The term of the replica that was first seen to know of the commit: a leader of a later term must have the
@@ -110,9 +109,7 @@ final class Checker {
     var seen: [Replica: ReplicaState] = [:]
     /// Leaders that have committed nothing in their term.
     var uncommitted: Set<Replica> = []
-    /// What is on the disks of the logs; see `DiskLog`.
     var disks: [StoreID: DiskLog] = [:]
-    /// By group, the newest leadership and what has moved it.
     var leaderTerms: [GroupID: LeaderTerm] = [:]
     var removed: Set<GroupID> = []
     var models: [GroupID: QueueModel] = [:]
@@ -132,7 +129,6 @@ final class Checker {
         var settleableDeliveries = 0
         var isReceived = false
         var isReceivedFresh = false
-        /// The transaction that published it was taken back.
         var isWithdrawn = false
         /// The sequence within which the message must stay in order; nil for a delayed message.
         var line: PublisherLine?
@@ -145,7 +141,6 @@ final class Checker {
     /// Queues that clients have deleted. `deletions` counts the pending deletions with `if-empty`.
     var deletedGroups: Set<GroupID> = []
     var deletions: [GroupID: Int] = [:]
-    /// Queues for dead letters.
     var letterGroups: Set<GroupID> = []
     /// Whether a dead-letter queue has lost the majority of its disks.
     var hasLostLetters = false

@@ -2,7 +2,6 @@ import Primitives
 import QuorumQueue
 
 extension Entry {
-    /// The commands for a queue that it holds.
     var commands: [Command] {
         headers.withUnsafeBytes { headers in
             var reader = CommandReader(headers)

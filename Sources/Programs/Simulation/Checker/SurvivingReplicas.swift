@@ -14,7 +14,6 @@ struct SurvivingReplicas {
         var end: (Term, LogIndex) { (losses.lastTerm, losses.lastIndex) }
     }
 
-    /// The nodes whose disks are left.
     let survivors: [NodeID]
     private var replicas: [GroupID: [SurvivingReplica]] = [:]
     /// Every surviving log of each group, including those of replicas that cannot vote.

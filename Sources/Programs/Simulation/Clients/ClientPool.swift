@@ -19,7 +19,6 @@ final class ClientPool {
     private var openCounts = 0
     private var ticks: UInt64 = 0
 
-    /// A queue that comes and goes.
     static let passing = "passing"
     /// An exchange that sends messages to two queues.
     static let pair = "pair"
@@ -52,7 +51,6 @@ final class ClientPool {
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
             && connectionClients.allSatisfy(\.isSettled)
     }
-    /// What is not settled, in words.
     var unsettled: String {
         let counts = openCounts > 0 ? ["\(openCounts) counts"] : []
         let changes = adminChannel?.isSettled ?? true ? [] : ["a change of the metadata"]
@@ -62,7 +60,6 @@ final class ClientPool {
         let own = users.filter { !$0.isSettled }.map(\.description)
         return (held + counts + changes + publishers + closing + own).joined(separator: ", ")
     }
-    /// The first queue that has not answered.
     var unsettledGroup: GroupID? { users.first { !$0.isSettled }?.queue.group }
     /// No delivery waits for a client's answer.
     var isIdle: Bool {
@@ -176,7 +173,6 @@ final class ClientPool {
         return client
     }
 
-    /// Has somebody move what is in a queue.
     private func move(_ queue: QueueRecord) {
         guard !movers.contains(where: \.isOpen), let target = process.broker.oldestTopology.queue("q1", vhost: "/"),
             let channel = openChannel()

@@ -28,11 +28,8 @@ final class SimulatedChannel {
         self.number = number
     }
 
-    /// The process that the channel is connected to.
     var process: SimulatedProcess { connection.process }
-    /// Everything that was asked is answered.
     var isSettled: Bool { requests.isEmpty }
-    /// The first thing that was asked and is not answered.
     var pendingRequest: String? { requests.first?.asked.name }
 
     func send(_ method: Method) {
@@ -59,7 +56,6 @@ final class SimulatedChannel {
         isOpen = false
     }
 
-    /// Nothing comes of it any more.
     func end() {
         isOpen = false
         requests.removeAll()

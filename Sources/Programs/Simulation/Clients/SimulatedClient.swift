@@ -5,7 +5,6 @@ import QuorumQueue
 protocol SimulatedClient: AnyObject {
     /// Receives what the broker sends, until the client is closed.
     var onEvent: (ClientEvent) -> Void { get set }
-    /// Whether the client can still send.
     var isOpen: Bool { get }
     /// The checker's numbers of the messages that were published and are not answered yet, in order.
     var unconfirmed: [UInt64] { get }
@@ -36,7 +35,6 @@ extension SimulatedConnectionClient {
     var isSettled: Bool { isOpen || isGone }
 }
 
-/// A message to publish.
 struct OutgoingMessage {
     let stamp: MessageStamp
     let exchange: String
@@ -58,7 +56,6 @@ struct OutgoingMessage {
     var publisherName: String { "p\(stamp.publisher)" }
 }
 
-/// A delivered message.
 struct IncomingMessage {
     /// Identifies the delivery within its client. Later deliveries have higher tags.
     var tag: UInt64
@@ -66,7 +63,6 @@ struct IncomingMessage {
     var body: Bytes
 }
 
-/// What a client does with a delivery.
 enum ClientSettlement {
     case acknowledge
     case requeue
@@ -75,7 +71,6 @@ enum ClientSettlement {
     case discard
 }
 
-/// What the broker tells a client.
 enum ClientEvent {
     /// Publishes were confirmed or refused.
     case answered(messages: [UInt64], isStored: Bool)
@@ -84,7 +79,6 @@ enum ClientEvent {
     case delivered(IncomingMessage, consumer: String)
     /// Unsubscribing has returned these deliveries to their queue.
     case requeued(tags: [UInt64])
-    /// The broker cancelled a consumer.
     case cancelled(consumer: String)
     /// The broker closed the client with an error. No further event follows.
     case closed(CloseReason, text: String)

@@ -23,14 +23,12 @@ final class Scheduler {
     private var sequence: UInt64 = 0
     private(set) var now: Instant
 
-    /// Events that have happened.
     private(set) var count: UInt64 = 0
 
     init(start: Instant) { now = start }
 
     func at(_ time: Instant, _ action: @escaping () -> Void) { add(Action(run: action), at: time) }
 
-    /// Something that a process does.
     func at(
         _ time: Instant, _ strand: SimulatedProcess.Strand, of process: SimulatedProcess,
         _ action: @escaping () -> Void
@@ -78,7 +76,6 @@ final class Scheduler {
         return true
     }
 
-    /// Forgets all events: what they hold is freed.
     func clear() {
         heap = []
         actions = []

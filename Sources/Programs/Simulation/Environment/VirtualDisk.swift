@@ -25,13 +25,11 @@ final class VirtualDisk: Disk, @unchecked Sendable {
 
     /// The number of upcoming reads that fail.
     var readErrorsLeft = 0
-    /// The next sync fails, once.
     var failsNextSync = false
     /// The number of changes that succeed before power fails; nil for never.
     var changesLeft: Int?
     /// Power has failed: nothing works until `crash`.
     private(set) var isOff = false
-    /// Called when power fails.
     var onPowerLoss: () -> Void = {}
     /// The most bytes that all files together may take; nil for no limit.
     private var capacity: Int?
@@ -42,7 +40,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     private(set) var refusals: UInt64 = 0
     /// For a planted bug: writes that equal the contents of the page cache are skipped.
     var skipsEqualWrites = false
-    /// For a planted bug: the directory is not synced.
     var skipsDirectorySyncs = false
 
     // MARK: Disk
@@ -219,7 +216,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         capacity = names.values.reduce(count) { $0 + files[$1].bytes.count }
     }
 
-    /// There is space enough again.
     func free() { capacity = nil }
 
     /// Cancels all planned failures. Existing damage stays.
@@ -230,7 +226,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         free()
     }
 
-    /// What a power failure took.
     struct Loss {
         var sectors = 0
         var directoryChanges = 0
@@ -257,7 +252,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     /// For a planted bug: the sectors of that range are not on the platter yet.
     func unsync(_ file: File, _ range: Range<Int>) { files[file.number].unsync(range) }
 
-    /// The file of that name, if there is one.
     func find(_ name: String) -> File? { names[name].map { File(number: $0) } }
 
     func count(of file: File) -> Int { files[file.number].bytes.count }

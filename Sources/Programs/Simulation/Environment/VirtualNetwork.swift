@@ -45,7 +45,6 @@ final class VirtualNetwork {
 
     // MARK: Connecting
 
-    /// Connects what is not connected and can be.
     func dial() {
         for a in 1..<UInt16(size) {
             for b in a + 1...UInt16(size) { dial(NodeID(a), NodeID(b)) }
@@ -185,7 +184,6 @@ final class VirtualNetwork {
 
     // MARK: Breaking
 
-    /// The connection between two nodes breaks.
     func reset(_ a: NodeID, _ b: NodeID) {
         guard let link = peerLinks[pair(a, b)], !link.isBroken else { return }
         let isSuspect = random.oneIn(2)

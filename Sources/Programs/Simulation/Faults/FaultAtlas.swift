@@ -20,7 +20,6 @@ struct FaultAtlas {
         var hasDamagedFrames: Bool { frames.contains { $0.isDamaged } }
     }
 
-    /// A frame of which the atlas knows.
     struct FrameSite: Hashable {
         var segment: Int
         var frame: Int
@@ -36,7 +35,6 @@ struct FaultAtlas {
 
     // MARK: What lies where
 
-    /// A write was synced.
     mutating func synced(_ range: Range<Int>, of segment: UInt32, isFooter: Bool) {
         if segments.last.map({ $0.number < segment }) ?? true { segments.append(Segment(number: segment)) }
         guard let position = segments.lastIndex(where: { $0.number == segment }) else { return }
@@ -73,7 +71,6 @@ struct FaultAtlas {
         return site.segment == 0 || !segments[site.segment - 1].isFooterDamaged
     }
 
-    /// All frames that may be damaged.
     var frames: [FrameSite] {
         segments.indices.flatMap { position in
             segments[position].frames.indices.map { FrameSite(segment: position, frame: $0) }.filter(mayDamage)

@@ -23,9 +23,7 @@ struct FaultPlan {
     var misdirection: UInt64 = 0
     /// A read fails and succeeds when it is tried again.
     var readErrors: Interval?
-    /// An fdatasync fails.
     var syncFailure: Interval?
-    /// A disk answers nothing for a while.
     var diskStall: Interval?
     /// Power fails while something is written, between any two changes of the disk.
     var powerLoss: Interval?
@@ -83,7 +81,6 @@ struct FaultPlan {
     /// The bytes in flight at which a peer link applies backpressure.
     var backedUpBytes = 8 << 20
 
-    /// Nodes of the cluster.
     var nodes = 3
     /// In clusters of five, small groups have three members and large ones five. A run may have both.
     var hasSmallGroups = false
@@ -109,13 +106,11 @@ struct FaultPlan {
     /// Whether the plan has faults that affect one disk at a time, until its node has fully recovered.
     var harmsOneDisk: Bool { damage != nil || diskLoss != nil || disks.away != nil || disks.copies != nil }
 
-    /// What is special about the queue of that name, one of `q1` and so on.
     func habits(of queue: String) -> QueueHabits {
         guard let number = Int(queue.dropFirst()), number >= 1, number <= habits.count else { return .plain }
         return habits[number - 1]
     }
 
-    /// Some queue has dead letters.
     var hasDeadLetters: Bool { policies != nil || habits.contains { $0.arguments["x-dead-letter-exchange"] != nil } }
 
     /// Whether a `QueueMover` empties the queue. Messages over the delivery limit must not fill its target for ever.
@@ -272,7 +267,6 @@ struct FaultPlan {
     }
 }
 
-/// What is wrong with the wall clocks.
 struct ClockFaults {
     /// The mean time between two jumps of a clock, forward or back; nil for never.
     var jump: Interval?

@@ -6,7 +6,6 @@ import Replication
 /// the situation that those checks are most likely to misjudge.
 final class OperatorActions {
     private unowned let simulation: Simulation
-    /// The number of disks that have been replaced in turn.
     private var renewals: UInt64 = 0
 
     init(_ simulation: Simulation) { self.simulation = simulation }

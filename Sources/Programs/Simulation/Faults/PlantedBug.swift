@@ -197,7 +197,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
 }
 
 extension PlantedBug {
-    /// As a bug of the Raft core, when it is one.
     var raftBug: RaftBug? {
         switch self {
         case .commitOldTermByCounting: .countsEarlierTerms
@@ -224,7 +223,6 @@ extension PlantedBug {
         }
     }
 
-    /// The corresponding bug of the shard, if there is one.
     var shardBug: ShardBug? {
         switch self {
         case .emptyStoreVotes: .acceptsAnyStore
@@ -235,10 +233,8 @@ extension PlantedBug {
         }
     }
 
-    /// The corresponding bug of the queues' leaders, if there is one.
     var queueHostBug: QueueHostBug? { self == .leaseNotSealed ? .endsLeasesUnsealed : nil }
 
-    /// The corresponding bug of streams, if there is one.
     var streamBug: StreamBug? {
         switch self {
         case .snapshotForgetsSequences: .forgetsSequences
@@ -252,7 +248,6 @@ extension PlantedBug {
         }
     }
 
-    /// The corresponding bug of shovels, if there is one.
     var transferBug: TransferBug? {
         switch self {
         case .shovelIgnoresRefusal: .ignoresRefusals
@@ -263,7 +258,6 @@ extension PlantedBug {
         }
     }
 
-    /// The corresponding bug of MQTT, if there is one.
     var mqttBug: MQTTBug? {
         switch self {
         case .pubackBeforeStore: .acknowledgesEarly
@@ -284,10 +278,8 @@ extension PlantedBug {
         transferBug != nil || [.shovelRepeatStored, .refusedMessageOvertaken, .oldShovelConsumerKept].contains(self)
     }
 
-    /// The corresponding bug of the peer links, if there is one.
     var linkBug: PeerLinkBug? { self == .lateConnectionOpens ? .opensLateConnections : nil }
 
-    /// As a bug of the brokers, when it is one.
     var brokerBug: BrokerBug? {
         switch self {
         case .oldMetadataTrusted: .trustsOwnMetadata
@@ -322,7 +314,6 @@ extension PlantedBug {
     /// Whether the bug lies above the queues, and so needs the full client workload.
     var isBrokers: Bool { brokerBug != nil || self == .leaseNotSealed }
 
-    /// As a bug of the queues' machine in the process of a node, when it is one.
     func queueBug(of node: NodeID) -> QueueBug? {
         switch self {
         case .dictionaryOrder: .servesByHash(seed: UInt64(node.rawValue) << 32)

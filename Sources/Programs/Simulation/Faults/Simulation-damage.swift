@@ -121,7 +121,6 @@ extension Simulation {
         }
     }
 
-    /// Soon the node's machine ends.
     func losePower(_ node: NodeID) {
         scheduler.after(some(.milliseconds(1), .seconds(1))) { [unowned self] in
             if hasFaults { crash(node, isMachine: true) }

@@ -2,7 +2,6 @@ import Primitives
 import Raft
 import Replication
 
-// What goes wrong, and when.
 extension Simulation {
     func beginFaults() {
         chain(plan.crash) { [unowned self] in
@@ -100,7 +99,6 @@ extension Simulation {
         }
     }
 
-    /// Something happens to the node of a new leader.
     func hit(_ node: NodeID) {
         switch random.next(below: 6) {
         case 0: process(node)?.pause(for: some(.milliseconds(20), .seconds(2)))

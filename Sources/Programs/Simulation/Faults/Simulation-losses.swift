@@ -44,7 +44,6 @@ extension Simulation {
         ledGroups(of: process).filter { members(of: $0).count == size }
     }
 
-    /// Whether a member is a voter, as far as another one knows.
     private func votes(_ member: NodeID, in group: GroupID, as other: NodeID) -> Bool {
         process(other)?.shard(of: group).inspector.configurations(of: group).last?.descriptor.member(member)?.role
             == .voter
@@ -104,7 +103,6 @@ extension Simulation {
         return replica.since == since && surviving.canGoOn(queue.group)
     }
 
-    /// Nothing is left of a queue.
     func abandon(_ group: GroupID) {
         abandoned.insert(group)
         deleteOrphans()

@@ -3,7 +3,6 @@ import Raft
 import Replication
 import Topology
 
-// Members that come and go while nothing is wrong with their disks.
 extension Simulation {
     func beginMoves() {
         chain(plan.dismissal) { [unowned self] in

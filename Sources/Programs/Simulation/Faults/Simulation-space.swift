@@ -3,7 +3,6 @@ import Primitives
 import Replication
 import StreamLog
 
-// What the disks hold once all queues are empty.
 extension Simulation {
     /// Describes a disk that holds more than it needs. Damaged disks are exempt, because unreadable data stays.
     var overfull: String? {

@@ -6,7 +6,6 @@ import QueueHost
 import Replication
 import Topology
 
-/// Disks that are not where they were.
 struct StrayDisks {
     /// An older copy of a node's disk, with an upper bound on its log position.
     struct OldCopy {
@@ -86,7 +85,6 @@ extension Simulation {
         return newest == seconds(of: node) && newest != volume(of: node).incarnation
     }
 
-    /// A start has found or made this store.
     func opened(_ node: NodeID, _ recovered: RecoveredStore) {
         setVolume(of: node) {
             $0.store = recovered.storeID
@@ -104,7 +102,6 @@ extension Simulation {
         }
     }
 
-    /// The node's machine ends, and its disk is replaced by an empty one.
     func replaceDisk(of node: NodeID) {
         crash(node, isMachine: true)
         trace.note(node, "loses its disk", 0, 0)
@@ -246,7 +243,6 @@ extension Simulation {
         if let process = process(node) { copyDisk(of: process) }
     }
 
-    /// Somebody copies the disk of a process that runs, or has just ended.
     func copyDisk(of process: SimulatedProcess) {
         let node = process.node
         guard knowsStores, !process.disk.isOff else { return }

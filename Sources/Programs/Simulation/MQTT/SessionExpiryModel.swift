@@ -6,7 +6,6 @@ import Primitives
 /// The model uses the timestamps of committed entries, so it also holds when the clocks jump.
 struct SessionExpiryModel {
     let clientID: String
-    /// The number of sessions that have expired.
     private(set) var expiries = 0
     /// The MQTT store's number for the current session.
     private(set) var session: UInt64?

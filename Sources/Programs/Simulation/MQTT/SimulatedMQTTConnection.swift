@@ -7,7 +7,6 @@ final class SimulatedMQTTConnection {
     let socket: SimulatedSocket
     let version: MQTTVersion
     let openedAt: Instant
-    /// Whether its CONNECT packet has been accepted.
     var isAccepted = false
     /// Whether the client has abandoned the connection. The broker may not know that.
     private(set) var isGivenUp = false

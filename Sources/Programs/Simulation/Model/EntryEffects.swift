@@ -1,6 +1,5 @@
 import QuorumQueue
 
-/// A command of a session.
 struct CommandName: Hashable {
     var session: SessionID
     var sequence: UInt64

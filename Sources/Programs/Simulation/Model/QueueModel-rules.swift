@@ -251,7 +251,6 @@ struct ReadyOrder {
     /// The lowest priority among the first-time deliveries at the end of the entry, and its last position.
     private var lowestFresh: (priority: UInt8, position: UInt64)?
 
-    /// Another entry begins.
     mutating func forgetGiven() { (lowestGiven, lowestFresh) = (nil, nil) }
 
     /// Records a delivery, and returns false if a newer message of the same priority has overtaken it.

@@ -1,7 +1,6 @@
 import Primitives
 import QuorumQueue
 
-// Sessions and their consumers: who may say what, and what it does.
 extension QueueModel {
     /// Deduplicates a command, and returns how many of its trailing sequence numbers are new.
     mutating func accept(_ command: Command, _ turn: inout Turn, _ closed: inout [SessionID]) -> Int {
@@ -193,7 +192,6 @@ extension QueueModel {
             && consumer.capacity > 0
     }
 
-    /// Takes messages from their consumer.
     private mutating func take(_ numbers: ClosedRange<UInt64>, from consumer: ConsumerID) -> [UInt64] {
         // A client's range may include deliveries that it does not hold.
         let held = consumers[consumer]?.held.keys.filter(numbers.contains).sorted() ?? []

@@ -5,7 +5,6 @@ import QuorumQueue
 /// A simple model of a queue's contents, computed from the committed log. A real state machine beside it chooses the
 /// deliveries, and the model checks each choice against the rules.
 struct QueueModel {
-    /// Where a message is.
     enum MessageLocation { case waiting, held(ConsumerID, number: UInt64) }
 
     struct Message {
@@ -28,7 +27,6 @@ struct QueueModel {
         var lossesUnderLimit: UInt32 = 0
         /// Whether the message waits for the default back-off after repeated refusals.
         var isBackedOff = false
-        /// A consumer did not want it, for good.
         var isRejected = false
         /// Whether the message has exceeded the delivery limit.
         var isSpent = false
@@ -115,14 +113,12 @@ struct QueueModel {
     /// The queue is being deleted, and takes nothing any more.
     var isSealed = false
     var sealConditions: SealConditions = []
-    /// Who takes dead letters.
     var deadLetterConsumer: ConsumerID?
     /// Whether the current entry may have dropped messages before it delivered or removed others.
     private(set) var isStepwise = false
     /// The state machine's state of each message after the current entry, computed on demand.
     private var waits: [UInt64: MessageWait]?
 
-    /// The first broken rule.
     private(set) var fault: (invariant: String, detail: String)?
     /// How many messages were ready and held after each entry.
     private(set) var counts: [(ready: Int, held: Int)] = []
@@ -139,12 +135,10 @@ struct QueueModel {
     /// for an operator instead.
     var owedCount: Int { rules.hasDeadLetterExchange ? live.count : live.values.count { !$0.hasEnded } }
 
-    /// Whether a message waits for an operator.
     func isParked(_ number: UInt64) -> Bool {
         !rules.hasDeadLetterExchange && live.values.contains { $0.stamp.message == number && $0.hasEnded }
     }
 
-    /// Whether a message was ever given to a consumer of a process.
     func wasGiven(_ message: UInt64, to node: NodeID, _ incarnation: Incarnation) -> Bool {
         receivers[message]?.contains(Receiver(node: node, incarnation: incarnation)) ?? false
     }
@@ -349,7 +343,6 @@ struct QueueModel {
         live[position] = message
     }
 
-    /// The message has left the queue.
     mutating func end(_ position: UInt64, as fate: Fate) {
         if let message = live.removeValue(forKey: position) { fates[message.stamp.message] = fate }
     }
@@ -363,7 +356,6 @@ struct QueueModel {
         }
     }
 
-    /// What is in the queue, and who holds how much of it.
     var description: String {
         var holders: [ConsumerID: Int] = [:]
         for message in live.values {

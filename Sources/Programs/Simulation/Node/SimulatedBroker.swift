@@ -14,7 +14,6 @@ final class SimulatedBroker {
     let shard: Shard
     let queues: QueueService
     private(set) var wiring: NodeWiring!
-    /// The broker of the main loop.
     var loop: GatewayLoop { wiring.brokers.main }
     /// The gateways of all loops that have started, the main one first.
     var loops: [GatewayLoop] { wiring.brokers.accessors.compactMap { $0() } }

@@ -16,7 +16,6 @@ final class HeartbeatStream {
     var hasSentWelcome = false
     /// Whether the end of the handshake is waiting for a retransmission. Nothing overtakes it.
     var isWaiting = false
-    /// Whether the receiver has closed the connection.
     var isClosed = false
 
     init(to receiver: SimulatedProcess) {

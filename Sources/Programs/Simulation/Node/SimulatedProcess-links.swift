@@ -4,7 +4,6 @@ import QueueHost
 import Replication
 import Topology
 
-/// Why a process is not let in.
 enum PeerLinkRefusal: Hashable {
     /// The process's data directory was replaced, and no group needs it any more.
     case retired
@@ -80,7 +79,6 @@ extension SimulatedProcess {
         }
     }
 
-    /// The others know a later process of this node.
     func outrun(by known: Incarnation) { end { $0.startAgain($1, after: known) } }
 
     /// Lets `successor` replace this process after the current pass of the loop.
@@ -90,7 +88,6 @@ extension SimulatedProcess {
         loop(after: .microseconds(100)) { [unowned self] in successor(simulation, self) }
     }
 
-    /// A process is linked: perhaps another one than the last on its node.
     private func meet(_ far: SimulatedProcess) {
         // A node whose own disk was also rolled back cannot detect the peer's rollback.
         if !simulation.strays.outdated.contains(node) && !shard.histories.suspects(far.identity) {

@@ -31,7 +31,6 @@ extension SimulatedProcess {
         wakeWriter()
     }
 
-    /// The record as a planted bug makes it.
     private func planted(_ record: LogRecord) -> LogRecord {
         switch (simulation.plant, record) {
         case (.snapshotForgetsSessions, .snapshotChunk(var chunk)),
@@ -125,7 +124,6 @@ extension SimulatedProcess {
             file: frame.file, segment: frame.segment, range: range, before: disk.contents(frame.file, range))
     }
 
-    /// The fdatasync of a write has returned.
     private func sync(_ frame: FrameWrite<VirtualDisk.File>) throws(DiskFailure) {
         if simulation.plant == .relocationBeforeFsync && frame.content == .copies { return }
         do throws(DiskFailure) {

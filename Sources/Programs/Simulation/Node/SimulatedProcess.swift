@@ -132,14 +132,12 @@ final class SimulatedProcess {
     var wall: WallTime { simulation.wall(of: node) }
     var isPaused: Bool { now < pausedUntil }
 
-    /// Does something on the event loop, as soon as it turns.
     func loop(after delay: Interval, _ action: @escaping () -> Void) { loop(at: now + delay, action) }
 
     func loop(at time: Instant, _ action: @escaping () -> Void) {
         simulation.scheduler.at(time, .loop, of: self, action)
     }
 
-    /// Does something on another thread of the process.
     func thread(after delay: Interval, _ action: @escaping () -> Void) {
         simulation.scheduler.at(now + delay, .threads, of: self, action)
     }
@@ -150,7 +148,6 @@ final class SimulatedProcess {
         case threads
     }
 
-    /// When the strand runs again.
     private func free(_ strand: Strand) -> Instant { strand == .loop ? busyUntil : pausedUntil }
 
     /// Runs an action now, or queues it while its thread is paused.

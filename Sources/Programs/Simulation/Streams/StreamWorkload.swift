@@ -84,7 +84,6 @@ final class StreamWorkload {
         }
     }
 
-    /// The clients of a process have lost their connections.
     func crashed(_ process: SimulatedProcess) {
         replicas.crashed(process)
         for application in applications { application.crashed(process) }
@@ -163,14 +162,12 @@ final class StreamWorkload {
 
     // MARK: The final phase
 
-    /// What the applications are still waiting for.
     var unfinishedWork: String? {
         if let work = applications.lazy.compactMap(\.unfinishedWork).first { return work }
         let active = applications.count(where: \.isActiveMember)
         return active == 1 ? nil : "the consumer group has \(active) active members"
     }
 
-    /// A record that some replica's files lack.
     var missingRecord: String? {
         simulation.processes.lazy.compactMap { self.checker.fault(of: $0, isFinal: true) }.first
     }

@@ -5,7 +5,6 @@ import Primitives
 protocol MoverConnection: AnyObject {
     var socket: SimulatedSocket { get }
     var gateway: GatewayConnection { get }
-    /// Receives what the broker sends.
     var onEvent: (MoverEvent) -> Void { get set }
     /// Whether the broker has detached a link. The open transaction can still be ended.
     var isImpaired: Bool { get }
@@ -22,7 +21,6 @@ protocol MoverConnection: AnyObject {
     func end(commits: Bool)
 }
 
-/// What the broker tells a mover.
 enum MoverEvent {
     case delivered(delivery: String, isRedelivered: Bool, body: Bytes)
     case begun

@@ -23,7 +23,6 @@ final class BindingRounds {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    /// Begins a round through some node, unless one is under way.
     func turn() {
         guard simulation.now >= nextRound, simulation.isUndisturbed,
             let process = simulation.process(simulation.anyNode)

@@ -19,7 +19,6 @@ final class FreshQueues {
 
     static func contains(_ queue: QueueRecord) -> Bool { queue.name.hasPrefix(prefix) }
 
-    /// Somebody does something with them through some node.
     func turn() {
         guard let process = simulation.process(simulation.anyNode) else { return }
         process.loop(after: .zero) { [unowned self] in

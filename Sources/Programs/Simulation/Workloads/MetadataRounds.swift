@@ -7,7 +7,6 @@ import Topology
 ///
 /// No other client uses these objects, so after every committed entry they must match the last applied change.
 final class MetadataRounds {
-    /// What there should be.
     private struct State: Equatable {
         var hasHost = false
         var hasQueue = false

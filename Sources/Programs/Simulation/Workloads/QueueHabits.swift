@@ -60,7 +60,6 @@ struct QueueHabits {
     }
 }
 
-/// What publishers ask of a queue.
 struct PublisherHabits {
     var hasPriorities = false
     var hasExpirations = false
@@ -77,7 +76,6 @@ struct PublisherHabits {
         hasNumbers = random.oneIn(4)
     }
 
-    /// What is asked for a message.
     func options(_ random: inout SeededRandom) -> PublishOptions {
         var options = PublishOptions()
         if hasPriorities && !random.oneIn(3) { options.priority = UInt8(random.next(below: 40)) }

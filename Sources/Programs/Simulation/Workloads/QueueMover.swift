@@ -12,7 +12,6 @@ final class QueueMover {
     private var simulation: Simulation { pool.simulation }
     private var checker: Checker { simulation.checker }
 
-    /// Messages that wait to be moved.
     private var waiting: [(tag: UInt64, message: UInt64)] = []
     private var isCommitting = false
 

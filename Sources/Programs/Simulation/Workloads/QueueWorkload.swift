@@ -110,7 +110,6 @@ final class QueueWorkload: CustomStringConvertible {
         amqp.setChannelPrefetch(prefetch)
     }
 
-    /// Subscribes unless there is a consumer already.
     func drain() { if attached.isEmpty { consume() } }
 
     // MARK: Events

@@ -17,7 +17,6 @@ final class ReplacedQueues {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    /// Begins a round, unless one is under way.
     func turn() {
         guard simulation.now >= nextRound, simulation.size >= 5,
             simulation.processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) })
