@@ -1,6 +1,5 @@
 import Synchronization
 
-/// The newest lines of a trace.
 final class LastLines: Sendable {
     private let lines = Mutex<[String]>([])
     private let limit: Int
