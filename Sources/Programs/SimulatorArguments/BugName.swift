@@ -1,6 +1,5 @@
 package import ArgumentParser
 
-/// The name of a bug that the simulator can plant.
 package struct BugName: ExpressibleByArgument, Sendable {
     /// The names for help and shell completion. `SimulationTests` checks them against the simulator's bugs.
     package static let allValueStrings = [

@@ -1,6 +1,5 @@
 package import ArgumentParser
 
-/// The name of one of the simulator's scripted scenarios.
 package struct ScenarioName: ExpressibleByArgument, Sendable {
     /// The names for help and shell completion. `SimulationTests` checks them against the simulator's scenarios.
     package static let allValueStrings = [
