@@ -260,7 +260,3 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         onEvent(.closed(error?.condition == "amqp:internal-error" ? .unavailable : .other, text: text))
     }
 }
-
-extension SeededRandom {
-    mutating func pick<Value>(_ choices: Value...) -> Value { choices[Int(next(below: UInt64(choices.count)))] }
-}

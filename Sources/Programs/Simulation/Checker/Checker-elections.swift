@@ -51,10 +51,7 @@ extension Checker {
             leaderTerm.movedAt <= start,
             plan.rawLoss == 0, plan.clientLoss == 0, simulation.isCalm(leaderTerm.process, since: start)
         else { return }
-        let voters =
-            leaderTerm.process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members.filter {
-                $0.role == .voter
-            } ?? []
+        let voters = voters(leaderTerm.process, of: group)
         guard voters.contains(where: { $0.node == leaderTerm.process.node }),
             !voters.contains(where: { simulation.isSuspect($0.node) })
         else { return }

@@ -61,7 +61,7 @@ extension Checker {
         }
     }
 
-    private func voters(_ process: SimulatedProcess, of group: GroupID) -> [GroupDescriptor.Member] {
+    func voters(_ process: SimulatedProcess, of group: GroupID) -> [GroupDescriptor.Member] {
         process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members.filter {
             $0.role == .voter
         } ?? []

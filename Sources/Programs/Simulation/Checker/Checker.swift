@@ -111,7 +111,6 @@ final class Checker {
     var uncommitted: Set<Replica> = []
     var disks: [StoreID: DiskLog] = [:]
     var leaderTerms: [GroupID: LeaderTerm] = [:]
-    var removed: Set<GroupID> = []
     var models: [GroupID: QueueModel] = [:]
     var topology = Topology()
     var topologyApplied: LogIndex { topology.lastApplied }
@@ -218,7 +217,6 @@ final class Checker {
     }
 
     private func forget(_ group: GroupID, at process: SimulatedProcess) {
-        removed.insert(group)
         promises[StoredReplica(store: process.shard.store, group: group)] = nil
         instances[StoredReplica(store: process.shard.store, group: group)] = nil
         seen[Replica(node: process.node, group: group)] = nil

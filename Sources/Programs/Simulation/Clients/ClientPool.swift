@@ -122,9 +122,7 @@ final class ClientPool {
     }
 
     private func operate() {
-        let queues = queues
-        guard !queues.isEmpty else { return }
-        let queue = queues[Int(random.next(below: UInt64(queues.count)))]
+        guard let queue = random.element(of: queues) else { return }
         simulation.countOperation()
         if simulation.plan.isMoved(queue.name) { move(queue) }
         let present = users.filter { $0.isOpen && $0.queue.group == queue.group }

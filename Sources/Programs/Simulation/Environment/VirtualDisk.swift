@@ -36,10 +36,9 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     /// Failures that the process has met.
     private(set) var readErrors: UInt64 = 0
     private(set) var failedSyncs: UInt64 = 0
-    /// Writes, reservations and creations that a full disk refused.
-    private(set) var refusals: UInt64 = 0
     /// For a planted bug: writes that equal the contents of the page cache are skipped.
     var skipsEqualWrites = false
+    /// For a planted bug.
     var skipsDirectorySyncs = false
 
     // MARK: Disk
@@ -54,14 +53,14 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     func create(_ name: String) throws(DiskFailure) -> File {
         try draw("create")
         guard names[name] == nil else { throw .system(errno: 17, operation: "create", file: name) }
-        guard space > 0 else { throw refuse() }
+        guard space > 0 else { throw .noSpace }
         files.append(VirtualFile())
         change(.created(name, files.count - 1))
         return File(number: files.count - 1)
     }
 
     func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
-        guard count - files[file.number].bytes.count <= space else { throw refuse() }
+        guard count - files[file.number].bytes.count <= space else { throw .noSpace }
         files[file.number].prepare(0..<count)
         return true
     }
@@ -94,7 +93,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
             let fitting = files[file.number].bytes.count + space - offset
             let bytes = parts.flatMap { $0.toArray() }.prefix(max(0, fitting))
             if !bytes.isEmpty { put([Bytes(Array(bytes))], count: bytes.count, in: file, at: offset) }
-            throw refuse()
+            throw .noSpace
         }
         put(parts, count: count, in: file, at: offset)
     }
@@ -182,11 +181,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     private var space: Int {
         guard let capacity else { return .max }
         return max(0, capacity - names.values.reduce(0) { $0 + files[$1].bytes.count })
-    }
-
-    private func refuse() -> DiskFailure {
-        refusals += 1
-        return .noSpace
     }
 
     private func shows(_ file: File, at offset: Int, _ parts: [Bytes]) -> Bool {

@@ -106,9 +106,7 @@ extension Simulation {
         }
     }
 
-    func pick<T>(_ choice: [T]) -> T? {
-        choice.isEmpty ? nil : choice[Int(random.next(below: UInt64(choice.count)))]
-    }
+    func pick<T>(_ choice: [T]) -> T? { random.element(of: choice) }
 
     /// Ends a process after a failed fdatasync. The next process may find the data in the page cache until power fails.
     func syncFailed(_ node: NodeID) {

@@ -101,7 +101,7 @@ extension Simulation {
     /// Calls `action` when the condition holds or `limit` has passed, and passes whether it holds.
     func wait(
         for limit: Interval, step: Interval = .milliseconds(1), until isMet: @escaping () -> Bool,
-        then action: @escaping (_ isSo: Bool) -> Void
+        then action: @escaping (_ isMet: Bool) -> Void
     ) { wait(until: now + limit, step, isMet, action) }
 
     private func wait(

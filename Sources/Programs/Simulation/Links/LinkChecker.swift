@@ -133,13 +133,7 @@ final class LinkChecker {
     }
 
     private func repeats(in entry: Entry) -> Int {
-        entry.headers.withUnsafeBytes { headers in
-            var (reader, count) = (CommandReader(headers), 0)
-            while let command = try? reader.next() {
-                if case .enqueue(let run) = command, run.options.mayRepeat { count += 1 }
-            }
-            return count
-        }
+        entry.commands.count { if case .enqueue(let run) = $0 { run.options.mayRepeat } else { false } }
     }
 
     /// Forgets a group whose entries are lost or will be applied again.

@@ -49,9 +49,7 @@ final class LinkWorkload {
         simulation.scheduler.after(Interval(nanoseconds: 1 + random.next(below: 2 * mean.nanoseconds))) {
             [unowned self] in
             every(mean, action)
-            let processes = simulation.processes
-            guard !processes.isEmpty else { return }
-            let process = processes[Int(random.next(below: UInt64(processes.count)))]
+            guard let process = random.element(of: simulation.processes) else { return }
             process.loop(after: .zero) { [unowned process] in action(process) }
         }
     }

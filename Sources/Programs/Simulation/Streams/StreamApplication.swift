@@ -58,10 +58,7 @@ final class StreamApplication {
 
     func start() {
         simulation.scheduler.after(.milliseconds(5 + random.next(below: 120))) { [unowned self] in
-            let processes = simulation.processes
-            if let process = connection?.process
-                ?? (processes.isEmpty ? nil : processes[Int(random.next(below: UInt64(processes.count)))])
-            {
+            if let process = connection?.process ?? random.element(of: simulation.processes) {
                 process.loop(after: .zero) { [unowned self, unowned process] in turn(on: process) }
             }
             start()

@@ -63,9 +63,7 @@ final class StreamWorkload {
     /// Declares what is missing, again and again, because a lost majority may take it away.
     private func declare() {
         simulation.scheduler.after(.milliseconds(300)) { [unowned self] in declare() }
-        let processes = simulation.processes
-        guard !processes.isEmpty else { return }
-        let process = processes[Int(random.next(below: UInt64(processes.count)))]
+        guard let process = random.element(of: simulation.processes) else { return }
         process.loop(after: .zero) { [unowned self, unowned process] in
             let topology = process.shard.topology
             guard topology.isEnabled(.streams), topology.isBootstrapped else { return }

@@ -38,9 +38,7 @@ final class TransactionWorkload {
     func start() {
         simulation.scheduler.after(.milliseconds(1 + random.next(below: 60))) { [unowned self] in
             start()
-            let processes = simulation.processes
-            guard !processes.isEmpty else { return }
-            let process = processes[Int(random.next(below: UInt64(processes.count)))]
+            guard let process = random.element(of: simulation.processes) else { return }
             process.loop(after: .zero) { [unowned self, unowned process] in turn(on: process) }
         }
     }
