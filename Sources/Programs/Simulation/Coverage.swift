@@ -137,3 +137,14 @@ package struct Coverage: Sendable {
         for point in CoveragePoint.allCases { add(point, other[point]) }
     }
 }
+
+/// How often some events happened, for the result of a run.
+struct EventTotals {
+    var operations: UInt64 = 0
+    var crashes: UInt64 = 0
+    var segmentsRetired: UInt64 = 0
+    var elections: UInt64 = 0
+    var repairs: UInt64 = 0
+    var snapshotsTaken: UInt64 = 0
+    var snapshotsInstalled: UInt64 = 0
+}

@@ -10,6 +10,7 @@ package final class Simulation {
     let options: SimulationOptions
     let plan: FaultPlan
     let scheduler: Scheduler
+    private(set) var clocks: WallClocks!
     private(set) var network: VirtualNetwork!
     private(set) var checker: Checker!
     var trace: Trace
@@ -18,15 +19,8 @@ package final class Simulation {
     var strays = StrayDisks()
     /// The process of each node; nil while the node is down.
     private var running: [SimulatedProcess?] = []
-    /// How far each node's clock is ahead of one that is `Simulation.slowness` behind.
-    private var skews: [UInt64] = []
-    /// The previous skews of clocks that were recently set back.
-    private var remembered: [(node: NodeID, skew: UInt64)] = []
-    /// The largest skew that two clocks, or one trusted clock, have had. No entry's timestamp may exceed it.
-    private var soundSkew: UInt64 = 0
     private(set) var failure: SimulationFailure?
-    private(set) var operations: UInt64 = 0
-    var totals = (crashes: UInt64(0), segmentsRetired: UInt64(0))
+    var totals = EventTotals()
     var coverage = Coverage()
     /// The node whose disk is being damaged, or is away, lost or put back.
     var damagedNode = NodeID(1)
@@ -43,16 +37,15 @@ package final class Simulation {
     /// The clients that move to another node when theirs dies.
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// The optional workloads, each nil unless the run's options ask for it.
-    private var optional:
-        (streams: StreamWorkload?, shovels: LinkWorkload?, mqtt: MQTTWorkload?, transactions: TransactionWorkload?)
-    var transactions: TransactionWorkload? { optional.transactions }
-    var streams: StreamWorkload? { optional.streams }
-    var shovels: LinkWorkload? { optional.shovels }
-    var mqtt: MQTTWorkload? { optional.mqtt }
+    private(set) var streams: StreamWorkload?
+    private(set) var shovels: LinkWorkload?
+    private(set) var mqtt: MQTTWorkload?
+    private(set) var transactions: TransactionWorkload?
     /// The queues that cannot recover from the loss of a majority. An operator deletes them.
     var abandoned: Set<GroupID> = []
     /// The leaders that are still to be hit in this series, and the earliest start of the next series.
-    private var hunts = (left: UInt64(0), next: Instant.zero)
+    private var leadersToHit: UInt64 = 0
+    private var nextLeaderHunt = Instant.zero
     var hasFaults = true
     /// Whether clients have stopped publishing, and only consume.
     var isDraining = false
@@ -61,12 +54,6 @@ package final class Simulation {
     /// Whether this run's faults include putting a disk back to an older copy.
     package var restoresOlderCopies: Bool { plan.disks.copies != nil }
     private static let start = Instant(nanoseconds: 1_000_000_000)
-    /// The start of the simulation, in milliseconds since 1970.
-    private static let begin: UInt64 = 1_800_000_000_000
-    /// Milliseconds that a clock is behind at most.
-    static let slowness: UInt64 = 3_600_000
-    /// The time of the slowest possible clock at the start.
-    static let epoch = begin - slowness
 
     package init(_ options: SimulationOptions) {
         self.options = options
@@ -83,18 +70,17 @@ package final class Simulation {
         freshQueues = FreshQueues(self)
         leasedQueues = LeasedQueues(self)
         policies = PolicyRounds(self)
-        if options.hasStreams { optional.streams = StreamWorkload(self) }
-        if options.hasShovels { optional.shovels = LinkWorkload(self) }
-        if options.hasMQTT { optional.mqtt = MQTTWorkload(self) }
+        if options.hasStreams { streams = StreamWorkload(self) }
+        if options.hasShovels { shovels = LinkWorkload(self) }
+        if options.hasMQTT { mqtt = MQTTWorkload(self) }
         // A commit that was answered may be lost with most of the disks.
-        if options.hasTransactions && !plan.disks.losesEntries { optional.transactions = TransactionWorkload(self) }
+        if options.hasTransactions && !plan.disks.losesEntries { transactions = TransactionWorkload(self) }
         reconnectingClients = ReconnectingClient.clients(of: self)
         for _ in 0..<plan.nodes {
             volumes.append(Volume())
             running.append(nil)
-            skews.append(Simulation.slowness + self.random.next(below: 5_000))
         }
-        noteSkews()
+        clocks = WallClocks(scheduler, nodes: plan.nodes, random: &self.random)
         damagedNode = anyNode
         if plan.clocks.mayBeSlow { for node in nodes where self.random.oneIn(2) { slowClock(of: node) } }
     }
@@ -116,42 +102,12 @@ package final class Simulation {
     /// Whether the node's disk was damaged at some time.
     func isSuspect(_ node: NodeID) -> Bool { volumes[Int(node.rawValue) - 1].isSuspect }
 
-    func wall(of node: NodeID) -> WallTime {
-        WallTime(milliseconds: Simulation.epoch + now.nanoseconds / 1_000_000 + skews[Int(node.rawValue) - 1])
-    }
-
-    /// The latest time that an entry can have.
-    var latestTime: WallTime {
-        let time = Simulation.epoch + now.nanoseconds / 1_000_000 + UInt64(ClusterClock.agreement)
-        return WallTime(milliseconds: soundSkew == .max ? .max : time + soundSkew + 50)
-    }
-
-    /// Sets a node's wall clock to `milliseconds` ahead of the slowest possible clock.
-    func skew(_ node: NodeID, to milliseconds: UInt64) {
-        let before = skews[Int(node.rawValue) - 1]
-        skews[Int(node.rawValue) - 1] = milliseconds
-        noteSkews()
-        guard milliseconds < before else { return }
-        // Peers use the clock's previous time until they hear of the change.
-        remembered.append((node, before))
-        scheduler.after(.seconds(2)) { [unowned self] in remembered.removeFirst() }
-    }
-
-    /// Allows timestamps from this node's clock, which a leader uses when it knows no peer's time.
-    func trustClock(of node: NodeID) { soundSkew = max(soundSkew, skews[Int(node.rawValue) - 1]) }
-
-    private func noteSkews() {
-        var said = skews
-        for (node, skew) in remembered { said[Int(node.rawValue) - 1] = max(said[Int(node.rawValue) - 1], skew) }
-        soundSkew = max(soundSkew, said.sorted().dropLast().last ?? .max)
-    }
-
     func atlas(of node: NodeID) -> FaultAtlas { volumes[Int(node.rawValue) - 1].atlas }
     func setAtlas(of node: NodeID, _ change: (inout FaultAtlas) -> Void) {
         change(&volumes[Int(node.rawValue) - 1].atlas)
     }
 
-    func countOperation() { operations += 1 }
+    func countOperation() { totals.operations += 1 }
 
     func disturbed(_ node: NodeID, until time: Instant) {
         disturbances[node] = max(disturbances[node] ?? .zero, time)
@@ -290,15 +246,15 @@ package final class Simulation {
     func leaderAdvanced(_ process: SimulatedProcess, isFirstCommit: Bool) {
         if plant == .changeBeforeBarrier && !isFirstCommit { dismissSomebody(at: process) }
         guard hasFaults, now >= truceUntil, plan.leaderHunt > 0 else { return }
-        if hunts.left == 0 {
-            guard now >= hunts.next, random.oneIn(plan.leaderHunt) else { return }
+        if leadersToHit == 0 {
+            guard now >= nextLeaderHunt, random.oneIn(plan.leaderHunt) else { return }
             // Several leaders are hit in a row, and then the cluster gets time to work.
-            hunts.left = 1 + random.next(below: plan.isDivergent ? 12 : 6)
+            leadersToHit = 1 + random.next(below: plan.isDivergent ? 12 : 6)
         }
         // Muting new leaders makes logs diverge. Killing one at its first commit tests that the commit survives.
         guard random.oneIn(2) || (plan.isDivergent && isFirstCommit) else { return }
-        hunts.left -= 1
-        if hunts.left == 0 { hunts.next = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
+        leadersToHit -= 1
+        if leadersToHit == 0 { nextLeaderHunt = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
         if !isFirstCommit && (plan.isDivergent || random.oneIn(2)) { return mute(process.node) }
         let spread: UInt64 = plan.isDivergent ? 8 : isFirstCommit ? 12 : 18
         let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: spread))))
@@ -335,11 +291,11 @@ package final class Simulation {
         let simulated = now - Simulation.start
         for volume in volumes + strays.volumes { count(volume.disk) }
         let result = SimulationResult(
-            seed: options.seed, nodes: size, queues: plan.queues, hash: trace.hash, operations: operations,
-            elections: checker.totals.elections, crashes: totals.crashes, snapshotsTaken: checker.totals.snapshotsTaken,
-            snapshotsInstalled: checker.totals.snapshotsInstalled, segmentsRetired: totals.segmentsRetired,
-            repairs: checker.totals.repairs,
-            confirmed: checker.confirmedCount, events: scheduler.count, simulated: simulated, coverage: coverage,
+            seed: options.seed, nodes: size, queues: plan.queues, hash: trace.hash, operations: totals.operations,
+            elections: totals.elections, crashes: totals.crashes, snapshotsTaken: totals.snapshotsTaken,
+            snapshotsInstalled: totals.snapshotsInstalled, segmentsRetired: totals.segmentsRetired,
+            repairs: totals.repairs, confirmed: checker.confirmedCount, events: scheduler.count, simulated: simulated,
+            coverage: coverage,
             failure: failure)
         for process in processes { process.crash() }
         scheduler.clear()

@@ -3,7 +3,7 @@ extension Rules {
     static let propertyLimit = 30
     /// Exceptions to the limit. Each may shrink but not grow, and none may be added.
     static let largerTypes: [String: Int] = [
-        "Checker": 39,
+        "Checker": 38,
         "DiskLogWriter": 32,
         "FaultPlan": 56,
         "NodeStatus": 38,

@@ -44,10 +44,14 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         configuration.maximumFrameSize = random.pick(512, 1_000, 1 << 17)
         largestWindow = random.pick(2, 8, 5_000)
         window = largestWindow
-        (configuration.incomingWindow, configuration.reopensWindow) = (largestWindow, false)
+        configuration.incomingWindow = largestWindow
+        configuration.reopensWindow = false
         client = AMQP10Client(configuration)
         sender = SimulatedAMQP10Sender(client.session, socket.process.simulation, seed: random.next())
-        (self.socket, self.queue, self.random, gateway) = (socket, queue, random, adapter.gateway)
+        self.socket = socket
+        self.queue = queue
+        self.random = random
+        gateway = adapter.gateway
         socket.onRead = { [weak self] in self?.decode($0) }
         sender.onEvent = { [unowned self] in onEvent($0) }
         flush()

@@ -28,7 +28,10 @@ final class SimulatedAMQP10Receiver {
         _ consumer: SimulatedConsumer, of queue: QueueRecord, _ session: AMQP10ClientSession, _ simulation: Simulation,
         seed: UInt64
     ) {
-        (self.consumer, self.queue, self.session, self.simulation) = (consumer, queue, session, simulation)
+        self.consumer = consumer
+        self.queue = queue
+        self.session = session
+        self.simulation = simulation
         random = SeededRandom(seed: seed)
         largestCredit = random.pick(1, 3, 20, 5_000)
         name = "\(consumer.tag)-\(seed)"

@@ -26,7 +26,8 @@ final class SimulatedAMQP10Sender {
     private var transaction: Transaction?
 
     init(_ session: AMQP10ClientSession, _ simulation: Simulation, seed: UInt64) {
-        (self.session, self.simulation) = (session, simulation)
+        self.session = session
+        self.simulation = simulation
         random = SeededRandom(seed: seed)
         usesRelay = random.oneIn(3)
         usesTransactions = random.oneIn(4)
@@ -101,7 +102,8 @@ final class SimulatedAMQP10Sender {
         }
         var writer = ByteWriter()
         writer.writeAMQP10Descriptor(.header)
-        let (priority, ttl) = (options.priority.map(AMQP10Value.ubyte), options.expiration.map { UInt32($0) })
+        let priority = options.priority.map(AMQP10Value.ubyte)
+        let ttl = options.expiration.map { UInt32($0) }
         writer.writeAMQP10(.list([.boolean(true), priority ?? .null, ttl.map(AMQP10Value.uint) ?? .null]))
         if !annotations.isEmpty {
             writer.writeAMQP10Descriptor(.messageAnnotations)

@@ -3,14 +3,6 @@ import Raft
 import Replication
 import Topology
 
-/// How often some events happened, for the result of a run.
-struct EventTotals {
-    var elections: UInt64 = 0
-    var repairs: UInt64 = 0
-    var snapshotsTaken: UInt64 = 0
-    var snapshotsInstalled: UInt64 = 0
-}
-
 extension Checker {
     func observe(_ event: ShardEvent, _ process: SimulatedProcess) {
         switch event {
@@ -33,7 +25,7 @@ extension Checker {
             }
         case .entryRepaired(let group, let index):
             simulation.trace.log("\(process.node) repaired \(index) of \(group)")
-            totals.repairs += 1
+            simulation.totals.repairs += 1
             simulation.coverage.add(.repairedEntry)
         case .foreignStore(let node, let store):
             // A replaced data directory may still have a peer link, and be reinstated in the same tick.
@@ -62,11 +54,11 @@ extension Checker {
         case .snapshotUnreadable(let group, let reason): fail("snapshot", "\(process.node) in \(group): \(reason)")
         case .machineReport(let group, let text, _): simulation.trace.log("\(process.node), \(group): \(text)")
         case .snapshotTaken(let group, let index):
-            totals.snapshotsTaken += 1
+            simulation.totals.snapshotsTaken += 1
             simulation.streams?.checker.snapshotDurable(group, at: index, of: process, isInstalled: false)
         case .snapshotInstalled(let group, let index, _):
             simulation.streams?.checker.snapshotDurable(group, at: index, of: process, isInstalled: true)
-            totals.snapshotsInstalled += 1
+            simulation.totals.snapshotsInstalled += 1
             if process.shard(of: group).inspector.configurations(of: group).first?.index ?? .zero > .zero {
                 simulation.coverage.add(.installedConfiguration)
             }

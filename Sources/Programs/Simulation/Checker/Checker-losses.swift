@@ -18,7 +18,10 @@ extension Checker {
             $0 != .topology && topology.queue(group: $0) == nil && !topology.isDeleted($0)
         }
         for group in unborn {
-            (committed[group], configurations[group], models[group], history[group]) = (nil, nil, nil, nil)
+            committed[group] = nil
+            configurations[group] = nil
+            models[group] = nil
+            history[group] = nil
             simulation.streams?.checker.forget(group)
             simulation.shovels?.checker.forget(group)
             simulation.mqtt?.model.remove(group)

@@ -20,8 +20,8 @@ extension Checker {
             "\(group), \(topology.queue(group: group)?.name ?? "deleted"), \(entry.index): \(entry.commands)")
         if let fault = model.fault { fail(fault.invariant, fault.detail) }
         checkType(model, of: group)
-        if entry.header.timestamp > simulation.latestTime {
-            let lead = entry.header.timestamp.milliseconds - simulation.latestTime.milliseconds
+        if entry.header.timestamp > simulation.clocks.latestTime {
+            let lead = entry.header.timestamp.milliseconds - simulation.clocks.latestTime.milliseconds
             fail("the cluster's time", "\(entry.index) of \(group) is \(lead) ms ahead of all clocks but one")
         }
         models[group] = model

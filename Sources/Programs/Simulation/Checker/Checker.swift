@@ -116,7 +116,6 @@ final class Checker {
     var topologyApplied: LogIndex { topology.lastApplied }
     /// The entries that enabled the features which decide about the rules of queues.
     var enabledAt: [ClusterFeature: LogIndex] = [:]
-    var totals = EventTotals()
     var bounds = BoundsCheck()
     var takeovers = TakeoverCheck()
 
@@ -314,7 +313,7 @@ final class Checker {
     }
 
     func becameLeader(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
-        totals.elections += 1
+        simulation.totals.elections += 1
         simulation.trace.log("\(process.node) leads \(group) in \(term)")
         checkCause(process, group, term)
         let name = GroupTerm(group: group, term: term)

@@ -280,9 +280,14 @@ final class VirtualDisk: Disk, @unchecked Sendable {
 
     /// Runs `body` without transient read errors or power failure, for inspections from outside the cluster.
     func observed<T>(_ body: () -> T) -> T {
-        let (left, wasOff) = (readErrorsLeft, isOff)
-        (readErrorsLeft, isOff) = (0, false)
-        defer { (readErrorsLeft, isOff) = (left, wasOff) }
+        let left = readErrorsLeft
+        let wasOff = isOff
+        readErrorsLeft = 0
+        isOff = false
+        defer {
+            readErrorsLeft = left
+            isOff = wasOff
+        }
         return body()
     }
 }

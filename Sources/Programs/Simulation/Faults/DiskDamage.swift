@@ -155,7 +155,10 @@ struct DiskDamage {
         let used = atlas.segments.filter { !$0.frames.isEmpty && disk.find(FaultAtlas.name(of: $0.number)) != nil }
         guard let segment = simulation.pick(used) else { return }
         let name = FaultAtlas.name(of: segment.number)
-        simulation.setVolume(of: node) { ($0.hasLostRecords, $0.isSuspect) = (true, true) }
+        simulation.setVolume(of: node) {
+            $0.hasLostRecords = true
+            $0.isSuspect = true
+        }
         simulation.trace.note(node, "loses records", UInt64(segment.number), 0)
         guard let file = disk.find(name), simulation.random.oneIn(2) else { return disk.lose(name) }
         disk.impose([UInt8](repeating: 0xA5, count: 8_192), on: file, at: 0)

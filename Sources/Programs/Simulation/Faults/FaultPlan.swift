@@ -200,7 +200,11 @@ struct FaultPlan {
             apply(disks)
         } else {
             // A planted bug gets these faults only if it needs them.
-            (misnaming, severance, maintenance, readmission, rounds) = (nil, nil, nil, nil, nil)
+            misnaming = nil
+            severance = nil
+            maintenance = nil
+            readmission = nil
+            rounds = nil
             clocks.mayBeSlow = false
         }
         freshQueues = maybe(50, 20, 500)
@@ -209,9 +213,15 @@ struct FaultPlan {
         hasMoves = queues > 1 && random.oneIn(3)
         // Acknowledged changes may be lost with a majority of the disks.
         if disks.losesEntries || !(plant?.isBrokers ?? true) {
-            (freshQueues, policies, hasPair, hasMoves) = (nil, nil, false, false)
+            freshQueues = nil
+            policies = nil
+            hasPair = false
+            hasMoves = false
         }
-        if plant == .settledBeforeStored { (queues, hasMoves) = (max(queues, 2), true) }
+        if plant == .settledBeforeStored {
+            queues = max(queues, 2)
+            hasMoves = true
+        }
         if random.oneIn(4) { queues = 5 + Int(random.next(below: 8)) }
         if !random.oneIn(4) { habits = (0..<queues).map { _ in QueueHabits(&random) } }
         if hasMoves && !habits.isEmpty {
@@ -231,13 +241,26 @@ struct FaultPlan {
         case .metadataLeaseIgnored, .declaredBeforeFence:
             nodes = 5
             freshQueues = .milliseconds(50)
-        case .answeredByOne: (freshQueues, latency) = (.milliseconds(20), .milliseconds(3))
-        case .lateConnectionOpens: (partition, damage) = (.seconds(2), nil)
+        case .answeredByOne:
+            freshQueues = .milliseconds(20)
+            latency = .milliseconds(3)
+        case .lateConnectionOpens:
+            partition = .seconds(2)
+            damage = nil
         case .readPastGap: damage = .milliseconds(200)
         case .blindTransfer: transfer = transfer ?? .milliseconds(300)
-        case .lostRecordsVote: (nodes, move, damage, crash) = (3, nil, damage ?? .seconds(3), .milliseconds(800))
-        case .failedSyncRetried: (syncFailure, damage, misdirection) = (.seconds(1), nil, 0)
-        case .expiredSessionRevived: (partition, shard.sessionExpiry) = (.seconds(2), .milliseconds(500))
+        case .lostRecordsVote:
+            nodes = 3
+            move = nil
+            damage = damage ?? .seconds(3)
+            crash = .milliseconds(800)
+        case .failedSyncRetried:
+            syncFailure = .seconds(1)
+            damage = nil
+            misdirection = 0
+        case .expiredSessionRevived:
+            partition = .seconds(2)
+            shard.sessionExpiry = .milliseconds(500)
         case .emptyStoreVotes: diskLoss = .milliseconds(500)
         case .changeBeforeBarrier, .twoChangesAtOnce, .learnerCounts, .removedLeaderCountsItself, .earlyPromotion:
             dismissal = dismissal ?? .milliseconds(500)
@@ -245,10 +268,14 @@ struct FaultPlan {
             rounds = .milliseconds(50)
             featureLevel = ClusterFeature.messageTracing.level
         case .dismissedCopyCounts:
-            (nodes, hasSmallGroups, hasLargeGroups, readmission) = (5, true, false, .milliseconds(500))
+            nodes = 5
+            hasSmallGroups = true
+            hasLargeGroups = false
+            readmission = .milliseconds(500)
         case .olderCopyTrusted, .incarnationReused: apply(DiskFaults(copies: .milliseconds(500)))
         case .historiesMerged:
-            (nodes, move) = (3, nil)
+            nodes = 3
+            move = nil
             apply(DiskFaults(unwitnessedCopies: .seconds(1)))
         case .awayDiskRetired: apply(DiskFaults(away: .milliseconds(500), losesAnother: true))
         case .survivorsNotHeard:
@@ -261,7 +288,9 @@ struct FaultPlan {
     private mutating func apply(_ disks: DiskFaults) {
         self.disks = disks
         guard disks.needsOthersWhole else { return }
-        (damage, misdirection, diskLoss) = (nil, 0, nil)
+        damage = nil
+        misdirection = 0
+        diskLoss = nil
         // The checker keeps all entries in memory, to rewind to those that survive.
         if disks.losesEntries { largestPadding = 256 }
     }

@@ -21,7 +21,12 @@ extension FaultPlan {
             drawLoad(seed: options.seed)
         }
         // A group of one or two members does not survive the damage of its logs.
-        if options.streamMemberChanges != nil { (damage, misdirection, diskLoss, disks) = (nil, 0, nil, DiskFaults()) }
+        if options.streamMemberChanges != nil {
+            damage = nil
+            misdirection = 0
+            diskLoss = nil
+            disks = DiskFaults()
+        }
         if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumSilence) }
         if options.plant == .unpacedElections { shard.campaignLimit = 1 << 20 }
         load.idleQueues = options.idleQueues ?? load.idleQueues

@@ -124,7 +124,8 @@ final class OperatorActions {
         simulation.crash(node, isMachine: simulation.random.oneIn(2))
         simulation.keptDown.insert(node)
         simulation.trace.note(node, "maintained", 0, 0)
-        let (stoppedAt, crashesBefore) = (simulation.now, simulation.totals.crashes)
+        let stoppedAt = simulation.now
+        let crashesBefore = simulation.totals.crashes
         simulation.wait(for: .seconds(4), step: .milliseconds(20)) { [self] in
             simulation.leaderlessGroup == nil
         } then: { [self] isLed in

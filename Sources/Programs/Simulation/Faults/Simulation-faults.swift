@@ -68,7 +68,7 @@ extension Simulation {
             coverage.add(.clockJump)
             let lead = random.next(below: plan.clocks.largestSkew)
             let isBehind = plan.clocks.mayBeSlow && random.oneIn(4)
-            skew(anyNode, to: isBehind ? lead % Simulation.slowness : Simulation.slowness + lead)
+            clocks.skew(anyNode, to: isBehind ? lead % WallClocks.slowness : WallClocks.slowness + lead)
         }
         revive()
     }

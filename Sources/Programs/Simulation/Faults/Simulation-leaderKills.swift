@@ -27,8 +27,13 @@ extension Simulation {
 extension FaultPlan {
     /// Turns off the faults that happen without `Simulation.beginFaults()`, and lets every kind of client use `q1`.
     mutating func prepareForScript() {
-        (damage, diskLoss, disks) = (nil, nil, DiskFaults())
-        (misdirection, leaderHunt, rawLoss, clientLoss) = (0, 0, 0, 0)
+        damage = nil
+        diskLoss = nil
+        disks = DiskFaults()
+        misdirection = 0
+        leaderHunt = 0
+        rawLoss = 0
+        clientLoss = 0
         if !habits.isEmpty { habits[0].isExclusive = false }
     }
 }

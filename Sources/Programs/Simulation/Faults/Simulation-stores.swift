@@ -76,7 +76,7 @@ extension Simulation {
     /// Converts a node's clock to an incarnation (start number), counted from `epoch`. Simulated nodes restart fifty
     /// times as often as real ones, so the unit is 20 ms instead of a second.
     func seconds(of node: NodeID) -> Incarnation {
-        Incarnation(UInt32(clamping: 1 + (wall(of: node).milliseconds - Simulation.epoch) / 20))
+        Incarnation(UInt32(clamping: 1 + (clocks.wall(of: node).milliseconds - WallClocks.epoch) / 20))
     }
 
     /// Whether the node has started on another disk within the same clock unit. No real disk swap is that fast.
@@ -96,9 +96,9 @@ extension Simulation {
 
     /// Sets a node's clock back for a while, like that of a replacement machine.
     func slowClock(of node: NodeID) {
-        skew(node, to: random.next(below: Simulation.slowness))
+        clocks.skew(node, to: random.next(below: WallClocks.slowness))
         scheduler.after(some(.milliseconds(200), .seconds(20))) { [unowned self] in
-            skew(node, to: Simulation.slowness + random.next(below: 5_000))
+            clocks.skew(node, to: WallClocks.slowness + random.next(below: 5_000))
         }
     }
 

@@ -32,7 +32,10 @@ final class LinkChecker {
     /// The messages that the upstream of the federated exchange has confirmed to their publisher.
     private var confirmed: [UInt64] = []
 
-    init(_ simulation: Simulation, routes: [LinkRoute]) { (self.simulation, self.routes) = (simulation, routes) }
+    init(_ simulation: Simulation, routes: [LinkRoute]) {
+        self.simulation = simulation
+        self.routes = routes
+    }
 
     private var isComparable: Bool { !hasLostHistory && simulation.abandoned.isEmpty }
 
@@ -79,7 +82,8 @@ final class LinkChecker {
             queue.machine.planted.activeBug = plant.queueBug(of: NodeID(1))
         }
         var effects: [QueueEffect] = []
-        let (before, published) = (queue.stored.count, queue.machine.traffic.published)
+        let before = queue.stored.count
+        let published = queue.machine.traffic.published
         queue.machine.apply(entry, into: &effects)
         for (id, number) in queue.machine.traffic.published > published ? messages(of: entry, in: queue.machine) : [] {
             queue.stored.append(number)
@@ -163,7 +167,8 @@ final class LinkChecker {
                     return "\(route.targets[0]) lacks message \(lost)"
                 }
             }
-            let (ready, held) = (machine.messagesReady, machine.messagesUnacknowledged)
+            let ready = machine.messagesReady
+            let held = machine.messagesUnacknowledged
             if ready + held > 0 { return "\(route.source) has \(ready) ready and \(held) unacknowledged messages" }
         }
         return nil

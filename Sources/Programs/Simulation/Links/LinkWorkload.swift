@@ -109,7 +109,8 @@ final class LinkWorkload {
                 arguments["x-delivery-limit"] = -1
             }
             if name == route.targets[0] {
-                (arguments["x-max-length"], arguments["x-overflow"]) = (.int64(targetLength), "reject-publish")
+                arguments["x-max-length"] = .int64(targetLength)
+                arguments["x-overflow"] = "reject-publish"
             }
             if let size = simulation.plan.replicaCount(of: name) {
                 let key =

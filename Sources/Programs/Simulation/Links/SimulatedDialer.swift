@@ -11,7 +11,10 @@ final class SimulatedDialer: LinkDialer {
     private unowned let process: SimulatedProcess
     private unowned let workload: LinkWorkload
 
-    init(_ process: SimulatedProcess, _ workload: LinkWorkload) { (self.process, self.workload) = (process, workload) }
+    init(_ process: SimulatedProcess, _ workload: LinkWorkload) {
+        self.process = process
+        self.workload = workload
+    }
 
     func dial(_ uri: LinkURI, for delegate: any LinkSocketDelegate) -> any LinkSocket {
         let name = (uri.host ?? "").split(separator: "-")
@@ -37,7 +40,10 @@ final class SimulatedLinkSocket: LinkSocket {
     private var unread: [Bytes] = []
 
     init(from origin: SimulatedProcess, isForeign: Bool, delay: Interval, for delegate: any LinkSocketDelegate) {
-        (self.origin, self.isForeign, self.delay, self.delegate) = (origin, isForeign, delay, delegate)
+        self.origin = origin
+        self.isForeign = isForeign
+        self.delay = delay
+        self.delegate = delegate
     }
 
     var isOpen: Bool { delegate != nil || server != nil }

@@ -57,7 +57,9 @@ final class MQTTApplication {
     private var unreleased: Set<UInt16> = []
 
     init(_ habits: Habits, _ workload: MQTTWorkload, _ simulation: Simulation, seed: UInt64) {
-        (self.habits, self.workload, self.simulation) = (habits, workload, simulation)
+        self.habits = habits
+        self.workload = workload
+        self.simulation = simulation
         random = SeededRandom(seed: seed)
     }
 
@@ -109,7 +111,8 @@ final class MQTTApplication {
             guard connection == nil, let socket = process.clients.openSocket(),
                 let new = SimulatedMQTTConnection(socket, version, seed: random.next())
             else { return }
-            (connection, attempt) = (new, attempt + 1)
+            connection = new
+            attempt += 1
             new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try receive(packet, on: new) }
             new.onClose = { [unowned self] in drop() }
             var request = Connect(version, clientID: habits.name)
@@ -144,7 +147,8 @@ final class MQTTApplication {
         log("drops its connection")
         guard let lost = connection.take() else { return }
         lost.giveUp(closes: closes)
-        (awaitsNews, hasSentSubscribe) = (false, false)
+        awaitsNews = false
+        hasSentSubscribe = false
         if habits.expires {
             isSubscribed = false
             sleepsUntil = simulation.now + .milliseconds(random.next(below: 1_500))
@@ -152,7 +156,9 @@ final class MQTTApplication {
         abandoned = abandoned.filter(\.socket.isConnected) + [lost]
         if habits.hasWill && lost.isAccepted { checker.endedWithWill(attempt, of: habits.name) }
         guard !habits.isPersistent else { return }
-        (outgoing, unreleased, isSubscribed) = ([], [], false)
+        outgoing = []
+        unreleased = []
+        isSubscribed = false
         checker.sessionEnded(habits.name)
     }
 
@@ -202,7 +208,9 @@ final class MQTTApplication {
     private func send(_ item: Outgoing, on connection: SimulatedMQTTConnection, isDuplicate: Bool) {
         guard !item.isReleased else { return acknowledge(.pubrel, item.packetID, on: connection) }
         var header = PublishHeader(qos: habits.publishes ?? .atLeastOnce)
-        (header.packetID, header.isDuplicate, header.retain) = (item.packetID, isDuplicate, habits.retains)
+        header.packetID = item.packetID
+        header.isDuplicate = isDuplicate
+        header.retain = habits.retains
         log("publishes \(item.topic) \(item.number) as \(item.packetID)")
         let content = message(item.topic, item.number, header.qos, retain: habits.retains)
         connection.send { $0.writePublish(content, header, connection.version) }
@@ -226,7 +234,8 @@ final class MQTTApplication {
             } else if !habits.expires || expiries == workload.model.commuterExpiry.expiries {
                 checker.subscribed(habits)
             }
-            (isSubscribed, awaitsNews) = (true, false)
+            isSubscribed = true
+            awaitsNews = false
             workload.publishSoon()
         case .publish: received(try Publish(packet, connection.version, isFromServer: true), connection)
         case .pubrel:
@@ -247,7 +256,8 @@ final class MQTTApplication {
         if connection.version != .v31 && !habits.expires {
             checker.connected(habits, hadSession: hasSession, isPresent: answer.isSessionPresent)
         }
-        (hasSession, expiries) = (habits.isPersistent, workload.model.commuterExpiry.expiries)
+        hasSession = habits.isPersistent
+        expiries = workload.model.commuterExpiry.expiries
         if habits.expires && answer.isSessionPresent { checker.resumedExpiringSession() }
         checker.expectClosed(abandoned.map(\.socket), of: habits.name)
         if !outgoing.isEmpty { simulation.coverage.add(.mqttResent) }

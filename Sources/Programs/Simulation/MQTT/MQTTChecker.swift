@@ -133,7 +133,8 @@ final class MQTTChecker {
             // A topic below `news/` is used only after its SUBACK packet.
             let filters = habits.followsNews ? ["news/#"] : habits.subscriptions.map(\.filter)
             var subscriber = subscribers.removeValue(forKey: key(habits)) ?? Subscriber()
-            (subscriber.filters, subscriber.isPersistent) = (filters, true)
+            subscriber.filters = filters
+            subscriber.isPersistent = true
             subscriber.owedFrom = min(subscriber.owedFrom, habits.expires ? published : 0)
             subscribers[key(habits)] = subscriber
             return
@@ -200,7 +201,8 @@ final class MQTTChecker {
 
     /// - Parameter isConnected: false if the broker has closed the connection behind this message.
     func delivered(_ delivery: Delivery, to habits: MQTTApplication.Habits, isConnected: Bool) {
-        let (name, message) = (key(habits), Message(topic: delivery.topic, number: delivery.number))
+        let name = key(habits)
+        let message = Message(topic: delivery.topic, number: delivery.number)
         var subscriber = subscribers.removeValue(forKey: name) ?? Subscriber()
         defer { subscribers[name] = subscriber }
         simulation.coverage.add(delivery.topic.hasPrefix("wills/") ? .mqttWill : .mqttDelivery)

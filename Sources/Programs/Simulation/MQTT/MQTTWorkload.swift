@@ -52,7 +52,8 @@ final class MQTTWorkload {
 
     init(_ simulation: Simulation) {
         self.simulation = simulation
-        (checker, model) = (MQTTChecker(simulation), MQTTStoreModel(simulation))
+        checker = MQTTChecker(simulation)
+        model = MQTTStoreModel(simulation)
         var random = SeededRandom(seed: simulation.options.seed ^ 0x3077)
         stepsPerLoss = 32 << random.next(below: 6)
         applications = MQTTWorkload.clients.map { MQTTApplication($0, self, simulation, seed: random.next()) }

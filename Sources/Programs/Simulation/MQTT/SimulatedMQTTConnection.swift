@@ -20,7 +20,9 @@ final class SimulatedMQTTConnection {
 
     /// Returns nil if the broker accepts no clients.
     init?(_ socket: SimulatedSocket, _ version: MQTTVersion, seed: UInt64) {
-        (self.socket, self.version, openedAt) = (socket, version, socket.process.now)
+        self.socket = socket
+        self.version = version
+        openedAt = socket.process.now
         random = SeededRandom(seed: seed)
         guard socket.connect(to: MQTTConnection.self, port: 1_883) != nil else { return nil }
         socket.onRead = { [weak self] in self?.read($0) }
@@ -47,7 +49,8 @@ final class SimulatedMQTTConnection {
     /// - Parameter closes: false if the broker hears nothing, as when a device loses its network.
     func giveUp(closes: Bool) {
         isGivenUp = true
-        (onPacket, onClose) = ({ _ in }, {})
+        onPacket = { _ in }
+        onClose = {}
         guard closes else { return }
         // The broker may be in the middle of writing to this socket.
         process.loop(after: .zero) { [socket] in

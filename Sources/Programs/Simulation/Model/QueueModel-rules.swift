@@ -251,7 +251,10 @@ struct ReadyOrder {
     /// The lowest priority among the first-time deliveries at the end of the entry, and its last position.
     private var lowestFresh: (priority: UInt8, position: UInt64)?
 
-    mutating func forgetGiven() { (lowestGiven, lowestFresh) = (nil, nil) }
+    mutating func forgetGiven() {
+        lowestGiven = nil
+        lowestFresh = nil
+    }
 
     /// Records a delivery, and returns false if a newer message of the same priority has overtaken it.
     mutating func give(_ message: QueueModel.Message, at position: UInt64, isLast: Bool) -> Bool {

@@ -141,7 +141,10 @@ extension QueueModel {
         consumer.isAutoAck = options.autoAck
         consumer.isExclusive = options.exclusive
         consumer.tag = options.tag
-        if options.usesCredit { (consumer.creditLimit, credit.attached[options.tag]) = (0, id) }
+        if options.usesCredit {
+            consumer.creditLimit = 0
+            credit.attached[options.tag] = id
+        }
         preempt(for: id, consumer)
         consumers[id] = consumer
         consumersOf[id.session, default: []].append(id.number)

@@ -241,7 +241,8 @@ struct QueueModel {
         plain.deliveryLimit = nil
         plain.delayedRetry = .disabled
         // Without options, messages are all alike.
-        (plain.isClassic, plain.maxPriority) = (rules.isClassic, rules.maxPriority)
+        plain.isClassic = rules.isClassic
+        plain.maxPriority = rules.maxPriority
         return hasOptions || rules != plain
     }
 

@@ -129,7 +129,7 @@ final class SimulatedProcess {
     // MARK: Threads
 
     var now: Instant { simulation.now }
-    var wall: WallTime { simulation.wall(of: node) }
+    var wall: WallTime { simulation.clocks.wall(of: node) }
     var isPaused: Bool { now < pausedUntil }
 
     func loop(after delay: Interval, _ action: @escaping () -> Void) { loop(at: now + delay, action) }
@@ -232,7 +232,7 @@ final class SimulatedProcess {
         // The workload is too small to have its batches cut otherwise.
         if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
         plantBugs(in: shard)
-        if shard.clock.usesLocalClock { simulation.trustClock(of: node) }
+        if shard.clock.usesLocalClock { simulation.clocks.trustClock(of: node) }
         let output = shard.flush(now: now, wall: wall)
         simulation.checker.observe(self, shard, output)
         charge(for: output)

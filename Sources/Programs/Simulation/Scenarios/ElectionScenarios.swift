@@ -11,7 +11,7 @@ struct ElectionScenarios {
 
     let script: Script
     private var simulation: Simulation { script.simulation }
-    private var elections: UInt64 { simulation.checker.totals.elections }
+    private var elections: UInt64 { simulation.totals.elections }
 
     // MARK: Many groups
 

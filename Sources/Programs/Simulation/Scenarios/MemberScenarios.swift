@@ -12,8 +12,6 @@ struct MemberScenarios {
     private var simulation: Simulation { script.simulation }
     private let follower = NodeID(3)
 
-    init(script: Script) { self.script = script }
-
     // MARK: Snapshot transfers
 
     /// A majority needs a replica whose snapshot transfer a crash has interrupted: first one whose log was empty, and

@@ -23,7 +23,8 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     private var isCancelled = false
 
     init(_ channel: SimulatedChannel, _ application: StreamApplication) {
-        (self.channel, self.application) = (channel, application)
+        self.channel = channel
+        self.application = application
         channel.onMethod = { [weak self] in self?.receive($0) }
         guard application.role == .consumer else {
             channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
@@ -78,7 +79,8 @@ final class SimulatedStreamProtocolClient: SimulatedStreamClient {
     private var hasFailed = false
 
     init?(_ socket: SimulatedSocket, _ application: StreamApplication) {
-        (self.socket, self.application) = (socket, application)
+        self.socket = socket
+        self.application = application
         socket.onRead = { [weak self] in self?.decode($0) }
         guard socket.connect(to: StreamConnection.self, port: 5_552) != nil else { return nil }
         send(.request(correlation: 0, .peerProperties([])))

@@ -34,8 +34,12 @@ final class StreamApplication {
         _ simulation: Simulation, _ workload: StreamWorkload, number: UInt64, stream: String, role: Role,
         speaksAMQP: Bool, seed: UInt64
     ) {
-        (self.simulation, self.workload, self.number) = (simulation, workload, number)
-        (self.stream, self.role, self.speaksAMQP) = (stream, role, speaksAMQP)
+        self.simulation = simulation
+        self.workload = workload
+        self.number = number
+        self.stream = stream
+        self.role = role
+        self.speaksAMQP = speaksAMQP
         random = SeededRandom(seed: seed)
         line = number
     }
@@ -98,7 +102,10 @@ final class StreamApplication {
         connection = nil
         isActiveMember = false
         // Without deduplication, a message that may have been stored is not sent again.
-        if speaksAMQP { (unconfirmed, line) = ([], line + (1 << 32)) }
+        if speaksAMQP {
+            unconfirmed = []
+            line += 1 << 32
+        }
     }
 
     func crashed(_ process: SimulatedProcess) { if connection?.process === process { disconnect() } }

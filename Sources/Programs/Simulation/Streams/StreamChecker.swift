@@ -29,7 +29,8 @@ final class StreamChecker {
 
     /// Follows a committed entry, and returns whether its group is a stream rather than a queue.
     func apply(_ entry: Entry) -> Bool {
-        let (group, record) = (entry.group, topology.queue(group: entry.group))
+        let group = entry.group
+        let record = topology.queue(group: entry.group)
         let isFollowed = entry.index.rawValue == 1 && (record?.type == .stream || record?.name == StreamWorkload.queue)
         guard var model = models.removeValue(forKey: group) ?? (isFollowed ? StreamModel() : nil) else { return false }
         let before = model.status.firstOffset
@@ -42,7 +43,7 @@ final class StreamChecker {
             simulation.coverage.add(.historyRecord, UInt64(records.count))
         }
         if model.status.firstOffset > before, before < model.status.nextOffset, let record {
-            checkTrim(model, of: record, at: simulation.latestTime)
+            checkTrim(model, of: record, at: simulation.clocks.latestTime)
         }
         models[group] = model
         return isStream
@@ -50,7 +51,8 @@ final class StreamChecker {
 
     /// Forgets a group whose entries are lost or will be applied again.
     func forget(_ group: GroupID) {
-        (models[group], newest[group]) = (nil, nil)
+        models[group] = nil
+        newest[group] = nil
         positions = positions.filter { $0.value.group != group }
     }
 
@@ -146,9 +148,8 @@ final class StreamChecker {
     var excess: String? {
         for (group, model) in models.sorted(by: { $0.key < $1.key }) {
             guard let record = topology.queue(group: group) else { continue }
-            let (retention, bytes) = (
-                StreamSettings(of: record, in: topology).retention, model.retained.map(\.byteCount)
-            )
+            let retention = StreamSettings(of: record, in: topology).retention
+            let bytes = model.retained.map(\.byteCount)
             let isTooLarge = bytes.count > 1 && bytes.reduce(0, +) > retention.maxBytes ?? .max
             if isTooLarge || retention.maxAge != nil && !bytes.isEmpty {
                 return "\(record.name) holds \(bytes.reduce(0, +)) bytes"

@@ -44,7 +44,8 @@ struct StreamModel {
             case .messages(let ordinals):
                 let table = MessageTable(source)
                 let bodies = ordinals.compactMap { table[$0] }.map { source.bodies[$0.range] }
-                (chunk.data, chunk.lengths) = (Bytes(bodies.flatMap { $0.toArray() }), bodies.map { UInt32($0.count) })
+                chunk.data = Bytes(bodies.flatMap { $0.toArray() })
+                chunk.lengths = bodies.map { UInt32($0.count) }
             }
             chunks.append(
                 Chunk(

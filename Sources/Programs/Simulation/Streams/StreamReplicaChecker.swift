@@ -10,7 +10,10 @@ final class StreamReplicaChecker {
     /// The entries that the logs of each data directory held when its last process ended.
     private var logs: [StoreID: [GroupID: (base: LogIndex, last: LogIndex)]] = [:]
 
-    init(_ simulation: Simulation, _ checker: StreamChecker) { (self.simulation, self.checker) = (simulation, checker) }
+    init(_ simulation: Simulation, _ checker: StreamChecker) {
+        self.simulation = simulation
+        self.checker = checker
+    }
 
     func crashed(_ process: SimulatedProcess) {
         var entries: [GroupID: (base: LogIndex, last: LogIndex)] = [:]

@@ -38,7 +38,9 @@ final class AMQP10MoverConnection: MoverConnection {
         var random = SeededRandom(seed: seed)
         channels = random.pick([0, 0, 0], [0, 1, 1], [0, 1, 2], [0, 0, 1], [0, 1, 0])
         keepsJobsAfterRollback = random.oneIn(2)
-        (self.socket, self.random, gateway) = (socket, random, adapter.gateway)
+        self.socket = socket
+        self.random = random
+        gateway = adapter.gateway
         socket.onRead = { [weak self] in self?.decode($0) }
         var writer = ByteWriter()
         writer.write(AMQP10ProtocolHeader.amqp.bytes)
@@ -71,7 +73,8 @@ final class AMQP10MoverConnection: MoverConnection {
         var flow = Performative.Flow(
             nextIncomingID: 0, incomingWindow: Self.window, nextOutgoingID: 0, outgoingWindow: Self.window)
         var link = Performative.Flow.Link(handle: Role.receiver.rawValue)
-        (link.deliveryCount, link.credit) = (receivedCount, UInt32(jobs))
+        link.deliveryCount = receivedCount
+        link.credit = UInt32(jobs)
         flow.link = link
         write(.flow(flow), as: .receiver)
     }
@@ -112,7 +115,9 @@ final class AMQP10MoverConnection: MoverConnection {
         let channel = channel(of: role)
         var transfer = Transfer(handle: role.rawValue)
         var writer = ByteWriter()
-        (transfer.deliveryID, transfer.messageFormat, transfer.state) = (nextDeliveryIDs[Int(channel)], 0, state)
+        transfer.deliveryID = nextDeliveryIDs[Int(channel)]
+        transfer.messageFormat = 0
+        transfer.state = state
         nextDeliveryIDs[Int(channel)] += 1
         message.withUnsafeBytes { payload in
             var rest = payload

@@ -18,7 +18,9 @@ final class STOMPMoverConnection: MoverConnection {
     /// Fails if the broker accepts no client.
     init?(_ socket: SimulatedSocket, seed: UInt64) {
         guard let adapter = socket.connect(to: STOMPConnection.self, port: 61_613) else { return nil }
-        (self.socket, gateway, random) = (socket, adapter.gateway, SeededRandom(seed: seed))
+        self.socket = socket
+        gateway = adapter.gateway
+        random = SeededRandom(seed: seed)
         socket.onRead = { [weak self] in self?.decode($0) }
         parser.version = .v1_2
         write(.connect, [("accept-version", "1.2"), ("host", "/"), ("login", "guest"), ("passcode", "guest")])
@@ -67,7 +69,8 @@ final class STOMPMoverConnection: MoverConnection {
     private func receive(_ frame: STOMPFrame) {
         switch (frame.command, frame.string("receipt-id")) {
         case (.message, _):
-            let (id, isRedelivered) = (frame.string("ack") ?? "", frame.string("redelivered") == "true")
+            let id = frame.string("ack") ?? ""
+            let isRedelivered = frame.string("redelivered") == "true"
             onEvent(.delivered(delivery: id, isRedelivered: isRedelivered, body: Bytes(copying: frame.body)))
         case (.receipt, "begin"): onEvent(.begun)
         case (.receipt, "abort"): onEvent(.ended(.rolledBack))

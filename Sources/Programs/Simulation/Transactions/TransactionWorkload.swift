@@ -75,7 +75,10 @@ final class TransactionWorkload {
         for name in names {
             var arguments = QueueHabits.plain.arguments
             if name == Self.jobs { arguments["x-consumer-timeout"] = .int64(Int64(Self.consumerTimeout)) }
-            if name == Self.targets[0] { (arguments["x-max-length"], arguments["x-overflow"]) = (8, "reject-publish") }
+            if name == Self.targets[0] {
+                arguments["x-max-length"] = 8
+                arguments["x-overflow"] = "reject-publish"
+            }
             if let size = simulation.plan.replicaCount(of: name) {
                 arguments["x-quorum-initial-group-size"] = .int64(Int64(size))
             }

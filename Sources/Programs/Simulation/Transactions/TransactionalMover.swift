@@ -25,7 +25,9 @@ final class TransactionalMover {
     private var simulation: Simulation { workload.simulation }
 
     init(_ connection: any MoverConnection, _ workload: TransactionWorkload, seed: UInt64) {
-        (self.connection, self.workload, random) = (connection, workload, SeededRandom(seed: seed))
+        self.connection = connection
+        self.workload = workload
+        random = SeededRandom(seed: seed)
         connection.onEvent = { [unowned self] in if !hasLeft { handle($0) } }
     }
 

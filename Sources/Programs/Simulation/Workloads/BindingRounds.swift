@@ -36,7 +36,9 @@ final class BindingRounds {
     }
 
     private func run(key: String, on channel: SimulatedChannel) {
-        let (first, second, exchange) = (BindingRounds.first, BindingRounds.second, BindingRounds.exchange)
+        let first = BindingRounds.first
+        let second = BindingRounds.second
+        let exchange = BindingRounds.exchange
         for name in [first, second] where simulation.checker.topology.queue(name, vhost: "/") == nil {
             channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { _ in }
         }
@@ -52,7 +54,8 @@ final class BindingRounds {
 
     /// Binds or unbinds the second queue, and checks the effect before it calls `next`.
     private func setBinding(_ isBound: Bool, key: String, on channel: SimulatedChannel, next: @escaping () -> Void) {
-        let (queue, exchange) = (BindingRounds.second, BindingRounds.exchange)
+        let queue = BindingRounds.second
+        let exchange = BindingRounds.exchange
         let method: Method =
             isBound
             ? .queueBind(QueueBind(queue: queue, exchange: exchange, routingKey: key))

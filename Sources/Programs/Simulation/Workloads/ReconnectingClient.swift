@@ -22,7 +22,8 @@ final class ReconnectingClient {
     /// seeds are not affected by them. Two of the three speak STOMP. With a planted bug, they run in every seed if the
     /// bug needs a STOMP client, and otherwise in none.
     static func clients(of simulation: Simulation) -> [ReconnectingClient] {
-        let (seed, plan) = (simulation.options.seed, simulation.plan)
+        let seed = simulation.options.seed
+        let plan = simulation.plan
         guard simulation.plant?.needsSTOMP ?? seed.isMultiple(of: 4) else { return [] }
         var random = SeededRandom(seed: seed ^ 0xC11E_5EED)
         // The other queues admit only particular consumers.
@@ -75,11 +76,15 @@ final class ReconnectingClient {
         self.user?.onNodeDeath = { _ in }
         self.user = user
         node = process.node
-        user.onNodeDeath = { [unowned self] unconfirmed in (hasLostNode, resendCount) = (true, unconfirmed) }
+        user.onNodeDeath = { [unowned self] unconfirmed in
+            hasLostNode = true
+            resendCount = unconfirmed
+        }
         if hasLostNode { simulation.coverage.add(.reconnection) }
         simulation.coverage.add(.resentMessage, UInt64(resendCount))
         user.drain()
         for _ in 0..<resendCount { user.publishOne() }
-        (hasLostNode, resendCount) = (false, 0)
+        hasLostNode = false
+        resendCount = 0
     }
 }
