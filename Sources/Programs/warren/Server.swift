@@ -22,11 +22,11 @@ import Settings
 import Topology
 import UnixSignals
 
-/// A node from start to stop: wires the modules together.
+/// Wires the modules into a node, and runs it from startup to shutdown.
 struct Server: Service {
     let configuration: ServerConfiguration
     let logger: Logger
-    /// How many connections HTTP may have.
+    /// The maximum number of management API connections.
     private let managementLimit: Int
 
     init(_ configuration: ServerConfiguration, logger: Logger) {
@@ -42,7 +42,7 @@ struct Server: Service {
         self.logger = logger
     }
 
-    /// Taken for the memory of a machine that does not tell, in bytes.
+    /// The bytes of memory to assume if the system does not report them.
     private static let unknownMemory: UInt64 = 1 << 30
 
     func run() async throws {
@@ -102,7 +102,8 @@ struct Server: Service {
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
             logins: managementLogins, connectionLimit: managementLimit,
             targetClusterSize: configuration.managementOptions.targetClusterSize, logger: logger)
-        // Before the node can start anew: a handler that came later would undo that the signal is ignored then.
+        // SIGHUP is trapped before the node can restart itself: a restart ignores the signal, and a handler that was
+        // installed later would undo that.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
         let resources = ResourceWatch(
             directory: configuration.dataDirectory, memoryLimit: limits.memory,
@@ -140,7 +141,7 @@ struct Server: Service {
         logger.info("stopped")
     }
 
-    /// Loads the definitions of `load_definitions`, when it is for this node to do so, and lets clients in.
+    /// Imports the definitions of `load_definitions` if this node has to, and then admits clients.
     private func load(
         _ definitions: BootDefinitions, _ view: NodeView, nodes: Int, onFailure: @Sendable (String) -> Void
     ) async {
@@ -156,7 +157,7 @@ struct Server: Service {
     }
 
     private func stop(_ node: NIOLoopBound<RunningNode>, on loop: any EventLoop) async throws {
-        // Links go first, because they need the broker to settle the messages that they have in flight.
+        // Shovels and federation links stop first, because they need the broker to settle their messages in flight.
         try await loop.flatSubmit { node.value.stopLinks(on: loop) }.get()
         try await loop.flatSubmit { node.value.replication.handOver() }.get()
         try await loop.flatSubmit { node.value.broker.stop() }.get()
@@ -190,7 +191,7 @@ final class RunningNode {
     let replication: ReplicationNode
     let broker: NodeBroker
 
-    /// Called on the main event loop.
+    /// The initializer must run on the main event loop.
     init(
         configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedStore, certificates: ServerCertificates,
         definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, workerLoops: [any EventLoop],
@@ -237,7 +238,7 @@ final class RunningNode {
             }
         }
         try replication.start()
-        // Before the first client, so that it finds the alarms as they are.
+        // Resources are measured now, so that the alarms already apply to the first client.
         broker.loop?.observe(ResourceReading(measuring: configuration.dataDirectory))
     }
 

@@ -52,7 +52,7 @@ struct RestoreCommand: NodeCommand {
 }
 
 extension NodeCommand {
-    /// Prints what was done, or why it was not.
+    /// Runs a backup or restore, and prints its summary or its error. Returns whether it was complete.
     fileprivate func summing(_ work: () async throws -> BackupSummary) async throws(ManagementFailure) -> Bool {
         do {
             let summary = try await work()

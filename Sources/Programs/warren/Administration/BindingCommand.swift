@@ -7,7 +7,6 @@ struct BindingCommand: AsyncParsableCommand {
         commandName: "binding", abstract: "Lists, adds and deletes bindings.",
         subcommands: [List.self, Add.self, Delete.self])
 
-    /// What a binding leads to.
     enum Destination: String, ExpressibleByArgument, CaseIterable {
         case queue, exchange
     }

@@ -28,7 +28,7 @@ struct CheckCommand: NodeCommand {
     var check: Check
 
     var concernsOneNode: Bool { true }
-    /// Whoever probes a node asks again soon.
+    /// The timeout is short, because health checks are repeated.
     var silenceLimit: Duration { .seconds(10) }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -37,13 +37,13 @@ struct CheckCommand: NodeCommand {
             do {
                 verdict = try await client.check(path)
             } catch .unauthorized where check == .quorum {
-                // Whoever may not log in is told whether, and not which queues.
+                // The check without a login gives the same verdict, but does not name the queues.
                 verdict = try await client.check(["quorum"])
             } catch .refused(404, _) where path == ["listeners"] {
-                // An older release has only the checks of single ports.
+                // An older release can check only individual ports.
                 continue
             }
-            // A node that is out of service answers, too, and nobody should start it again for that.
+            // A drained node counts as alive, so that a liveness probe does not restart it.
             guard verdict.isOk || check == .alive else {
                 complain(verdict.reason)
                 return false

@@ -101,7 +101,7 @@ struct ClusterCommand: AsyncParsableCommand {
                     // The removed node exited before it responded, and the next node no longer knows it.
                     return true
                 } catch {
-                    // It still has queues.
+                    // Status 400 means that the node cannot be removed yet, usually because it still has replicas.
                     guard case .refused(400, let text) = error else { throw error }
                     reason = text
                     // New queues may be placed on the node until it is gone.
@@ -181,7 +181,7 @@ struct ReviveCommand: NodeCommand {
     }
 }
 
-/// Asks again until the answer is yes.
+/// Repeats a check until it succeeds or a timeout expires.
 enum Polling {
     private static let step = Duration.milliseconds(200)
 
@@ -198,7 +198,7 @@ enum Polling {
 }
 
 extension JSON {
-    /// Whether this is the node of that name or number.
+    /// Whether this item of `/api/nodes` has the given name or number.
     fileprivate func isNode(_ name: String) -> Bool {
         self["name"]?.string?.isNode(name) ?? false || self["id"]?.integer.map { "\($0)" } == name
     }

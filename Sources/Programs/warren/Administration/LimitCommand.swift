@@ -7,7 +7,6 @@ struct LimitCommand: AsyncParsableCommand {
         commandName: "limit", abstract: "Lists, sets and deletes limits of virtual hosts and users.",
         subcommands: [List.self, Set.self, Delete.self])
 
-    /// What has the limit.
     enum Owner: String, ExpressibleByArgument, CaseIterable {
         case vhost, user
 

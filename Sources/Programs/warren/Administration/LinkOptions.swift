@@ -28,7 +28,7 @@ struct LinkOptions: ParsableArguments {
         return paused ? ["value": .object(value), "paused": true] : ["value": .object(value)]
     }
 
-    /// Returns the URIs of an option and of its file as the value of a key; nil if there are none.
+    /// Combines the URIs of an option and of a file into one JSON value. Returns nil if there are none.
     static func uris(_ given: [String], file: String?) throws(ManagementFailure) -> JSON? {
         var uris = given
         if let file {
@@ -49,13 +49,13 @@ struct LinkArguments: ParsableArguments {
 
     @OptionGroup var vhost: VirtualHostOption
 
-    /// The last two parts of its paths in the API.
+    /// The last two components of the link's API paths.
     var path: [String] { [vhost.name, name] }
 
     func described(as kind: String) -> String { "\(kind) '\(name)' in virtual host '\(vhost.name)'" }
 }
 
-/// A command that prints a list of the API for one virtual host or for all.
+/// A command that lists shovels, upstreams or federation links, of one virtual host or of all.
 protocol LinkListCommand: NodeCommand {
     var format: FormatOption { get }
     var vhost: String? { get }

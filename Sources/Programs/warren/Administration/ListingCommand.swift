@@ -2,11 +2,11 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-/// A command that prints what a path of the API holds: a row for each object, or JSON.
+/// A command that prints the objects at an API path, as a table or as JSON.
 protocol ListingCommand: NodeCommand {
     var format: FormatOption { get }
     var path: [String] { get }
-    /// The members that the table shows, by their names in the API.
+    /// The JSON keys that become the table's columns.
     static var members: [String] { get }
 }
 
@@ -22,7 +22,7 @@ extension ListingCommand {
 }
 
 extension NodeCommand {
-    /// Deletes what a path names, and names the thing when it is not there.
+    /// Deletes the object at an API path. If it does not exist, the error names it as `thing`.
     func delete(
         _ thing: String, at path: [String], by client: ManagementClient
     ) async throws(ManagementFailure) -> Bool {
@@ -30,7 +30,7 @@ extension NodeCommand {
         return true
     }
 
-    /// Runs `work`, and names the thing when the node says that it is not there.
+    /// Runs `work`, and rewords a 404 response as "there is no `thing`".
     func finding<Value: Sendable>(
         _ thing: String, _ work: () async throws(ManagementFailure) -> Value
     ) async throws(ManagementFailure) -> Value {
@@ -43,13 +43,11 @@ extension NodeCommand {
     }
 }
 
-/// The virtual host that a command is about.
 struct VirtualHostOption: ParsableArguments {
     @Option(name: .customLong("vhost"), help: "The virtual host.")
     var name = "/"
 }
 
-/// A JSON object on the command line.
 struct JSONObject: ExpressibleByArgument {
     var json: JSON
 

@@ -135,7 +135,8 @@ struct MigrateCommand: NodeCommand {
     }
 }
 
-/// Where RabbitMQ is. The URLs stay strings here, because the argument parser prints a value that it cannot convert.
+/// RabbitMQ's addresses and login. The URLs stay strings here, because they may contain passwords and the argument
+/// parser prints a value that it cannot convert.
 struct MigrationSourceOptions: ParsableArguments {
     private static let passwordVariable = "WARREN_FROM_PASSWORD"
 

@@ -3,7 +3,6 @@ import Foundation
 import ManagementClient
 import Primitives
 
-/// How a listing is printed.
 struct FormatOption: ParsableArguments {
     enum Format: String, ExpressibleByArgument, CaseIterable {
         case table, json
@@ -15,7 +14,7 @@ struct FormatOption: ParsableArguments {
     var isJSON: Bool { format == .json }
 }
 
-/// The options of every command that speaks to a node.
+/// The options of every command that uses the management API.
 struct NodeOptions: ParsableArguments {
     @Option(
         name: .customLong("node"),
@@ -91,13 +90,13 @@ struct NodeOptions: ParsableArguments {
 
 /// The nodes that a command addresses unless it is given others.
 enum DefaultNodes {
-    /// What its ports are higher by than usual: `WARREN_PORT_OFFSET`.
+    /// The number that is added to all default ports: `WARREN_PORT_OFFSET`.
     static var portOffset: Int {
         let offset = ProcessInfo.processInfo.environment["WARREN_PORT_OFFSET"].flatMap { Int($0) } ?? 0
         return (0...30_000).contains(offset) ? offset : 0
     }
 
-    /// The HTTP addresses of its first three nodes, as many as it has unless told.
+    /// The management addresses of a local cluster of the default size, three nodes.
     static var addresses: [NodeAddress] {
         (0..<3).compactMap { NodeAddress("http://127.0.0.1:\(15_672 + $0 + portOffset)") }
     }
@@ -113,16 +112,16 @@ struct NodeList: ExpressibleByArgument {
 }
 
 enum StandardError {
-    /// Writes a line, if anybody reads.
+    /// Writes a line, and ignores errors such as a closed pipe.
     static func write(_ line: String) { try? FileHandle.standardError.write(contentsOf: Data("\(line)\n".utf8)) }
 }
 
 extension ParsableCommand {
-    /// One line on standard error.
+    /// Prints one line on standard error, with the credentials of the command line's URIs redacted.
     func complain(_ reason: String) { StandardError.write("warren: \(reason.withoutLogins)") }
 }
 
-/// A command that asks a node. Exit codes: 0 fine, 1 the answer is no, 64 usage, 69 node unreachable (sysexits).
+/// A command that uses the management API. Exit codes: 0 success, 1 failure, 64 usage, 69 node unreachable (sysexits).
 protocol NodeCommand: AsyncParsableCommand {
     var connection: NodeOptions { get }
     /// Whether the command is about the node that is asked, so that no better connected node may answer instead.
@@ -134,7 +133,7 @@ protocol NodeCommand: AsyncParsableCommand {
     /// Whether a line on standard error may say that a node has not answered yet.
     var saysThatItWaits: Bool { get }
 
-    /// - Returns: whether the answer is yes.
+    /// - Returns: whether the command succeeded.
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool
 }
 

@@ -11,7 +11,6 @@ struct PermissionCommand: AsyncParsableCommand {
             List.self, Set.self, Delete.self, ListTopic.self, SetTopic.self, DeleteTopic.self,
         ])
 
-    /// A user in a virtual host.
     struct Grantee: ParsableArguments {
         @Argument(help: "The user's name.")
         var name: String

@@ -10,9 +10,8 @@ struct ForcedRemoval: ParsableArguments {
     var query: String { force ? "force=true" : "" }
 }
 
-// Which nodes have a queue, and which of them leads it.
+// The subcommands that move a queue's replicas and its leader.
 extension QueueCommand {
-    /// The node's name or number.
     struct Node: ParsableArguments {
         @Argument(help: "The node's name or number.")
         var node: String

@@ -76,7 +76,7 @@ extension QueueCommand {
             let replay = try await finding(queue.description) { [request] () throws(ManagementFailure) in
                 try await QueueReplay(client, queue: queue.path, request)
             }
-            // The handler comes before the first line of output, so whoever has seen that line can interrupt safely.
+            // Signals are trapped before the first line of output, so a user who has seen it can interrupt safely.
             let signals = await UnixSignalsSequence(trapping: [.sigint, .sigterm])
             describe(replay, from: start, to: end, clock)
             guard !dryRun else {
@@ -93,7 +93,7 @@ extension QueueCommand {
             return result.left == 0
         }
 
-        /// Says which range was understood. It goes to standard error, so that it is also seen with JSON output.
+        /// Prints the resolved range on standard error, so that it is also visible with JSON output.
         private func describe(_ replay: QueueReplay, from start: Int64?, to end: Int64?, _ clock: LocalClock) {
             let from = start.map(clock.textWithZone) ?? "offset \(fromOffset ?? 0)"
             let until = endOffset.map { "offset \($0)" } ?? clock.textWithZone(min(end ?? clock.now, clock.now))
@@ -109,7 +109,7 @@ extension QueueCommand {
             }
         }
 
-        /// Takes steps until the range is done, a step fails, or the task is cancelled.
+        /// Runs the replay until its range is done, a request fails, or the task is cancelled.
         private func finish(_ replay: QueueReplay) async -> (QueueReplay, ManagementFailure?) {
             var replay = replay
             var lastObstacle: String?

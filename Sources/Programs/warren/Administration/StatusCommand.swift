@@ -57,7 +57,7 @@ struct StatusCommand: NodeCommand {
 }
 
 extension QueuePage.Paging {
-    /// Refuses what `--page` and `--page-size` cannot be.
+    /// Validates `--page` and `--page-size`.
     static func validate(number: Int?, size: Int) throws {
         guard number ?? 1 >= 1 else { throw ValidationError("--page must be at least 1.") }
         guard (1...largestSize).contains(size) else {

@@ -24,7 +24,7 @@ struct StreamCommands: AsyncParsableCommand {
         var description: String { "stream '\(name)' in virtual host '\(vhost)'" }
     }
 
-    /// A position in a stream, as the member of a request that expresses it.
+    /// A position in a stream, as the name and value of an API request's parameter.
     struct Position: ExpressibleByArgument {
         static let forms = "first, last (the newest chunk), next, an offset, or a time such as \(LocalClock.examples)"
 

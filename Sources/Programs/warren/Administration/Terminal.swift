@@ -1,18 +1,18 @@
 import Foundation
 import ManagementClient
 
-/// The terminal behind standard input and output while it shows one screen instead of lines. `restore` gives it back.
+/// The terminal in full-screen mode. `restore` returns it to its original mode.
 struct Terminal {
     private let original: termios
     private static let enter = "\u{1b}[?1049h\u{1b}[?25l\u{1b}[?7l"
     private static let leave = "\u{1b}[?7h\u{1b}[?25h\u{1b}[?1049l"
 
-    /// Nil when standard input or output is no terminal.
+    /// Fails if standard input or output is not a terminal.
     init?() {
         var settings = termios()
         guard Terminal.isOutput, tcgetattr(STDIN_FILENO, &settings) == 0 else { return nil }
         original = settings
-        // Keys come at once and unseen, Ctrl-C and Ctrl-Z among them.
+        // Keys are read unbuffered and without echo. Ctrl-C and Ctrl-Z arrive as bytes instead of signals.
         settings.c_lflag &= ~tcflag_t(ICANON | ECHO | ISIG)
         guard tcsetattr(STDIN_FILENO, TCSANOW, &settings) == 0 else { return nil }
         Terminal.write(Terminal.enter)
@@ -20,10 +20,8 @@ struct Terminal {
 
     static var isOutput: Bool { isatty(STDOUT_FILENO) != 0 }
 
-    /// Whether somebody can see a screen and type at it.
     static var isInteractive: Bool { isOutput && isatty(STDIN_FILENO) != 0 }
 
-    /// Columns and lines.
     static var size: (width: Int, height: Int) {
         var size = winsize()
         guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0, size.ws_row > 0 else {
@@ -38,7 +36,7 @@ struct Terminal {
         tcsetattr(STDIN_FILENO, TCSANOW, &settings)
     }
 
-    /// Writes over what is there, in one go, so that nothing flickers.
+    /// Overwrites the screen in a single write, to avoid flicker.
     func show(_ lines: [TopView.Line]) {
         var text = "\u{1b}[?2026h"
         for (row, line) in lines.enumerated() {
@@ -50,7 +48,7 @@ struct Terminal {
 
     private static func write(_ text: String) { FileHandle.standardOutput.write(Data(text.utf8)) }
 
-    /// The bytes that are typed, until there are no more.
+    /// Starts a thread that calls `onKey` for each typed byte, until the input ends.
     static func keys(_ onKey: @escaping @Sendable (UInt8) -> Void) {
         let thread = Thread {
             var byte: UInt8 = 0

@@ -35,7 +35,7 @@ struct TopCommand: NodeCommand {
     @Option(help: ArgumentHelp("Queues per printed page. A terminal shows as many as fit.", valueName: "count"))
     var pageSize = 100
 
-    /// The last line of the screen says why nothing new comes.
+    /// The timeout is short, so that the screen's last line soon reports an unresponsive node.
     var silenceLimit: Duration { .seconds(10) }
     var saysThatItWaits: Bool { false }
     var explainsItsView: Bool { true }
@@ -54,7 +54,7 @@ struct TopCommand: NodeCommand {
         let first = once || !Terminal.isInteractive ? printed : view.pageRequest(height: Terminal.size.height)
         view.update(try await TopSample(client, first, clock: start))
         guard !once, let terminal = Terminal() else {
-            // Rates need two looks.
+            // Rates need two samples.
             try? await Task.sleep(for: .seconds(interval))
             view.update(try await TopSample(client, printed, clock: start))
             for line in view.lines(width: .max, height: .max) { print(line.text) }
@@ -68,15 +68,15 @@ struct TopCommand: NodeCommand {
     private enum Event: Sendable {
         case sample(TopSample)
         case failure(String)
-        /// The interval is over.
+        /// The update interval has elapsed.
         case due
         case key(UInt8)
         case resized
         case end
     }
 
-    /// Draws what comes until the user has seen enough. Another page is asked for at once, but never while a look is
-    /// under way: a key that is held down must not have the node sort all queues thirty times a second.
+    /// Redraws the screen until the user quits. A new page is requested at once, unless a request is in flight: a key
+    /// that is held down must not make the node sort all queues thirty times a second.
     private func watch(
         _ view: inout TopView, _ terminal: Terminal, _ client: ManagementClient, since start: ContinuousClock.Instant
     ) async {
@@ -87,9 +87,9 @@ struct TopCommand: NodeCommand {
         defer { listener.cancel() }
         var keys = TopKeys()
         var asked: QueuePage.Paging?
-        // Nil while a look is under way.
+        // The timer of the next update, or nil while a request is in flight.
         var pause: Task<Void, Never>? = rest(sink)
-        // Only now it is known how many lines the nodes leave to the queues.
+        // The page size is recomputed, because the first sample shows how many lines the node table takes.
         sink.yield(.resized)
         for await event in events {
             switch event {

@@ -54,7 +54,7 @@ struct TraceCommand: NodeCommand {
         return true
     }
 
-    /// The steps of a message with their times to read.
+    /// Returns one table row per step of a trace. The first time is absolute, and the others are relative to it.
     private static func rows(of trace: JSON) -> [JSON] {
         let steps = trace["steps"]?.array ?? []
         let start = steps.first?["microseconds"]?.integer ?? 0

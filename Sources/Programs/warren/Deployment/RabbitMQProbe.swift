@@ -8,7 +8,7 @@ enum RabbitMQProbe: Equatable {
     case alive
     /// The node has finished starting. It may be drained.
     case running
-    /// Like `running`, but the tool waits for it.
+    /// The tool waits until the node has finished starting.
     case startup
     /// All configured client ports are open.
     case ports

@@ -18,7 +18,7 @@ struct StandaloneCommand: AsyncParsableCommand {
         guard node.configuration.discovery == nil, node.configuration.nodes.count <= 1 else { return false }
         // Nodes that joined later are not in the configuration. The metrics list them without a login.
         guard let metrics = try? await node.client(timeout: .seconds(20)).metrics() else {
-            // No node can join one that has no secret.
+            // A node without a cluster secret cannot have been joined by others.
             return !node.configuration.hasPeerSecret
         }
         return !metrics.split(separator: "\n").contains { $0.hasPrefix("warren_peer_connected{") }

@@ -95,7 +95,7 @@ struct LocalLoad {
     /// Waits until the load is served again after a fault that has just begun, and says how that went.
     func describeRecovery() -> String? {
         guard cluster.load.isRunning, let before = totals else { return nil }
-        // The file is up to a tenth of a second old, so some of these messages were confirmed before the fault.
+        // The totals file is up to 100 ms old, so its next increase may include confirms from before the fault.
         let enough = before.confirmed + UInt64(CheckedLoad.rate / 2)
         let isServed = Interruption.poll(for: .seconds(5)) { totals?.confirmed ?? 0 >= enough }
         guard isServed, let after = totals else { return "The load has had no confirms for 5 s." }

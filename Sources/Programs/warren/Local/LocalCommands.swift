@@ -89,7 +89,7 @@ struct LocalCommands: AsyncParsableCommand {
             do {
                 status = try StatusCommand.parse(nodes + options)
             } catch {
-                // The script has always accepted any arguments.
+                // For compatibility, the wrapper script ignores invalid arguments.
                 guard Invocation.script != nil else { throw ValidationError(StatusCommand.message(for: error)) }
                 Output.warn("ignoring the arguments: \(StatusCommand.message(for: error))")
                 status = try StatusCommand.parse(nodes)

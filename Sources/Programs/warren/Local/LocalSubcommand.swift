@@ -25,10 +25,10 @@ func reportingLocalFailures<Value>(_ body: () async throws -> Value) async throw
     }
 }
 
-/// The length of a fault.
+/// The duration of a fault.
 struct Seconds: ExpressibleByArgument, CustomStringConvertible {
     let interval: Interval
-    /// As the user has written it.
+    /// The argument as the user typed it.
     let description: String
 
     init?(argument: String) {

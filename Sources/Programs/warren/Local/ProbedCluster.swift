@@ -6,7 +6,7 @@ import LocalCluster
 struct ProbedCluster {
     private let cluster: Cluster
     private let members: [ClusterNode]
-    /// The nodes that were on their own file systems before, and stay there.
+    /// The nodes that had their own file systems before the measurement, and keep them afterwards.
     private let hadOwnDisk: Set<Int>
 
     /// Heals the cluster and starts all of its nodes.
@@ -29,7 +29,7 @@ struct ProbedCluster {
         Value(argument: members.map(address).joined(separator: ","))
     }
 
-    /// It depends on whether the user has given `sudo` the password by now.
+    /// How network faults are injected. This is computed each time, because `sudo` may have become available.
     var network: ProbeNetwork {
         ProbeNetwork(cutsInRelay: Partitioner(cluster).usesRelay, latency: RelayControl(cluster).mode.latency)
     }

@@ -174,7 +174,7 @@ struct BenchCommand: MeasuringCommand {
         return report.isClean
     }
 
-    /// An option differs from what it is when nothing is said.
+    /// Whether any load option other than `--seconds` differs from its default.
     private var isDescribingLoad: Bool {
         var plain = LoadOptions(addresses: amqp.addresses)
         plain.processes = processes

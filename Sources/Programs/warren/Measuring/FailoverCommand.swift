@@ -252,7 +252,7 @@ struct FailoverCommand: MeasuringCommand {
     private var network = Unparsed<ProbeNetwork>()
 
     func validate() throws {
-        // The probe checks the other limits.
+        // `FailoverSuite.validate` checks the other options.
         guard interval > 0 && interval <= 60_000 else {
             throw ValidationError("--interval must be greater than 0 and at most 60000.")
         }

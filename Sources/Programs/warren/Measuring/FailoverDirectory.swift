@@ -7,7 +7,7 @@ import ManagementFormat
 
 /// Finds a queue's leader and its process through the management API that RabbitMQ and Warren share.
 struct FailoverDirectory: ClusterDirectory {
-    /// Both lists are in the order of the nodes' numbers. The AMQP address supplies the login and the virtual host.
+    /// `nodes` and `amqp` are ordered by node number. The AMQP address supplies the login and the virtual host.
     let nodes: [NodeAddress]
     let amqp: [ClientSettings]
 

@@ -4,9 +4,9 @@ import Foundation
 import ManagementClient
 import ManagementFormat
 
-/// Looks into a cluster through its management API.
+/// Reads the nodes' event journals and their reachability through the management API.
 struct FailoverObserver: ClusterObserver {
-    /// In the order of the nodes' numbers.
+    /// The management addresses, ordered by node number.
     let addresses: [NodeAddress]
     let user: String
     let password: String

@@ -31,10 +31,10 @@ struct Unparsed<Value: Sendable>: Decodable, Sendable {
     init(from decoder: any Decoder) {}
 }
 
-/// A command that measures a broker. Exit codes: 0 nothing wrong, 1 the broker broke a promise or the measurement
+/// A command that measures a broker. Exit codes: 0 success, 1 the broker violated a guarantee or the measurement
 /// failed, 64 usage, 69 the broker could not be reached, 130 interrupted.
 protocol MeasuringCommand: AsyncParsableCommand, Sendable {
-    /// - Returns: whether the broker kept its promises.
+    /// - Returns: whether the broker passed all checks.
     func measure() async throws -> Bool
 }
 
@@ -73,7 +73,7 @@ private func untilSignalled<Value: Sendable>(
     do {
         return try await work.value
     } catch BenchError.setupFailed where work.isCancelled {
-        // A request that is broken off looks like one that the broker did not answer.
+        // A cancelled request fails with the same error as one that the broker did not answer.
         throw CancellationError()
     }
 }

@@ -21,7 +21,7 @@ struct ReportOptions: ParsableArguments {
         return RunEnvironment(date: String(date), version: Release.version, arguments: arguments)
     }
 
-    /// Writes the page, if one was requested, and prints its path.
+    /// Writes the HTML report, if one was requested, and prints its path.
     func write(_ html: @autoclosure () -> String) throws(BenchError) {
         guard let report else { return }
         try ReportFile.write(html(), to: report)
@@ -34,7 +34,7 @@ enum MeasuringOutput {
     private static let showsStatus =
         isatty(STDOUT_FILENO) != 0 && ProcessInfo.processInfo.environment["TERM"] != "dumb"
 
-    /// Prints text that stays, in place of the status line.
+    /// Clears the status line and prints permanent text.
     static func print(_ text: String) {
         status("")
         Swift.print(text)

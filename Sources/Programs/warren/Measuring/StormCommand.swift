@@ -227,7 +227,7 @@ extension ManagementClient {
         }
     }
 
-    /// Nil when there is no such thing.
+    /// Fetches the object at an API path. Returns nil if it does not exist.
     fileprivate func find(_ path: [String]) async throws(ManagementFailure) -> JSON? {
         do {
             return try await get(path)

@@ -62,7 +62,7 @@ struct ConfigurationSources: ParsableArguments {
                 guard configuration.hasData else {
                     return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
                 }
-                // `UpgradeFallback` must learn now of what would stop the start later.
+                // `UpgradeFallback` needs every problem now, including those that would only fail the startup later.
                 let source = settings.last {
                     $0.key.contains("definitions") && $0.value == configuration.definitions.path
                 }
@@ -82,13 +82,13 @@ struct ConfigurationSources: ParsableArguments {
         return (checked.settings, checked.configuration, problems)
     }
 
-    /// What the server goes by.
+    /// Returns the configuration with which the server runs.
     ///
-    /// - Throws: everything that is wrong, each in a line.
+    /// - Throws: an error that lists all problems, one per line.
     func load() throws(ConfigurationError) -> ServerConfiguration {
         let (_, configuration, problems) = checked(readsDefinitions: false)
         guard problems.isEmpty else {
-            // The command line's own word stands before the first.
+            // The argument parser prints "Error: " before the first line.
             throw ConfigurationError(problems.map(\.description).joined(separator: "\nError: "))
         }
         return configuration

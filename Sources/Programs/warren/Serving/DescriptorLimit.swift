@@ -6,10 +6,10 @@ import Replication
 import Settings
 
 extension ServerConfiguration {
-    /// Has the system allow the process as many open files and sockets as it may, and admits no more clients than leave
-    /// enough of them to the node.
+    /// Raises the soft limit of open files to the hard limit. Lowers the connection limit if clients could otherwise
+    /// use up the descriptors that the node needs.
     ///
-    /// - Returns: how many connections HTTP may have.
+    /// - Returns: the maximum number of management API connections.
     mutating func fitDescriptors(logger: Logger) -> Int {
         let kind = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
         var limits = rlimit()
@@ -19,7 +19,7 @@ extension ServerConfiguration {
             limits.rlim_cur = limits.rlim_max
             if setrlimit(kind, &limits) != 0 { limits.rlim_cur = soft }
         }
-        // HTTP has a loop for each processor. A shard's peer connections count as two further loops.
+        // The HTTP server has one event loop per processor. A shard's peer links count as two further loops.
         let workers = ShardLayout(shards: shard.shards).workers
         let loops = broker.eventLoops + 3 * workers + ProcessInfo.processInfo.activeProcessorCount
         let files = Int(clamping: limits.rlim_cur)

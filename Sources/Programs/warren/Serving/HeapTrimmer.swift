@@ -3,14 +3,14 @@ import Gateway
 import Glibc
 import NIOCore
 
-/// Gives memory that a node no longer needs back to the system, when it has little else to do or is short of it.
+/// Returns freed memory to the system when the node is idle or short of memory.
 struct HeapTrimmer {
-    /// Half of what the start runs of the program and its libraries is never run again, and need not stay mapped.
+    /// When the program's code pages are released. Half of the code that runs at startup never runs again.
     private static let startSeconds = 10
-    /// Between trimmings that no growth asks for, at least.
+    /// The minimum interval between trims that are not caused by heap growth.
     private static let leastPauseSeconds = 5.0
-    /// A trimming locks the heap for each of its holes, given back before or not: 11 ms for those of 5,000 connections.
-    /// One that brought nothing is followed by a pause of so many times its length.
+    /// A trim that frees nothing is followed by a pause of this multiple of its duration. A trim locks the heap while
+    /// it visits all free blocks, even those already returned: 11 ms for the blocks left by 5,000 connections.
     private static let pausePerFruitlessSecond = 5_000.0
 
     private let loops: [any EventLoop]
@@ -19,21 +19,21 @@ struct HeapTrimmer {
     private var isStarting = true
     private var wasQuiet = false
     private var busy = processorSeconds()
-    /// What is freed behind a trimming leaves the resident set as it is, so a quiet node also trims without growth.
+    /// When an idle node trims even without growth, because memory that was freed after the last trim stays resident.
     private var nextTrimming = ContinuousClock.now
 
     /// - Parameters:
-    ///   - limit: resident bytes at which publishers have to wait.
-    ///   - loops: those whose threads' heaps are cut at their ends.
+    ///   - limit: the resident bytes at which publishers are blocked.
+    ///   - loops: the event loops whose per-thread heaps are shrunk too.
     init(limit: UInt64, loops: [any EventLoop]) {
         trimming = HeapTrimming(limit: limit)
         self.loops = loops
     }
 
-    /// Called once a second, off the event loops.
+    /// Trims the heap if necessary. Must be called once a second, off the event loops.
     /// - Parameters:
-    ///   - resident: bytes.
-    ///   - measure: the resident bytes; called behind a trimming.
+    ///   - resident: the resident set size in bytes.
+    ///   - measure: returns the resident set size after a trim.
     mutating func trimIfDue(resident: UInt64, measure: () -> UInt64) {
         let load = processorSeconds() - busy
         busy += load
@@ -43,7 +43,7 @@ struct HeapTrimmer {
             warren_release_program()
         }
         seconds += 1
-        // The reader of stream files may have turned this on, too.
+        // The setting is reset in every idle second, because the reader of stream files also turns it on.
         if isQuiet || wasQuiet { warren_keep_free_memory(isQuiet ? 0 : 1) }
         wasQuiet = isQuiet
         guard trimming.isDue(resident: resident, load: load) || (isQuiet && nextTrimming <= .now) else { return }
@@ -59,7 +59,7 @@ struct HeapTrimmer {
     }
 }
 
-/// What the process has used of the processors so far.
+/// The CPU time that the process has used.
 private func processorSeconds() -> Double {
     var time = timespec()
     clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)

@@ -3,17 +3,17 @@ import Glibc
 import Primitives
 import Synchronization
 
-/// Writes a log from a thread of its own: a reader that hangs, or a disk that stands still, holds up nobody who logs.
+/// Writes log lines on a dedicated thread, so that a blocked pipe or a stalled disk does not block the callers.
 final class LogThread: TextOutputStream, @unchecked Sendable {
-    /// Bytes that wait at most: some ten thousand lines, as elections of all queues may bring at once.
+    /// The most bytes that are buffered. Simultaneous elections of all queues can log tens of thousands of lines.
     private static let limit = 4 << 20
     private static let partSize = 16 << 10
 
     private let condition = NSCondition()
-    // Guarded by the condition.
+    // `condition` guards the next three properties.
     private var backlog = LineBacklog(limit: LogThread.limit)
     private var isWriting = false
-    /// Parts that were taken so far.
+    /// The number of chunks written so far.
     private var taken = 0
 
     private let output: DescriptorStream
@@ -21,7 +21,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
 
     /// Starts the thread, which runs as long as the process.
     ///
-    /// - Parameter reportOmitted: called on the thread: so many lines found no room, and there is some again.
+    /// - Parameter reportOmitted: called on the log thread with the number of lines that a full buffer has dropped.
     init(_ output: DescriptorStream, reportOmitted: @escaping @Sendable (Int) -> Void) {
         self.output = output
         self.reportOmitted = reportOmitted
@@ -31,7 +31,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
         LogThread.all.withLock { $0.append(self) }
     }
 
-    /// Queues a line, or counts it where there is no room.
+    /// Buffers a line, or counts it as dropped if the buffer is full.
     func write(_ line: String) {
         condition.lock()
         defer { condition.unlock() }
@@ -47,7 +47,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
         }
     }
 
-    /// In parts, so that the end of the process sees whether somebody takes them.
+    /// Writes in chunks, so that `finishAll` can tell a slow reader from a stalled one.
     private func write(_ text: UnsafeRawBufferPointer) {
         for start in stride(from: 0, to: text.count, by: LogThread.partSize) {
             output.write(UnsafeRawBufferPointer(rebasing: text[start..<min(start + LogThread.partSize, text.count)]))
@@ -67,15 +67,15 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
         return backlog.take()
     }
 
-    // MARK: The end of the process
+    // MARK: Process exit
 
     private static let all = Mutex<[LogThread]>([])
-    /// How long the end of the process waits for somebody who reads nothing of a log.
+    /// How long an exiting process waits for log output that makes no progress.
     private static let stallTimeout: TimeInterval = 1
-    /// How long it waits for those who do.
+    /// How long an exiting process waits for log output in total.
     private static let longestWait: TimeInterval = 10
 
-    /// Waits until everything is written, as long as somebody takes it.
+    /// Waits until all buffered lines are written, the output stalls, or `longestWait` has passed.
     static func finishAll() {
         let end = Date(timeIntervalSinceNow: longestWait)
         for thread in all.withLock({ $0 }) { thread.finish(until: end) }
@@ -97,16 +97,16 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
 
 /// An open file, pipe or terminal.
 struct DescriptorStream: TextOutputStream, Sendable {
-    /// Open as long as the process runs.
+    /// The descriptor stays open until the process exits.
     let descriptor: CInt
 
-    /// Writes a text with one system call, if the system takes it whole.
+    /// Writes a string with one system call, unless the write is partial.
     func write(_ string: String) {
         var string = string
         string.withUTF8 { write(UnsafeRawBufferPointer($0)) }
     }
 
-    /// Writes all of it, unless nobody can take it any more.
+    /// Writes all bytes. Gives up silently on an error such as a closed pipe.
     func write(_ bytes: UnsafeRawBufferPointer) {
         var rest = bytes
         while let start = rest.baseAddress, !rest.isEmpty {
@@ -118,7 +118,7 @@ struct DescriptorStream: TextOutputStream, Sendable {
             switch errno {
             case EINTR: continue
             case EAGAIN:
-                // Whoever shares it has it not wait.
+                // Another process that shares the descriptor has made it non-blocking.
                 var writable = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
                 _ = poll(&writable, 1, -1)
             default: return

@@ -4,7 +4,7 @@ import Glibc
 import Settings
 
 extension Machine {
-    /// The one that this process runs on.
+    /// The machine that this process runs on.
     static var this: Machine {
         Machine(
             hostName: ownName(), nodeName: ProcessInfo.processInfo.environment["RABBITMQ_NODENAME"],
@@ -17,7 +17,7 @@ extension Machine {
         return String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// Whether a socket can be bound to an address that a host's name leads to: only those of this machine can.
+    /// Whether a host name resolves to an address of this machine, which is tested by binding a socket to it.
     private static func isOwnAddress(of host: String) -> Bool {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_DGRAM.rawValue)
@@ -37,8 +37,8 @@ extension Machine {
 }
 
 extension ListenAddress {
-    /// The same for who has a single socket: that of IPv6 takes clients of IPv4 as well, unless the system is told
-    /// otherwise, has no IPv6, or somebody else has the port there.
+    /// The address for a server that binds only one socket. The IPv6 wildcard also accepts IPv4 clients. It is replaced
+    /// by 0.0.0.0 if sockets are IPv6-only by default, if IPv6 is unavailable, or if the IPv6 port is in use.
     var forOneSocket: ListenAddress {
         guard host == ListenAddress.everywhere else { return self }
         let descriptor = socket(AF_INET6, Int32(SOCK_STREAM.rawValue), 0)

@@ -3,19 +3,21 @@ import Glibc
 import Logging
 import ServiceLifecycle
 
-/// Why a node's process ends without having been told to.
+/// Why a node ends its process by itself.
 enum NodeExitReason: Sendable {
-    /// It cannot go on.
+    /// The node cannot continue, and exits with status 1.
     case failure(String)
-    /// It goes on when it is started anew, which it does by itself.
+    /// The node needs a restart, and executes its own program again.
     case restart(String)
 
-    /// Returns only when the node was to start anew and is stopping: its next start finds on the disk what to do.
+    /// Exits or restarts the process. Returns only if a restart is requested during a shutdown; the next start then
+    /// finds the pending action in the data directory.
     func perform(_ logger: Logger) {
         switch self {
         case .failure(let reason): logger.critical("the node is exiting: \(reason)")
         case .restart(let reason):
-            // A handler would take a stop and be gone with the program. What is ignored stays so in the next one.
+            // A stop signal that a handler caught now would be lost in `exec`. An ignored signal stays ignored after
+            // it.
             for stop in [SIGTERM, SIGINT] { signal(stop, SIG_DFL) }
             signal(SIGHUP, SIG_IGN)
             guard !Task.isShuttingDownGracefully else {

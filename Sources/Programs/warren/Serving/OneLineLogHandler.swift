@@ -1,9 +1,9 @@
 import Glibc
 import Logging
 
-/// Writes each event as one line: names that clients choose stand in the log, and must not make up events of their own.
+/// Writes each event as one line. Control characters are escaped, so that names from clients cannot forge log lines.
 ///
-/// The line is that of swift-log's `StreamLogHandler`, with milliseconds: a failover is over within one second.
+/// The format is that of swift-log's `StreamLogHandler` plus milliseconds, because a failover takes under a second.
 struct OneLineLogHandler: LogHandler {
     private let label: String
     private let stream: any TextOutputStream & Sendable
@@ -43,7 +43,7 @@ struct OneLineLogHandler: LogHandler {
 
     private static func escape(_ text: String) -> String {
         func isControl(_ scalar: Unicode.Scalar) -> Bool {
-            // The general categories Cc, Zl and Zp. Looking them up would take most of the time of a connection.
+            // The Unicode categories Cc, Zl and Zp. A lookup would dominate the cost of opening a connection.
             scalar.value < 0x20 || 0x7F...0x9F ~= scalar.value || 0x2028...0x2029 ~= scalar.value
         }
         guard text.utf8.contains(where: { $0 &- 0x20 >= 0x5F }) else { return text }

@@ -57,7 +57,7 @@ extension ResourceReading {
         let pageSize = UInt64(clamping: sysconf(Int32(_SC_PAGESIZE)))
         let memory = readText("/proc/self/statm").flatMap { SystemMemory.resident(statm: $0, pageSize: pageSize) }
         var space = statvfs()
-        // What an unprivileged process may still write, as `df` shows it. Some file systems do not count their blocks.
+        // `f_bavail` is the space available without privileges, as in `df`. Some file systems report no blocks.
         let isKnown = statvfs(directory, &space) == 0 && space.f_blocks > 0
         let free = isKnown ? UInt64(space.f_bavail) * UInt64(space.f_frsize) : nil
         self.init(memoryUsed: memory, diskFree: free)

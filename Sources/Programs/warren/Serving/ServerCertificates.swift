@@ -11,13 +11,13 @@ import Settings
 import StreamServer
 import UnixSignals
 
-/// The certificates of a server, read before anything listens and again whenever they may have changed.
+/// A server's TLS certificates. They are loaded before any listener opens, and reloaded when they may have changed.
 struct ServerCertificates {
-    /// For the client listeners, by the section of their settings.
+    /// The certificates of the client listeners, by configuration section.
     private var clients: [String: TLSCertificates] = [:]
-    /// For HTTPS; nil without it.
+    /// The certificates of the management API, or nil without HTTPS.
     let management: TLSCertificates?
-    /// For the way between the nodes; nil for plain text.
+    /// The certificates of the peer links, or nil if those are not encrypted.
     let peers: TLSCertificates?
 
     init(_ configuration: ServerConfiguration) throws(ConfigurationError) {
@@ -33,7 +33,7 @@ struct ServerCertificates {
         clients.sorted { $0.key < $1.key }.map(\.value) + [management, peers].compactMap { $0 }
     }
 
-    /// Where clients are served, and whether the node must stop if the address cannot be bound.
+    /// Returns the client listeners. The node must stop if it cannot bind a required one.
     func clientListeners(_ configuration: ServerConfiguration) -> [(description: ListenerDescription, isRequired: Bool)]
     {
         configuration.clientListeners.map { listener in
@@ -53,7 +53,6 @@ struct ServerCertificates {
         }
     }
 
-    /// Where the management API is served.
     func managementListeners(_ configuration: ServerConfiguration) -> [ManagementListener] {
         let hosts = configuration.managementOptions.metricsHosts
         var listeners: [ManagementListener] = []
@@ -67,7 +66,7 @@ struct ServerCertificates {
         return listeners
     }
 
-    /// Reads the files every few seconds, and at once at SIGHUP; returns when the task is cancelled.
+    /// Reloads the certificates every few seconds and on SIGHUP, until the task is cancelled.
     func watch(_ hangups: UnixSignalsSequence, on eventLoop: any EventLoop, logger: Logger) async {
         for certificates in all { certificates.watch(on: eventLoop, logger: logger) }
         for await _ in hangups {

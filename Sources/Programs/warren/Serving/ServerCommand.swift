@@ -14,8 +14,8 @@ struct ServerCommand: AsyncParsableCommand {
     @OptionGroup var sources: ConfigurationSources
 
     func run() async throws {
-        // Whoever renews certificates says so at any time, and a start may take long. The files are watched from then
-        // on.
+        // A certificate renewal may send SIGHUP during a long startup, which must not kill the node. The certificate
+        // files are watched once the node has started.
         signal(SIGHUP, SIG_IGN)
         warren_restore_process_name(CommandLine.arguments[0])
         if let reason = PasswordAlgorithm.sha256.failure {
@@ -25,7 +25,7 @@ struct ServerCommand: AsyncParsableCommand {
         }
         let configuration = try sources.load()
         let logger = try Logger.forServer(configuration)
-        // An error that ends the start is printed behind what was logged before.
+        // The log is flushed first, so that a startup error is printed after the lines that preceded it.
         defer { LogThread.finishAll() }
         for warning in configuration.warnings { logger.warning("\(warning)") }
         let group = ServiceGroup(

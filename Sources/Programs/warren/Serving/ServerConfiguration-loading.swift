@@ -8,10 +8,9 @@ import PeerLink
 import Settings
 
 extension ServerConfiguration {
-    /// The secrets that peers prove to each other. A single node needs none and makes one up.
+    /// The secrets with which peers authenticate each other. A single node without one generates a random secret.
     func peerSecrets() throws -> [PeerSecret] { try peerSecretTexts().compactMap { PeerSecret($0) } }
 
-    /// The same secrets as text.
     func peerSecretTexts() throws -> [String] {
         let file = try peers.secretFile.map { path in
             guard let content = try? String(contentsOfFile: path, encoding: .utf8) else {
@@ -30,7 +29,7 @@ extension ServerConfiguration {
         return secrets
     }
 
-    /// Whether a node has run in the data directory, and left the file with its store's identity.
+    /// Whether a node has run in the data directory and left its identity file there.
     var hasData: Bool { FileManager.default.fileExists(atPath: dataDirectory + "/store") }
 
     /// Closes the optional TLS listeners whose certificates cannot be read.
@@ -43,7 +42,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// What the health checks compare the running node with.
+    /// The configured listeners and the configuration's known faults, for the health checks.
     var faults: ConfigurationFaults {
         let known = managementOptions.faults
         return ConfigurationFaults(
@@ -51,24 +50,24 @@ extension ServerConfiguration {
             misspelt: known.misspelt, ignored: known.ignored)
     }
 
-    /// What a start looks at besides the settings: the files that they name.
+    /// Checks the files that the settings name, as the startup would.
     ///
     /// - Parameters:
-    ///   - known: what is wrong anyway, and need not be told twice.
-    ///   - readsDefinitions: a start reads them itself, once: they may come from a pipe.
+    ///   - known: the problems already found, which are not reported again.
+    ///   - readsDefinitions: false if the startup reads the definitions itself, since a pipe can be read only once.
     func problemsAtStart(besides known: [ConfigurationError], readsDefinitions: Bool) -> [ConfigurationError] {
         var checks: [() throws -> Void] = []
         if (try? ownNode()) != nil { checks.append { try checkPeerEncryption() } }
         if readsDefinitions, !definitions.isEmpty { checks.append { _ = try BootDefinitions(definitions) } }
         checks.append { try checkLogDirectory() }
-        // Where a file is not even named, there is nothing to read.
+        // Certificates are not loaded if a required setting, such as a file name, is missing.
         let hasNames = !known.contains { $0.description.contains(": needs ") }
         if hasNames { checks.append { _ = try ServerCertificates(self) } }
         checks.append {
             var logins = broker.logins
             try loginBackends.install(in: &logins, logger: Logger(label: "check") { _ in SwiftLogNoOpLogHandler() })
         }
-        // The line about the secret is known to programs as it is.
+        // The error about the secret gets no source location, because programs match its exact text.
         return [failure { _ = try peerSecrets() }].compactMap { $0.map { ConfigurationError("\($0)") } }
             + checks.compactMap { failure($0).map { located("\($0)") } }
     }
@@ -80,7 +79,7 @@ private func failure(_ check: () throws -> Void) -> (any Error)? {
 }
 
 extension ServerConfiguration {
-    /// Looks for the directory of `log.file`, without making a file.
+    /// Checks that the directory of `log.file` exists, without creating the file.
     fileprivate func checkLogDirectory() throws(ConfigurationError) {
         guard let path = log.filePath else { return }
         let directory = URL(fileURLWithPath: path).deletingLastPathComponent().path

@@ -6,7 +6,7 @@ import ManagementFormat
 import Settings
 
 extension Logger {
-    /// Writes where `log.console` and `log.file` say, without ever waiting for it.
+    /// Returns a logger that writes to the outputs of `log.console` and `log.file`, and never blocks on them.
     ///
     /// - Throws: when the file cannot be written.
     static func forServer(_ configuration: ServerConfiguration) throws(ConfigurationError) -> Logger {
@@ -19,7 +19,7 @@ extension Logger {
             handlers.append(log.handler(log.file, name: name, to: try DescriptorStream(appendingTo: path)))
         }
         if handlers.isEmpty {
-            // Whoever wants no log still wants to know why there is no node.
+            // Even with logging turned off, the operator must learn why a node has exited.
             var last = log.handler(log.console, name: name, to: DescriptorStream(descriptor: STDERR_FILENO))
             last.logLevel = .critical
             handlers.append(last)
@@ -30,7 +30,7 @@ extension Logger {
 
 extension LogOptions {
     fileprivate func handler(_ output: LogOutput, name: String, to stream: DescriptorStream) -> any LogHandler {
-        // The thread that writes has nobody to wait for but itself.
+        // The log thread reports dropped lines directly to the output, because that blocks no other thread.
         var own = handler(output, name: name, stream: stream)
         own.logLevel = .trace
         let notices = Logger(label: name) { [own] _ in own }
@@ -54,7 +54,7 @@ extension LogOptions {
 }
 
 extension DescriptorStream {
-    /// What rotates the file has to copy and truncate it.
+    /// Opens the log file. It is never reopened, so log rotation must copy and truncate it.
     fileprivate init(appendingTo path: String) throws(ConfigurationError) {
         descriptor = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o640)
         guard descriptor >= 0 else {
@@ -63,8 +63,8 @@ extension DescriptorStream {
     }
 }
 
-/// An object in each line, with RabbitMQ's names: `time`, `level`, `msg`. Beside them are `node`, `module` and the
-/// metadata.
+/// Writes one JSON object per line, with RabbitMQ's keys `time`, `level` and `msg`, plus `node`, `module` and the
+/// event's metadata.
 private struct JSONLogHandler: LogHandler {
     let node: String
     let stream: any TextOutputStream & Sendable

@@ -3,16 +3,16 @@ import LogStore
 import Primitives
 import Topology
 
-/// What it takes that a node goes on by an older copy of its data directory.
+/// Tells the operator what is lost if a node continues from an older copy of its data directory.
 struct OlderCopyReport {
     private let contents: StoreContents
     private let topology: Topology
-    /// Of the newest entry: files are written by each start, too.
+    /// The timestamp of the newest log entry. File times would mislead, because every start writes to the files.
     private let newestEntry: WallTime?
 
     /// - Parameters:
-    ///   - directory: the `data_dir` of a node that does not run.
-    ///   - topology: the metadata in it.
+    ///   - directory: the `data_dir` of a stopped node.
+    ///   - topology: the cluster metadata in that directory.
     init(_ contents: StoreContents, topology: Topology, in directory: String) {
         self.contents = contents
         self.topology = topology
@@ -27,7 +27,6 @@ struct OlderCopyReport {
         }.max()
     }
 
-    /// What is at stake, for the operator.
     var lines: [String] {
         let entries = contents.groups.filter { $0.recovered.group != .topology }
             .map { "\(topology.name(of: $0.recovered.group)): last local entry \($0.recovered.lastIndex.rawValue)" }

@@ -6,7 +6,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Gives the majority to the nodes that are left, one store at a time.
+/// Lets the surviving nodes form a majority again. The operator runs it on each of their data directories.
 struct RecoverCommand: StoreUsing {
     static let configuration = CommandConfiguration(
         commandName: "recover",
@@ -104,7 +104,7 @@ struct RecoverCommand: StoreUsing {
         print("The node will use this data directory at its next start, without waiting for all other nodes")
     }
 
-    /// The node runs as the directory's owner, and has to read what an administrator has written.
+    /// Gives files that root has written to the data directory's owner, because the node runs as that user.
     private func giveToOwner() {
         var owner = stat()
         guard geteuid() == 0, stat(directory, &owner) == 0 else { return }
@@ -128,8 +128,8 @@ struct RecoverCommand: StoreUsing {
         return matches[0].id
     }
 
-    /// What a start would find.
-    /// - Throws: `partlyAside`, too, as what is left in the directory would say nothing.
+    /// Reads the data directory as the node's startup would.
+    /// - Throws: `partlyAside` if setting the data aside was interrupted, because the remaining files are incomplete.
     private func contents() throws(LogStoreFailure) -> StoreContents {
         let moved: String?
         do throws(DiskFailure) {
@@ -152,7 +152,7 @@ struct RecoverCommand: StoreUsing {
             topology: metadata, lost: lostNodes)
     }
 
-    /// The metadata as this store has them, committed or not: for the queues' names.
+    /// Rebuilds the cluster metadata from the local log, including uncommitted entries, to name queues and nodes.
     private func topology(_ group: RecoveredGroup?) -> Topology {
         guard let group, let disk = try? ReadOnlyDisk(path: directory) else { return Topology() }
         var topology = Topology()
@@ -179,7 +179,7 @@ struct RecoverCommand: StoreUsing {
         return readLine()?.lowercased() == "yes"
     }
 
-    /// The directory, to be written. Its next start uses it as it is, whatever an earlier process has ordered.
+    /// Opens the data directory for writing, and cancels any pending order to set its data aside at the next start.
     private func opened() throws(LogStoreFailure) -> FileDisk {
         let disk: FileDisk
         var order: NextStart
@@ -196,7 +196,7 @@ struct RecoverCommand: StoreUsing {
         return disk
     }
 
-    /// - Returns: how many groups go on by it.
+    /// - Returns: the number of Raft groups that regain a quorum.
     private func write(lostNodes: Set<NodeID>) throws(LogStoreFailure) -> Int {
         let disk = try opened()
         var randomness = SystemRandomNumberGenerator()
@@ -210,14 +210,14 @@ struct RecoverCommand: StoreUsing {
     }
 }
 
-/// What the loss of nodes means for the groups of a store, for the operator.
+/// Tells the operator how the loss of nodes affects the Raft groups in a data directory.
 struct LossReport {
     private let groups: [GroupLosses]
     private let undescribed: [GroupID]
     private let topology: Topology
     let lost: Set<NodeID>
 
-    /// - Parameter undescribed: groups whose members this store does not know, as a record of it is damaged.
+    /// - Parameter undescribed: the groups whose members are unknown, because their local record is damaged.
     init(_ groups: [GroupLosses], undescribed: [GroupID], topology: Topology, lost: Set<NodeID>) {
         self.groups = groups
         self.undescribed = undescribed.filter { $0 == .topology || topology.queue(group: $0)?.isTransient == false }
@@ -255,7 +255,7 @@ struct LossReport {
         return "\(topology.name(of: losses.group)): \(members); \(last); \(end)"
     }
 
-    /// Queues of which there is no copy left.
+    /// One line for each queue or MQTT store whose replicas were all on lost nodes.
     private var orphans: [String] {
         topology.groups.filter { !$0.isTransient && lost.isSuperset(of: $0.replicas.map(\.node)) }.map {
             "\(topology.name(of: $0.group)): all replicas were on lost nodes; "
@@ -268,7 +268,7 @@ struct LossReport {
 }
 
 extension Topology {
-    /// A group in an operator's words.
+    /// Describes a Raft group for the operator.
     func name(of group: GroupID) -> String {
         guard group != .topology else { return "the cluster's metadata" }
         guard let queue = queue(group: group) else { return "group \(group.rawValue)" }

@@ -78,13 +78,13 @@ struct StoreCommand: ParsableCommand {
     }
 }
 
-/// A command that works on the data directory of a node that does not run.
+/// A command that works on the data directory of a stopped node.
 protocol StoreUsing: ParsableCommand {
     var directory: String { get }
 }
 
 extension StoreUsing {
-    /// Ends the command with one line where the directory cannot be used.
+    /// Runs `body`. If the data directory cannot be used, prints the reason and fails with exit code 1.
     func attempt<Result>(_ body: () throws(LogStoreFailure) -> Result) throws -> Result {
         do throws(LogStoreFailure) {
             return try body()
@@ -119,9 +119,9 @@ extension StoreUsing {
     }
 }
 
-/// A command that reads a data directory. Exit codes: 0 fine, 1 the answer is no or the directory cannot be read.
+/// A command that reads a data directory. It exits with 1 if its check fails or the directory cannot be read.
 protocol StoreReading: StoreUsing {
-    /// - Returns: whether the answer is yes.
+    /// - Returns: whether the command succeeded.
     func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool
 }
 
