@@ -33,7 +33,6 @@ package struct BrokerConfiguration: Sendable {
     package var consumerTimeout = Interval.seconds(30 * 60)
     /// The maximum number of consumers on a channel; nil for no limit.
     package var consumersPerChannel: Int?
-    /// How clients log in.
     package var logins = LoginOptions()
     package var queueDefaults = QueueDefaults()
     /// Time a consume, get or purge waits for the queue's leader before its channel is closed with 541.
@@ -57,14 +56,11 @@ package struct BrokerConfiguration: Sendable {
     /// The memory and disk space thresholds at which publishers are blocked.
     package var resourceLimits = ResourceLimits()
 
-    /// The settings of the AMQP 1.0 adapter.
     package var amqp10 = AMQP10Options()
-    /// The settings of the STOMP adapter.
     package var stomp = STOMPOptions()
     package var mqtt = MQTTOptions()
     /// The type of each event loop's bridge; nil for a broker without MQTT.
     package var topicBridge: (any TopicBridge.Type)?
-    /// The settings of the stream protocol.
     package var stream = StreamProtocolOptions()
 
     /// The virtual host of the exchange that receives cluster events.

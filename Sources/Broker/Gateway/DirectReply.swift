@@ -42,7 +42,6 @@ package struct ReplyAddress: Hashable, Sendable {
         self.init(node: NodeID(node), channel: channel)
     }
 
-    /// See `init(name:)`.
     package init?(name: String) {
         guard let address = Bytes(name).withUnsafeBytes({ ReplyAddress(name: $0) }) else { return nil }
         self = address

@@ -1,6 +1,5 @@
 import QueueClient
 
-/// A value for each kind of deferral.
 struct PerDeferral<Value> {
     private var publishes: Value
     private var steadyPublishes: Value

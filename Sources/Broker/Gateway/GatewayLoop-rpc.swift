@@ -11,7 +11,6 @@ package enum NodeRPC: Sendable {
     static let limit = 64 << 20
 }
 
-/// A request that awaits its response.
 struct PendingRPC {
     var node: NodeID
     var deadline: Instant

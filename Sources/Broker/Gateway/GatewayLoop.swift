@@ -38,7 +38,6 @@ package final class GatewayLoop {
     var schedule: ConnectionSchedule
     /// The open channels, by serial number.
     var channels: [UInt64: GatewayChannel] = [:]
-    /// The queues in use.
     var queues: [GroupID: QueueHandle] = [:]
     private(set) lazy var deadLetters = DeadLetterPublisher(self)
     private(set) lazy var notices = NoticePublisher(self)

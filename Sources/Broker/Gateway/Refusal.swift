@@ -2,7 +2,6 @@ package import Topology
 
 /// The reason why a client's request is rejected. The texts follow RabbitMQ's; each adapter adds its own error code.
 package enum Refusal: Error, Hashable, Sendable {
-    /// The user lacks the permission.
     case forbidden(String)
     /// The name or resource is reserved for the broker.
     case reserved(String)

@@ -1,5 +1,4 @@
 extension StringProtocol {
-    /// The string without leading and trailing whitespace.
     package var trimmed: String {
         var slice = self[...]
         while let first = slice.first, first.isWhitespace { slice = slice.dropFirst() }

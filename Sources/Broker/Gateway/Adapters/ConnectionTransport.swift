@@ -14,7 +14,6 @@ package protocol ConnectionTransport: AnyObject {
     func setHighWater(_ bytes: Int)
     /// The bytes that were written and that the socket has not accepted yet.
     var waitingBytes: Int { get }
-    /// Stops or resumes reading.
     func setReading(_ isOn: Bool)
     /// Closes the socket once all output has been sent.
     func close()
@@ -61,7 +60,6 @@ package struct ConnectionEndpoints: Sendable {
     package var port: Int
     /// Whether the client is on this machine.
     package var isLoopback: Bool
-    /// Whether the connection uses TLS.
     package var isEncrypted: Bool
     package var isWebSocket = false
 

@@ -16,7 +16,6 @@ package final class GatewayConnection {
         case disconnected
     }
 
-    /// How an alarm affects the connection.
     private enum AlarmState {
         case none
         /// A publish waits for the end of the alarm.

@@ -43,7 +43,6 @@ package struct MQTTOptions: Sendable {
     package var maxTotalQueuedMessages = 5_000_000
     /// Whether a message is dropped for a full session, instead of being refused.
     package var dropsOverflow = false
-    /// Whether retained messages are kept at all.
     package var retainsMessages = true
     package var maxRetainedMessages = 100_000
     package var maxRetainedBytes = 1 << 30

@@ -51,7 +51,6 @@ package protocol ProtocolAdapter: AdapterConnection, SendableMetatype {
     func wanted(after rest: UnsafeRawBufferPointer) -> Int
     /// Continues with input that was held back while ``ConnectionOutput/isBehindOnReplies`` was true.
     func resume()
-    /// Writes one heartbeat to the output.
     func writeHeartbeat()
     /// Closes the connection, with a last error frame if the protocol has one for the case.
     func timedOut(_ timeout: ConnectionTimeout)
@@ -76,7 +75,6 @@ extension ProtocolAdapter {
     /// The socket accepts output again. This is often called in the middle of a write.
     package func becameWritable() { gateway.output.becameWritable() }
 
-    /// The socket is gone.
     package func disconnected() {
         gateway.noteSocketClosed()
         socketClosed()

@@ -13,7 +13,6 @@ package protocol Subscriber: AnyObject {
     func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd)
 }
 
-/// Why the broker has ended a subscription.
 package enum SubscriptionEnd: Sendable {
     /// The queue was deleted, or an exclusive consumer has replaced this one.
     case endedByQueue

@@ -109,7 +109,6 @@ package final class Subscription: QueueConsumer {
         credit?.noteReceived(through: firstNumber + UInt64(bodies.endIndex) - 1)
     }
 
-    /// Hands messages to the adapter.
     func hand(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
         guard state == .active, let subscriber else {
             for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }

@@ -176,7 +176,6 @@ package final class SubscriptionTable {
 
     // MARK: Settling
 
-    /// The tag of the next delivery.
     package var nextTag: UInt64 { unacked.next }
 
     package func hasUnsettled(in tags: ClosedRange<UInt64>) -> Bool { unacked.hasOutstanding(in: tags) }

@@ -96,7 +96,6 @@ package struct UnackedRing: Sendable {
         takeRuns(from: tags.lowerBound, before: min(tags.upperBound, next - 1) + 1, of: source, isHeld, emit)
     }
 
-    /// Returns the source of an outstanding delivery.
     package func source(of tag: UInt64) -> UInt32? { isOutstanding(tag) ? self[held: tag] : nil }
 
     /// Whether any delivery in a range of tags is outstanding.

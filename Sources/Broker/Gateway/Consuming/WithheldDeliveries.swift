@@ -47,7 +47,6 @@ extension Subscription {
         return UInt32(clamping: Int(wanted == 0 ? QueueSettings().defaultPrefetch : wanted) + withheld.numbers.count)
     }
 
-    /// Requeues the withheld messages if they are due.
     func requeueWithheld(now: Instant) {
         guard !withheld.isEmpty, now >= withheld.due else { return }
         withheld.delay = min(withheld.delay + withheld.delay, WithheldDeliveries.delays.upperBound)

@@ -1,5 +1,4 @@
 extension GatewayLoop {
-    /// Stops taking new connections.
     package func stopListening() {
         for listener in listeners { listener.close() }
         listeners.removeAll()

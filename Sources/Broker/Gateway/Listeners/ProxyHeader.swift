@@ -13,7 +13,6 @@ package struct ProxyHeader: Hashable, Sendable {
         case malformed
     }
 
-    /// The length of the header in bytes.
     package var length: Int
     /// Both are nil if the balancer speaks for itself, as in a health check, or its client has no IP address.
     package var source: Address?

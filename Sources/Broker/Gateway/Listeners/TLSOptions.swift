@@ -31,7 +31,6 @@ package struct TLSOptions: Hashable, Sendable {
     package init(section: String) { self.section = section }
 }
 
-/// The settings of `trust_store`.
 package struct TrustStoreOptions: Hashable, Sendable {
     /// `directory`: it has one PEM file for each accepted certificate.
     package var directory: String

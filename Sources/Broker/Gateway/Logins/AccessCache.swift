@@ -1,6 +1,5 @@
 package import Primitives
 
-/// The result of a permission check.
 package enum AccessDecision: Sendable {
     case allowed
     case denied

@@ -1,4 +1,3 @@
-/// The settings that decide how clients log in.
 package struct LoginOptions: Sendable {
     /// The backends that check credentials, in the order in which they are asked.
     package var backends: [any Authenticator] = [InternalAuthenticator()]

@@ -36,7 +36,6 @@ package struct LoginThrottle: Sendable {
         return guesser.pausedUntil - now
     }
 
-    /// Records a wrong password.
     package mutating func failed(user: String, host: String, password: [UInt8], now: Instant) {
         let key = LoginThrottle.key(user, host)
         var guesser = guessers[key] ?? Guesser(last: now)

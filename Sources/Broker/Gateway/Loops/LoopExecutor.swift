@@ -11,7 +11,6 @@ package protocol LoopExecutor: Sendable {
     func schedule(after delay: Interval, _ action: @escaping () -> Void)
     /// The current time of the monotonic clock.
     var instant: Instant { get }
-    /// The current time of the wall clock.
     var wallTime: WallTime { get }
     /// See ``BrokerNode/newSecret()``.
     func newSecret() -> String

@@ -8,7 +8,6 @@ package struct MetadataAge {
 /// Tracks the freshness of the local metadata. A successful metadata check proves that the local copy is current for
 /// every request that arrived before the check started.
 struct MetadataFreshness {
-    /// The number of metadata checks that have started.
     fileprivate var startedChecks: UInt64 = 0
     private var confirmed: UInt64 = 0
     /// The route generation. It increases whenever a change may have created a new route.

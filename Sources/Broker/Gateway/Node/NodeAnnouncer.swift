@@ -5,7 +5,6 @@ package import Topology
 package final class NodeAnnouncer {
     /// Whether the metadata lists this node and its current incarnation.
     package private(set) var isAnnounced = false
-    /// Called when `isAnnounced` becomes true.
     package var onAnnounced: () -> Void = {}
     /// False while the node has definitions to load, which replace the defaults.
     package var mayBootstrap = true

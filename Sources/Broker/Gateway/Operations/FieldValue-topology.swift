@@ -2,7 +2,6 @@ package import AMQP
 package import Topology
 
 extension FieldTable {
-    /// The stored arguments as an AMQP table.
     package init(_ arguments: TopologyArguments) {
         self.init(arguments.fields.map { Field($0.name, FieldValue($0.value)) })
     }

@@ -1,7 +1,6 @@
 package import AMQP
 package import Topology
 
-/// The parameters of a client's queue declaration.
 package struct QueueRequest: Sendable {
     /// Empty if the broker is to generate the name.
     var name: String
@@ -37,7 +36,6 @@ package struct DeclaredQueue: Sendable {
     package let isNew: Bool
 }
 
-// Queue lookup and declaration.
 extension Operations {
     package func findQueue(_ name: String, _ answer: @escaping Answer<DeclaredQueue>) {
         withQueue(name, nil, answer) { record, ifGone in describe(record, answer, ifGone: ifGone) }

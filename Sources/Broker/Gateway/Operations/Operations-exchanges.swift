@@ -2,7 +2,6 @@ package import AMQP
 import Primitives
 package import Topology
 
-/// The parameters of an exchange declaration.
 package struct ExchangeRequest: Sendable {
     var name: String
     var type: String

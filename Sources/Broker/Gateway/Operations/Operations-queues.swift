@@ -3,7 +3,6 @@ import QueueClient
 package import QuorumQueue
 import Topology
 
-// Emptying and deleting queues.
 extension Operations {
     /// Applies a bulk action, such as a purge, and answers with the number of affected messages. The command is
     /// withdrawn if the caller stops waiting.

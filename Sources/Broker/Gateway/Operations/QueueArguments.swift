@@ -11,7 +11,6 @@ struct QueueArguments {
     var groupSize: Int?
     /// `x-queue-leader-locator` asks for the node with the fewest leaders.
     var isBalanced = false
-    /// `x-dead-letter-exchange`.
     var deadLetterExchange: String?
     let isStream: Bool
     /// The queue is durable and replicated, and nothing names or implies a type.

@@ -1,4 +1,3 @@
-/// What became of a published message.
 package enum PublishOutcome: Hashable, Sendable {
     /// Why a message was refused.
     package enum Reason: UInt8, Hashable, Sendable, CaseIterable, CustomStringConvertible {

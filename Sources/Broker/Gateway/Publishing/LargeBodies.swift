@@ -106,7 +106,6 @@ extension Publisher {
         reserveMemory(min(size, 2 * received))
     }
 
-    /// Raises the reservation to `size` bytes.
     func reserveMemory(_ size: Int) {
         // During an alarm not even the rest of the message is read.
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }

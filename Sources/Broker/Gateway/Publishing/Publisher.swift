@@ -8,7 +8,6 @@ struct PublishState {
     var mandatory = false
     var bodySize = 0
     var options = PublishOptions()
-    /// The message has a header table.
     var hasHeaders = false
     /// The name of the message's trace; nil if it is not traced.
     var trace: String?

@@ -1,4 +1,3 @@
-/// A queue's message and consumer counts.
 package struct QueueCounts: Hashable, Sendable {
     package var ready: UInt64
     package var unacknowledged: UInt64
@@ -10,7 +9,6 @@ package struct QueueCounts: Hashable, Sendable {
 /// The result of asking a queue's leader for its counts.
 package enum CountsAnswer: Hashable, Sendable {
     case counts(QueueCounts)
-    /// The queue was deleted.
     case queueGone
     /// The leader did not answer within `countsTimeout`.
     case timeout

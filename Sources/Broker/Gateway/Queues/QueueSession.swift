@@ -359,7 +359,6 @@ final class QueueSession: QueueSessionDelegate {
 
     // MARK: Messages that the client cannot read
 
-    /// Why a client cannot read a message.
     enum UndeliverableReason {
         /// The size of its properties in bytes, which exceeds `GatewayConnection.propertiesLimit`.
         case tooLarge(Int)

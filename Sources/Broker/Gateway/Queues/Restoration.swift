@@ -95,7 +95,6 @@ package struct MovedMessage: Sendable {
     }
 }
 
-/// The result of restoring messages from a backup.
 package enum RestorationOutcome: Hashable, Sendable {
     /// The messages are durable on a majority, except those that the queue refused.
     case stored(refused: Int)

@@ -78,7 +78,6 @@ extension GatewayLoop {
         post(.resources(alarms.monitor.state), to: GatewayID(node: other, loop: 0))
     }
 
-    /// Handles a peer's resource report.
     func receive(_ resources: NodeResources, of sender: NodeID) {
         let known = alarms.peerResources.updateValue(resources, forKey: sender)
         // The peer has just become reachable, and may not have this node's report yet.

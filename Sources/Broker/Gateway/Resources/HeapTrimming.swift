@@ -22,6 +22,5 @@ package struct HeapTrimming: Sendable {
         return load < 0.1 && resident >= floor + HeapTrimming.step
     }
 
-    /// Records the resident size after a trim.
     package mutating func trimmed(resident: UInt64) { floor = resident }
 }

@@ -36,9 +36,7 @@ package struct ResourceReading: Hashable, Sendable {
 package struct NodeResources: Hashable, Sendable {
     /// The last measurement of each resource.
     package var reading: ResourceReading
-    /// The alarm thresholds.
     package var limits: ResourceLimits
-    /// The alarms in effect.
     package var alarms: ResourceAlarms
 
     package init(reading: ResourceReading, limits: ResourceLimits, alarms: ResourceAlarms = []) {

@@ -26,6 +26,5 @@ package final class ConnectionCount: Sendable {
         return true
     }
 
-    /// Removes a connection from the count.
     func leave() { count.wrappingSubtract(1, ordering: .relaxed) }
 }

@@ -2,7 +2,6 @@ package import AMQP
 package import Primitives
 package import QuorumQueue
 
-/// A client's connection, for management.
 package struct ConnectionSnapshot: Sendable {
     package var client: ClientIdentity
     /// The address that the client connected to.
@@ -10,7 +9,6 @@ package struct ConnectionSnapshot: Sendable {
     package var port = 0
     /// `starting`, `running`, `blocked` by an alarm, or `closing`.
     package var state = "running"
-    /// The number of open channels.
     package var channels = 1
     /// The negotiated limit in bytes; 0 if the protocol has none.
     package var frameMax: UInt32 = 0
@@ -19,7 +17,6 @@ package struct ConnectionSnapshot: Sendable {
     package var heartbeat: UInt16 = 0
     /// The properties that the client sent about itself.
     package var clientProperties = FieldTable()
-    /// Whether the connection uses TLS.
     package var isEncrypted = false
     /// How the user logged in, such as `PLAIN`.
     package var mechanism = "PLAIN"
@@ -54,12 +51,9 @@ package struct ConnectionBytes: Sendable {
     package var sent: UInt64
 }
 
-/// A channel, for management.
 package struct ChannelSnapshot: Sendable {
     package var client: ClientIdentity
-    /// Its number in the connection.
     package var number: UInt16
-    /// Whether it is in confirm mode.
     package var isConfirming = false
     /// The most unacknowledged deliveries for each consumer; 0 leaves the limit to the queue.
     package var prefetch: UInt32 = 0
@@ -78,14 +72,11 @@ package struct ChannelSnapshot: Sendable {
     package init(client: ClientIdentity, number: UInt16) { (self.client, self.number) = (client, number) }
 }
 
-/// A consumer, for management.
 package struct ConsumerSnapshot: Sendable {
     package var client: ClientIdentity
-    /// The number of its channel.
     package var channel: UInt16
     package var tag: String
     package var queue: String
-    /// Whether deliveries have to be acknowledged.
     package var ackRequired = true
     /// Whether it asked to be the queue's only consumer.
     package var isExclusive = false
@@ -145,7 +136,6 @@ extension GatewayLoop {
         return totals
     }
 
-    /// The clients of all protocols.
     package var clientTotals: ClientTotals { clientsByProtocol.values.reduce(ClientTotals(), +) }
 
     /// The matching connections, in the order of their IDs.
@@ -178,7 +168,6 @@ extension GatewayLoop {
         }
     }
 
-    /// The consumers of the matching connections.
     package func consumerSnapshots(_ filter: ClientFilter = ClientFilter()) -> [ConsumerSnapshot] {
         channelsInOrder(filter).flatMap { channel in
             channel.subscriptions.consumers.map(\.snapshot)

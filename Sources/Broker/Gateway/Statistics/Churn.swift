@@ -1,6 +1,5 @@
 /// Counts the connection, channel, queue and login events on one event loop since the node started.
 package struct Churn: Hashable, Sendable {
-    /// Connections accepted.
     package var connectionsOpened: UInt64 = 0
     package var connectionsClosed: UInt64 = 0
     package var channelsOpened: UInt64 = 0
@@ -16,7 +15,6 @@ package struct Churn: Hashable, Sendable {
 
     package init() {}
 
-    /// Adds what another event loop counted.
     package static func += (sum: inout Churn, more: Churn) {
         sum.connectionsOpened += more.connectionsOpened
         sum.connectionsClosed += more.connectionsClosed

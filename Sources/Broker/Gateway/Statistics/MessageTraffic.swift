@@ -68,7 +68,6 @@ package struct MessageTraffic: Hashable, Sendable {
     /// Published messages that were routed to at least one queue.
     package var routed: UInt64 { received - returned - dropped }
 
-    /// The deliveries from queues of one type.
     package subscript(type: QueueType) -> DeliveryTraffic {
         get {
             switch type {
@@ -95,7 +94,6 @@ package struct MessageTraffic: Hashable, Sendable {
     /// The deliveries from queues of all types.
     package var deliveries: DeliveryTraffic { QueueType.allCases.reduce(into: DeliveryTraffic()) { $0 += self[$1] } }
 
-    /// Adds what another event loop or channel counted.
     package static func += (sum: inout MessageTraffic, more: MessageTraffic) {
         sum.received += more.received
         sum.receivedToConfirm += more.receivedToConfirm

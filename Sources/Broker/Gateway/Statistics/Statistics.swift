@@ -29,7 +29,6 @@ package struct TrafficSample: Sendable {
     package var churn = Churn()
     /// Keyed by the bytes of the virtual host's name.
     package var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
-    /// When the sample was taken.
     package var at = Instant.zero
 }
 
@@ -48,7 +47,6 @@ extension GatewayLoop {
         protocols.values.reduce(into: statistics.deadLetters, +=)
     }
 
-    /// The current values of the counters.
     package var sample: TrafficSample {
         let protocols = trafficByProtocol
         return TrafficSample(

@@ -154,7 +154,6 @@ package final class StreamChannel {
         channel.connection.markDirty()
     }
 
-    /// Sends the entries that the publishers have collected.
     package func sendBatches() {
         for publisher in collecting { publisher.sendBatch() }
         collecting.removeAll(keepingCapacity: true)
@@ -355,7 +354,6 @@ package final class StreamChannel {
 }
 
 extension GatewayLoop {
-    /// The stream protocol publishers of the matching connections.
     package func streamPublisherSnapshots(_ filter: ClientFilter = ClientFilter()) -> [StreamPublisherSnapshot] {
         channelsInOrder(filter).flatMap { channel in
             channel.streams?.publishers.values.sorted { $0.id < $1.id }.map(\.snapshot) ?? []

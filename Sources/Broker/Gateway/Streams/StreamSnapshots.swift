@@ -24,7 +24,6 @@ package struct StreamConsumerSnapshot: Sendable {
     }
 }
 
-/// A publisher of the stream protocol, for management.
 package struct StreamPublisherSnapshot: Sendable {
     package var client: ClientIdentity
     package var id: UInt8
