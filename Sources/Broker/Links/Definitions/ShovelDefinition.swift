@@ -9,7 +9,6 @@ package struct ShovelDefinition: Hashable, Sendable {
         /// A node of an AMQP 1.0 broker.
         case address(String)
 
-        /// The queue, if the definition names one.
         var queue: String? {
             switch self {
             case .queue(let name): name
@@ -26,7 +25,6 @@ package struct ShovelDefinition: Hashable, Sendable {
         /// A node of an AMQP 1.0 broker.
         case address(String)
 
-        /// The queue, if the definition names one.
         var queue: String? {
             switch self {
             case .queue(let name): name

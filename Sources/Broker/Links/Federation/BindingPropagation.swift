@@ -77,7 +77,7 @@ package struct BindingPropagation {
         }
     }
 
-    /// Notes that the downstream has exactly these bindings.
+    /// Records that the downstream has exactly these bindings.
     package mutating func setAll(_ current: [Binding]) {
         // The order of a set differs between runs, which the simulator must not depend on.
         let gone = bindings.subtracting(current).map { (order: "\($0)", binding: $0) }.sorted { $0.order < $1.order }

@@ -16,7 +16,6 @@ struct SourceRecovery {
     private var remaining = 0
     /// The same after a failure in the middle of redeliveries. A first delivery ends this early.
     private var remainingRedeliveries = 0
-    /// Whether the last delivery was a redelivery.
     private var isRedelivering = false
     /// Whether the present consumer has a fixed prefetch count of 1 because of `isLimited`.
     private var isConsumerLimited = false

@@ -75,7 +75,7 @@ protocol EndConnection: AnyObject {
     func close(then done: @escaping () -> Void)
     /// Closes a prepared source once the broker has taken the last acknowledgement.
     func closeSource(then done: @escaping () -> Void)
-    /// Closes the socket without telling the owner.
+    /// Closes the socket without notifying the link.
     func abort()
 }
 

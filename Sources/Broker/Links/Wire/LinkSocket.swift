@@ -3,7 +3,6 @@
 package protocol LinkSocket: AnyObject {
     /// Copies bytes to the socket and flushes it.
     func write(_ bytes: UnsafeRawBufferPointer)
-    /// Stops or resumes reading.
     func setReading(_ isOn: Bool)
     /// Closes the socket, or gives up connecting. No callback follows.
     func close()
