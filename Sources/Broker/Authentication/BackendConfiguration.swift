@@ -39,10 +39,8 @@ package struct BackendConfiguration: Sendable {
 
     package init() {}
 
-    /// What the keys of the backends begin with.
     package static let keyPrefixes = [chainPrefixes.all, chainPrefixes.http, cachePrefix] + kinds.map { $0.keyPrefix }
 
-    /// Whether a key belongs to the backends.
     package static func owns(_ key: String) -> Bool { keyPrefixes.contains(where: key.hasPrefix) }
 
     /// What would become of a setting if its backend were in use.

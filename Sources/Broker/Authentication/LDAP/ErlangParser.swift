@@ -1,4 +1,3 @@
-/// Why a text is not an Erlang term.
 package struct ErlangSyntaxError: Error {
     /// Completes "expected …".
     package let expected: String
@@ -7,7 +6,6 @@ package struct ErlangSyntaxError: Error {
     let excerpt: String
 }
 
-/// Parses the text of an ``ErlangTerm``.
 struct ErlangParser {
     private static let depthLimit = 64
     private static let escapes: [Unicode.Scalar: UInt8] = [

@@ -1,6 +1,5 @@
 import Topology
 
-/// Evaluates queries against a directory.
 package final class LDAPEvaluator {
     /// The most groups that one search for a nested group visits.
     private static let groupLimit = 1_000

@@ -8,7 +8,6 @@ import Topology
 final class HTTPBackend: Authenticator {
     fileprivate typealias Parameters = [(name: String, value: [UInt8])]
 
-    /// The service's answer.
     fileprivate enum Verdict: Sendable {
         case allow(tags: [String])
         case deny(reason: String)
