@@ -6,19 +6,15 @@ struct FederationCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "federation",
         abstract: "Manages federation upstreams, and shows the links that policies create to them.",
-        subcommands: [List.self, Set.self, Delete.self, Pause.self, Resume.self, Status.self, Restart.self])
+        subcommands: [
+            LinkListCommand<List>.self, Set.self, LinkActionCommand<Delete>.self, LinkActionCommand<Pause>.self,
+            LinkActionCommand<Resume>.self, LinkListCommand<Status>.self, Restart.self,
+        ])
 
-    struct List: LinkListCommand {
+    enum List: LinkResource {
         static let configuration = CommandConfiguration(
             commandName: "list", abstract: "Lists upstreams, without the credentials in their URIs.")
         static let resource = "federation-upstreams"
-
-        @OptionGroup var connection: NodeOptions
-
-        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
-        var vhost: String?
-
-        @OptionGroup var format: FormatOption
 
         static func table(_ items: [JSON]) -> String { LinkListing.upstreams(items) }
     }
@@ -62,59 +58,43 @@ struct FederationCommand: AsyncParsableCommand {
         }
     }
 
-    struct Delete: NodeCommand {
+    enum Delete: LinkAction {
         static let configuration = CommandConfiguration(
             commandName: "delete",
             abstract: "Deletes an upstream and its links. Exits with 1 if the upstream does not exist.")
+        static let kind = LinkKind.upstream
 
-        @OptionGroup var link: LinkArguments
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await delete(
-                link.described(as: "upstream"), at: ["parameters", "federation-upstream"] + link.path, by: client)
+        static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure) {
+            try await client.delete(["parameters", "federation-upstream"] + path)
         }
     }
 
-    struct Pause: NodeCommand {
+    enum Pause: LinkAction {
         static let configuration = CommandConfiguration(
             commandName: "pause",
             abstract: "Stops all links to an upstream until it is resumed.")
+        static let kind = LinkKind.upstream
 
-        @OptionGroup var link: LinkArguments
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await put(
-                link.described(as: "upstream"), at: ["federation-upstreams"] + link.path + ["pause"], by: client)
+        static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure) {
+            try await client.put(["federation-upstreams"] + path + ["pause"], [:])
         }
     }
 
-    struct Resume: NodeCommand {
+    enum Resume: LinkAction {
         static let configuration = CommandConfiguration(
             commandName: "resume",
             abstract: "Starts the links to a paused upstream, including one that an earlier release stored.")
+        static let kind = LinkKind.upstream
 
-        @OptionGroup var link: LinkArguments
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await put(
-                link.described(as: "upstream"), at: ["federation-upstreams"] + link.path + ["resume"], by: client)
+        static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure) {
+            try await client.put(["federation-upstreams"] + path + ["resume"], [:])
         }
     }
 
-    struct Status: LinkListCommand {
+    enum Status: LinkResource {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Lists federation links with their state and progress.")
         static let resource = "federation-links"
-
-        @OptionGroup var connection: NodeOptions
-
-        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
-        var vhost: String?
-
-        @OptionGroup var format: FormatOption
 
         static func table(_ items: [JSON]) -> String { LinkListing.federationLinks(items) }
     }

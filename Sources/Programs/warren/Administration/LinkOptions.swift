@@ -55,28 +55,59 @@ struct LinkArguments: ParsableArguments {
     func described(as kind: String) -> String { "\(kind) '\(name)' in virtual host '\(vhost.name)'" }
 }
 
-/// A command that lists shovels, upstreams or federation links, of one virtual host or of all.
-protocol LinkListCommand: NodeCommand {
-    var format: FormatOption { get }
-    var vhost: String? { get }
+/// An API resource that lists shovels, upstreams or federation links.
+protocol LinkResource: Sendable {
+    static var configuration: CommandConfiguration { get }
     static var resource: String { get }
     static func table(_ items: [JSON]) -> String
 }
 
-extension LinkListCommand {
+struct LinkListCommand<Resource: LinkResource>: NodeCommand {
+    static var configuration: CommandConfiguration { Resource.configuration }
+
+    @OptionGroup var connection: NodeOptions
+    @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
+    var vhost: String?
+    @OptionGroup var format: FormatOption
+
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-        let path = [Self.resource] + (vhost.map { [$0] } ?? [])
+        let path = [Resource.resource] + (vhost.map { [$0] } ?? [])
         let what = vhost.map { "virtual host '\($0)'" } ?? "support for shovels and federation on this node"
         let found = try await finding(what) { () throws(ManagementFailure) in try await client.get(path) }
-        print(format.isJSON ? found.description : Self.table(found.array ?? []))
+        print(format.isJSON ? found.description : Resource.table(found.array ?? []))
         return true
     }
 }
 
-extension NodeCommand {
-    /// Asks the API to pause or resume something, and names it if it does not exist.
-    func put(_ thing: String, at path: [String], by client: ManagementClient) async throws(ManagementFailure) -> Bool {
-        try await finding(thing) { () throws(ManagementFailure) in try await client.put(path, [:]) }
-        return true
+enum LinkKind { case shovel, upstream }
+
+/// An API request that changes one existing shovel or upstream.
+protocol LinkAction: Sendable {
+    static var configuration: CommandConfiguration { get }
+    static var kind: LinkKind { get }
+    static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure)
+}
+
+struct LinkActionCommand<Action: LinkAction>: NodeCommand {
+    static var configuration: CommandConfiguration { Action.configuration }
+
+    @OptionGroup var link: LinkArguments
+    @OptionGroup var connection: NodeOptions
+
+    func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+        do throws(ManagementFailure) {
+            try await Action.send(link.path, by: client)
+            return true
+        } catch {
+            guard case .refused(404, _) = error else { throw error }
+            guard Action.kind == .shovel else {
+                throw .refused(status: 404, reason: "there is no \(link.described(as: "upstream"))")
+            }
+            _ = try await link.staticShovel(after: error, client)
+            throw .refused(
+                status: 405,
+                reason: "shovel '\(link.name)' is static: change shovel.static.\(link.name).* or advanced.config on "
+                    + "every node, and restart a node")
+        }
     }
 }

@@ -85,7 +85,8 @@ struct MQTTCommands: AsyncParsableCommand {
         }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            var (sessions, matching) = ([JSON](), 0)
+            var sessions = [JSON]()
+            var matching = 0
             repeat {
                 let after = sessions.last?["client_id"]?.string ?? ""
                 let query =
@@ -93,7 +94,8 @@ struct MQTTCommands: AsyncParsableCommand {
                     + (byBacklog ? "&sort=queued_messages" : bySize ? "&sort=queued_bytes" : "")
                 let page = try await read(vhost, "sessions", query: query, by: client)
                 guard !page.items.isEmpty else { break }
-                (sessions, matching) = (sessions + page.items, page.matching)
+                sessions += page.items
+                matching = page.matching
             } while !byBacklog && !bySize && sessions.count < min(count, matching)
             print(format.isJSON ? JSON.array(sessions).description : MQTTListing.sessions(sessions, LocalClock()))
             if matching == 0 && !format.isJSON { complain("none in virtual host '\(vhost.name)'; see --vhost") }

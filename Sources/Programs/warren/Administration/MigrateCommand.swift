@@ -115,10 +115,15 @@ struct MigrateCommand: NodeCommand {
             return true
         }
         let (login, addresses) = try source.resolve()
-        (options.sources, options.streamSources) = (addresses, try source.streamAddresses())
-        (options.copiesStreams, options.streamClients) = (!emptyStreams, streamClient)
-        (options.maxShovels, options.prefetch, options.quietPeriod) = (maxShovels, prefetch, .seconds(quietPeriod))
-        (options.waitsForConsumers, options.skipsUnsupported) = (!withoutConsumers, skipUnsupported)
+        options.sources = addresses
+        options.streamSources = try source.streamAddresses()
+        options.copiesStreams = !emptyStreams
+        options.streamClients = streamClient
+        options.maxShovels = maxShovels
+        options.prefetch = prefetch
+        options.quietPeriod = .seconds(quietPeriod)
+        options.waitsForConsumers = !withoutConsumers
+        options.skipsUnsupported = skipUnsupported
         var migrator = try await Migrator(from: login, to: client, options: options) { output.show($0) }
         if finish {
             if try await migrator.finish() { return true }

@@ -6,19 +6,15 @@ struct ShovelCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shovel",
         abstract: "Manages shovels, which move messages between queues, exchanges and brokers.",
-        subcommands: [List.self, Show.self, Create.self, Delete.self, Pause.self, Resume.self, Restart.self])
+        subcommands: [
+            LinkListCommand<List>.self, Show.self, Create.self, LinkActionCommand<Delete>.self,
+            LinkActionCommand<Pause>.self, LinkActionCommand<Resume>.self, LinkActionCommand<Restart>.self,
+        ])
 
-    struct List: LinkListCommand {
+    enum List: LinkResource {
         static let configuration = CommandConfiguration(
             commandName: "list", abstract: "Lists shovels with their state and progress.")
         static let resource = "shovels"
-
-        @OptionGroup var connection: NodeOptions
-
-        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
-        var vhost: String?
-
-        @OptionGroup var format: FormatOption
 
         static func table(_ items: [JSON]) -> String { LinkListing.shovels(items) }
     }
@@ -133,70 +129,54 @@ struct ShovelCommand: AsyncParsableCommand {
         }
     }
 
-    struct Delete: NodeCommand {
+    enum Delete: LinkAction {
         static let configuration = CommandConfiguration(
             commandName: "delete",
             abstract: "Deletes a shovel. Exits with 1 if the shovel does not exist.")
+        static let kind = LinkKind.shovel
 
-        @OptionGroup var link: LinkArguments
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await link.changeShovel(client) { () throws(ManagementFailure) in
-                try await client.delete(["parameters", "shovel"] + link.path)
-            }
+        static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure) {
+            try await client.delete(["parameters", "shovel"] + path)
         }
     }
 
-    struct Pause: NodeCommand {
+    enum Pause: LinkAction {
         static let configuration = CommandConfiguration(
             commandName: "pause",
             abstract: "Stops a shovel until it is resumed. Its messages wait at the source.")
+        static let kind = LinkKind.shovel
 
-        @OptionGroup var link: LinkArguments
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await link.changeShovel(client) { () throws(ManagementFailure) in
-                try await client.put(["shovels", "vhost"] + link.path + ["pause"], [:])
-            }
+        static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure) {
+            try await client.put(["shovels", "vhost"] + path + ["pause"], [:])
         }
     }
 
-    struct Resume: NodeCommand {
+    enum Resume: LinkAction {
         static let configuration = CommandConfiguration(
             commandName: "resume",
             abstract: "Starts a paused shovel, including one that an earlier release stored.")
+        static let kind = LinkKind.shovel
 
-        @OptionGroup var link: LinkArguments
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await link.changeShovel(client) { () throws(ManagementFailure) in
-                try await client.put(["shovels", "vhost"] + link.path + ["resume"], [:])
-            }
+        static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure) {
+            try await client.put(["shovels", "vhost"] + path + ["resume"], [:])
         }
     }
 
-    struct Restart: NodeCommand {
+    enum Restart: LinkAction {
         static let configuration = CommandConfiguration(
             commandName: "restart",
             abstract: "Closes a shovel's connections and opens them again.")
+        static let kind = LinkKind.shovel
 
-        @OptionGroup var link: LinkArguments
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await link.changeShovel(client) { () throws(ManagementFailure) in
-                try await client.delete(["shovels", "vhost"] + link.path + ["restart"])
-            }
+        static func send(_ path: [String], by client: ManagementClient) async throws(ManagementFailure) {
+            try await client.delete(["shovels", "vhost"] + path + ["restart"])
         }
     }
 }
 
 extension LinkArguments {
     /// Returns the status of the static shovel of this name, if a request has failed to find a dynamic one.
-    fileprivate func staticShovel(
+    func staticShovel(
         after failure: ManagementFailure, _ client: ManagementClient
     ) async throws(ManagementFailure) -> [String: JSON] {
         guard case .refused(404, _) = failure else { throw failure }
@@ -207,20 +187,5 @@ extension LinkArguments {
             throw .refused(status: 404, reason: "there is no \(described(as: "shovel"))")
         }
         return status
-    }
-
-    fileprivate func changeShovel(
-        _ client: ManagementClient, _ change: () async throws(ManagementFailure) -> Void
-    ) async throws(ManagementFailure) -> Bool {
-        do throws(ManagementFailure) {
-            try await change()
-            return true
-        } catch {
-            _ = try await staticShovel(after: error, client)
-            throw .refused(
-                status: 405,
-                reason: "shovel '\(name)' is static: change shovel.static.\(name).* or advanced.config on every node, "
-                    + "and restart a node")
-        }
     }
 }

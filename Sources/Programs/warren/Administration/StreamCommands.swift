@@ -99,11 +99,13 @@ struct StreamCommands: AsyncParsableCommand {
         }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let (clock, isJSON) = (LocalClock(), json || format.isJSON)
+            let clock = LocalClock()
+            let isJSON = json || format.isJSON
             let limit = count ?? (follow ? Int.max : Read.defaultCount)
             let isArray = isJSON && !follow
             var position = from.map { "\($0.member)=\($0.value)" } ?? "offset=first"
-            var (printed, end) = (0, Int64?.none)
+            var printed = 0
+            var end: Int64?
             while printed < limit {
                 let query = "\(position)&count=\(limit - printed)" + (truncate.map { "&truncate=\($0)" } ?? "")
                 let page = try await finding(stream.description) { () throws(ManagementFailure) in
@@ -204,7 +206,8 @@ struct StreamCommands: AsyncParsableCommand {
             let result = try await finding(stream.description) { () throws(ManagementFailure) in
                 try await client.post(stream.path + ["truncate"], [before.member: .string(before.value)], isOnce: true)
             }
-            let (removed, first) = (result["removed"]?.integer ?? 0, result["first_offset"]?.text ?? "")
+            let removed = result["removed"]?.integer ?? 0
+            let first = result["first_offset"]?.text ?? ""
             let text = "Removed \(removed) message\(removed == 1 ? "" : "s"). The stream now starts at offset \(first)."
             print(format.isJSON ? result.description : text)
             return true

@@ -97,7 +97,8 @@ struct HoldFaultCommand: LocalSubcommand {
         switch fault {
         case .partition:
             let scope = try NetworkScope(node, peer: nil, direction: nil)
-            let (partitioner, name) = (Partitioner(cluster), "\(node.number)/failover")
+            let partitioner = Partitioner(cluster)
+            let name = "\(node.number)/failover"
             try await partitioner.prepare()
             try HeldFault.hold("failover", in: cluster) { _ in
                 try hold(try partitioner.arm(scope, name: name))

@@ -5,15 +5,10 @@ import Logging
 ///
 /// The format is that of swift-log's `StreamLogHandler` plus milliseconds, because a failover takes under a second.
 struct OneLineLogHandler: LogHandler {
-    private let label: String
-    private let stream: any TextOutputStream & Sendable
+    let label: String
+    let stream: any TextOutputStream & Sendable
     var logLevel = Logger.Level.info
     var metadata = Logger.Metadata()
-
-    init(label: String, stream: any TextOutputStream & Sendable) {
-        self.label = label
-        self.stream = stream
-    }
 
     subscript(metadataKey key: String) -> Logger.Metadata.Value? {
         get { metadata[key] }

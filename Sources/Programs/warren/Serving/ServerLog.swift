@@ -10,7 +10,8 @@ extension Logger {
     ///
     /// - Throws: when the file cannot be written.
     static func forServer(_ configuration: ServerConfiguration) throws(ConfigurationError) -> Logger {
-        let (log, name) = (configuration.log, configuration.nodeName)
+        let log = configuration.log
+        let name = configuration.nodeName
         var handlers: [any LogHandler] = []
         if log.writesConsole {
             handlers.append(log.handler(log.console, name: name, to: DescriptorStream(descriptor: STDERR_FILENO)))
@@ -70,11 +71,6 @@ private struct JSONLogHandler: LogHandler {
     let stream: any TextOutputStream & Sendable
     var logLevel = Logger.Level.info
     var metadata = Logger.Metadata()
-
-    init(node: String, stream: any TextOutputStream & Sendable) {
-        self.node = node
-        self.stream = stream
-    }
 
     subscript(metadataKey key: String) -> Logger.Metadata.Value? {
         get { metadata[key] }
