@@ -17,13 +17,13 @@ package final class GatewayLoop {
 
     /// The time of the last timer tick; see `receive` for the interval.
     package private(set) var now: Instant
-    private var random: SeededRandom
-    /// The last serial number, the last generation of a queue client, and the time of the last sweep.
-    private var last: (serial: UInt64, generation: UInt32, sweep: Instant) = (0, 0, .zero)
-    /// Incremented on every topology change. A cached route is valid for one generation.
-    package internal(set) var topologyGeneration: UInt64 = 1
+    private var lastSweep = Instant.zero
+    private var identifiers: IdentifierSource
     /// Tracks how far the local metadata replica is confirmed to be up to date.
     var freshness = MetadataFreshness()
+    package var topologyGeneration: UInt64 { freshness.topologyGeneration }
+    /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
+    var allowsNonUTF8 = false
 
     var alarms: Alarms
     /// The memory budget for large message bodies.
@@ -60,7 +60,7 @@ package final class GatewayLoop {
     package internal(set) var statistics = Statistics()
 
     /// - Parameters:
-    ///   - node: must outlive the broker.
+    ///   - node: must outlive the gateway.
     ///   - loop: the loop's number within the node.
     ///   - connectionCount: shared by all loops of the node.
     ///   - seed: entropy for generated names.
@@ -81,7 +81,7 @@ package final class GatewayLoop {
         #if TEST_HOOKS
             sabotage = configuration.sabotage.map { Sabotage($0) }
         #endif
-        random = SeededRandom(seed: seed)
+        identifiers = IdentifierSource(seed: seed)
         schedule = ConnectionSchedule(now: now)
         self.now = now
     }
@@ -168,9 +168,9 @@ package final class GatewayLoop {
             for connection in connections.values { connection.deadlines.lastReceived = now }
         }
         self.now = now
-        guard now - last.sweep >= Interval.milliseconds(100) else { return }
-        let isHalfSecond = now.nanoseconds / 500_000_000 != last.sweep.nanoseconds / 500_000_000
-        last.sweep = now
+        guard now - lastSweep >= Interval.milliseconds(100) else { return }
+        let isHalfSecond = now.nanoseconds / 500_000_000 != lastSweep.nanoseconds / 500_000_000
+        lastSweep = now
         if isMainLoop { reportUsage() }
         failRequests()
         lease.answerDeclarations()
@@ -276,30 +276,23 @@ package final class GatewayLoop {
     }
 
     /// Returns a number that is unique on this event loop.
-    func nextNumber() -> UInt64 {
-        last.serial += 1
-        return last.serial
-    }
+    func nextNumber() -> UInt64 { identifiers.nextNumber() }
 
     /// Returns a number that is unique on this node in this incarnation; see `GatewayID.init(of:on:)`.
     func nextSerial() -> UInt64 { gateway.serial(nextNumber()) }
 
     /// Returns a number from the event loop's seeded pseudorandom generator.
-    package func randomNumber() -> UInt64 { random.next() }
+    package func randomNumber() -> UInt64 { identifiers.randomNumber() }
 
     /// Generates a name in RabbitMQ's format: the prefix and 22 random base64url characters.
-    package func uniqueName(_ prefix: String) -> String {
-        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_")
-        return prefix + String((0..<22).map { _ in letters[Int(random.next(below: 64))] })
-    }
+    package func uniqueName(_ prefix: String) -> String { prefix + identifiers.randomName() }
 
     // MARK: Queues
 
     /// Returns this event loop's handle for a queue, and creates it on first use.
     func handle(for group: GroupID) -> QueueHandle {
         if let known = queues[group] { return known }
-        last.generation += 1
-        let handle = QueueHandle(group: group, broker: self, generation: last.generation)
+        let handle = QueueHandle(group: group, broker: self, generation: identifiers.nextClientGeneration())
         queues[group] = handle
         let (leader, term) = node.leader(of: group)
         handle.client.leaderChanged(to: leader, term: term)

@@ -28,7 +28,8 @@ extension GatewayMessage {
             writer.write(UInt8(14))
             writer.writeVarint(UInt64(resources.alarms.rawValue))
             // The maximum value means that a measurement is unavailable.
-            let (reading, limits) = (resources.reading, resources.limits)
+            let reading = resources.reading
+            let limits = resources.limits
             for number in [reading.memoryUsed ?? .max, limits.memory, reading.diskFree ?? .max, limits.diskFree] {
                 writer.writeVarint(number)
             }

@@ -25,10 +25,14 @@ struct ClientCharge {
     ///   - own: the bytes that are held for this connection alone.
     ///   - unread: the bytes of its output that wait, including shared ones.
     mutating func update(own: Int, unread: Int, accepted total: Int, now: Instant) {
-        if !hasUnread || total - accepted >= ClientCharge.step { (accepted, lastProgress) = (total, now) }
+        if !hasUnread || total - accepted >= ClientCharge.step {
+            accepted = total
+            lastProgress = now
+        }
         hasUnread = unread >= ClientCharge.step
         // The budget recounts only connections with a nonzero charge.
-        (bytes, drift) = (own == 0 && hasUnread ? 1 : own, 0)
+        bytes = own == 0 && hasUnread ? 1 : own
+        drift = 0
     }
 
     func isStalled(now: Instant) -> Bool { hasUnread && now - lastProgress > ClientCharge.timeout }

@@ -133,7 +133,8 @@ package final class ConnectionOutput {
     private func noteWritten(_ count: Int) {
         sentBytes &+= UInt64(count)
         if bytes.count > ConnectionOutput.keptSize { bytes = ByteWriter() } else { bytes.removeAll() }
-        (holdsMemory, lastSent) = (true, broker.now)
+        holdsMemory = true
+        lastSent = broker.now
         noteGrowth(count)
         checkBacklog()
     }
@@ -190,14 +191,17 @@ package final class ConnectionOutput {
         guard bytes.isEmpty && now - lastSent > ConnectionOutput.idleTime else {
             return lastSent + ConnectionOutput.idleTime
         }
-        (holdsMemory, partEnds) = (false, [])
+        holdsMemory = false
+        partEnds = []
         bytes = ByteWriter()
         return nil
     }
 
     /// Drops the references to subscriptions, and the connection's part of the node's unread replies.
     func close() {
-        (autoAcks, throttled, backlog) = ([], [], nil)
+        autoAcks = []
+        throttled = []
+        backlog = nil
         reportReplies(0, socketKeepsUp: true)
     }
 
@@ -215,13 +219,16 @@ package final class ConnectionOutput {
 
     func updateCharge() {
         let budget = broker.clientBudget
-        var (own, waiting) = (0, 0)
+        var own = 0
+        var waiting = 0
         if connection.phase != .disconnected {
-            (own, waiting) = (socket.ownBytes + waitingForCredit + connection.heldInput.bytes, socket.waitingBytes)
+            own = socket.ownBytes + waitingForCredit + connection.heldInput.bytes
+            waiting = socket.waitingBytes
             socket.setNarrow(!socket.isEmpty || budget.isTight)
         }
         let accepted = Int(truncatingIfNeeded: sentBytes) - waiting
-        let (old, wasWaiting) = (charge.bytes, charge.hasUnread)
+        let old = charge.bytes
+        let wasWaiting = charge.hasUnread
         charge.update(
             own: own, unread: connection.phase == .disconnected ? 0 : waiting + interruptedBytes, accepted: accepted,
             now: broker.now)

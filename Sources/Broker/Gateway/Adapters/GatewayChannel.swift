@@ -135,7 +135,10 @@ package final class GatewayChannel {
         broker.noteEnded(in: access.vhost) { $0.messages += traffic }
         subscriptions.end()
         namedTransactions.end()
-        (adapter, replyNames, transaction, streams) = (nil, [], nil, nil)
+        adapter = nil
+        replyNames = []
+        transaction = nil
+        streams = nil
         publisher.end()
         let open = sessions.values.sorted { $0.id < $1.id }
         sessions.removeAll()

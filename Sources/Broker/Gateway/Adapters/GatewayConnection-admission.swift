@@ -48,7 +48,10 @@ extension GatewayConnection {
 
     private func request(_ credentials: Credentials, vhost: String?) -> LoginRequest {
         var client = LoginClient(clientProtocol, address: endpoints.peerHost, isLoopback: endpoints.isLoopback)
-        if let clientID { (client.id, client.vhost) = (clientID.text, vhost) }
+        if let clientID {
+            client.id = clientID.text
+            client.vhost = vhost
+        }
         return LoginRequest(credentials, from: client)
     }
 

@@ -93,7 +93,8 @@ package final class GatewayConnection {
         precondition(adapter == nil, "a connection has one adapter")
         clientProtocol = Adapter.clientProtocol
         let adapter = Adapter(self)
-        (self.adapter, socketAdapter) = (adapter, adapter)
+        self.adapter = adapter
+        socketAdapter = adapter
         return adapter
     }
 
@@ -286,7 +287,9 @@ package final class GatewayConnection {
                 traffic.sentBytes += output.sentBytes
             }
         }
-        (adapter, socketAdapter, phase) = (nil, nil, .disconnected)
+        adapter = nil
+        socketAdapter = nil
+        phase = .disconnected
         output.release()
         broker.forget(self)
     }

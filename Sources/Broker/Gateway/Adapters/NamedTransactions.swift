@@ -115,10 +115,12 @@ package final class NamedTransactions {
         let parts = channels.compactMap { owner in owner.open[name].map { (owner: owner, recording: $0) } }
         guard !parts.isEmpty else { return done(.success([])) }
         let transactions = parts.map { $0.owner.channel.beginTransactions() }
-        var (awaited, firstRefusal) = (parts.count, Refusal?.none)
+        var awaited = parts.count
+        var firstRefusal: Refusal?
         for (owner, recording) in parts where !owner.channel.hasEnded {
             owner.replay(recording) { refusal in
-                (awaited, firstRefusal) = (awaited - 1, firstRefusal ?? refusal)
+                awaited -= 1
+                firstRefusal = firstRefusal ?? refusal
                 guard awaited == 0 else { return }
                 if let firstRefusal { return done(.failure(firstRefusal)) }
                 Transaction.commit(transactions) { refusal in
@@ -159,7 +161,8 @@ package final class NamedTransactions {
                 if isTooLate(tags, settlement) { return done(Transaction.revokedDelivery) }
                 channel.subscriptions.settle(tags: tags, settlement, annotations: annotations)
             case .publish(let exchange, let key, let properties, let body, let format):
-                var (isLoopWaiting, isRouted) = (true, false)
+                var isLoopWaiting = true
+                var isRouted = false
                 channel.publisher.publish(body, to: exchange, key: key, properties: properties, format: format) {
                     [self] refusal in
                     if let refusal { return done(refusal) }

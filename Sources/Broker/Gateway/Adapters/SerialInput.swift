@@ -53,17 +53,22 @@ package final class SerialInput {
     }
 
     /// Ends the pending operation. The adapter then calls `receive` without new input.
-    package func unpause() { (pausedSince, overtake) = (nil, nil) }
+    package func unpause() {
+        pausedSince = nil
+        overtake = nil
+    }
 
     /// Lets frames such as acknowledgements pass the pending operation, from the next `receive` on.
     package func allowOvertaking(_ overtake: @escaping (UnsafeRawBufferPointer) -> Overtaking) {
-        (self.overtake, passedBytes) = (overtake, 0)
+        self.overtake = overtake
+        passedBytes = 0
     }
 
     /// Executes the frames that may overtake, and removes them so that they do not accumulate during a long operation.
     private func executeOutOfTurn() {
         let end = start + passedBytes
-        var (offset, hasExecuted) = (end, false)
+        var offset = end
+        var hasExecuted = false
         var kept = ByteWriter()
         buffer.withUnsafeBytes { bytes in
             scanning: while offset < bytes.count, let overtake {
@@ -71,10 +76,13 @@ package final class SerialInput {
                 switch overtake(rest) {
                 case .incomplete: break scanning
                 case .barrier: self.overtake = nil
-                case .executed(let size): (offset, hasExecuted) = (offset + size, true)
+                case .executed(let size):
+                    offset += size
+                    hasExecuted = true
                 case .kept(let size):
                     kept.write(UnsafeRawBufferPointer(rebasing: rest[..<size]))
-                    (offset, passedBytes) = (offset + size, passedBytes + size)
+                    offset += size
+                    passedBytes += size
                 }
             }
         }
@@ -132,7 +140,10 @@ package final class SerialInput {
     /// Discards all input, now and in the future.
     package func close() {
         frameIsComplete()
-        (isClosed, pausedSince, channel, overtake) = (true, nil, nil, nil)
+        isClosed = true
+        pausedSince = nil
+        channel = nil
+        overtake = nil
         setHeldBytes(0)
         if !isParsing { buffer = ByteWriter() }
     }

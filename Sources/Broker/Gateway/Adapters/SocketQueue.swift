@@ -13,7 +13,10 @@ package struct OutgoingBody {
     /// - Parameters:
     ///   - bytes: must stay valid while this value is used.
     ///   - owner: their memory, if that may be kept.
-    package init(_ bytes: UnsafeRawBufferPointer, owner: Bytes? = nil) { (self.bytes, self.owner) = (bytes, owner) }
+    package init(_ bytes: UnsafeRawBufferPointer, owner: Bytes? = nil) {
+        self.bytes = bytes
+        self.owner = owner
+    }
 
     package init(_ shared: SharedBody) {
         self.init(shared.bytes.withUnsafeBytes { $0 })
@@ -51,7 +54,8 @@ final class SocketQueue {
     private var isNarrow = false
 
     init(_ transport: any ConnectionTransport, _ broker: GatewayLoop) {
-        (self.transport, self.broker) = (transport, broker)
+        self.transport = transport
+        self.broker = broker
     }
 
     var isEmpty: Bool { segments.isEmpty }
@@ -67,7 +71,8 @@ final class SocketQueue {
     }
 
     func write(_ head: UnsafeRawBufferPointer, _ body: inout OutgoingBody, _ range: Range<Int>) {
-        var (head, range) = (head, range)
+        var head = head
+        var range = range
         while !range.isEmpty, segments.isEmpty, mayWrite {
             range = writeSlice(head, body.bytes, range)
             head = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -109,7 +114,12 @@ final class SocketQueue {
             }
             queuedBytes -= first.head.count + first.range.count - rest.count
             headBytes -= first.head.count
-            if rest.isEmpty { segments.popFirst() } else { (segments[0].head, segments[0].range) = (Bytes(), rest) }
+            if rest.isEmpty {
+                segments.popFirst()
+            } else {
+                segments[0].head = Bytes()
+                segments[0].range = rest
+            }
         }
         return !segments.isEmpty && transport.isWritable
     }
@@ -121,5 +131,9 @@ final class SocketQueue {
         transport.setHighWater(isNarrow ? SocketQueue.narrowSize : broker.configuration.outputHighWater)
     }
 
-    func removeAll() { (segments, queuedBytes, headBytes) = (Ring(), 0, 0) }
+    func removeAll() {
+        segments = Ring()
+        queuedBytes = 0
+        headBytes = 0
+    }
 }

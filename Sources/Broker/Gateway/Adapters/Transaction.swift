@@ -47,7 +47,9 @@ package final class Transaction {
 
     private func forgetSettlements() {
         settlements.removeAll()
-        (annotations, removals, heldCount) = ([], [], 0)
+        annotations = []
+        removals = []
+        heldCount = 0
     }
 
     /// - Parameter done: called once, unless the channel ends first. After a refusal the adapter must end the channel,
@@ -63,10 +65,12 @@ package final class Transaction {
         let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
         let replacedBefore = replacedConsumers()
         let namedQueues: [GroupID] = parts.flatMap { Array($0.channel.publisher.held.namedQueues) }
-        var (awaited, isComplete) = (parts.count, true)
+        var awaited = parts.count
+        var isComplete = true
         for part in parts where !part.channel.hasEnded {
             part.store(settlingIn: parts.count == 1 ? sessions : nil) { isStored in
-                (awaited, isComplete) = (awaited - 1, isComplete && isStored)
+                awaited -= 1
+                isComplete = isComplete && isStored
                 guard awaited == 0 else { return }
                 // A queue that is deleted before it has stored a message does not count as having refused it.
                 let losesResult = parts.contains { !$0.removals.isEmpty && $0.isAnyDeleted(namedQueues) }
@@ -134,7 +138,8 @@ package final class Transaction {
         channel.publisher.takeConfirms { if !$0.isAck { isPartial = true } }
         guard channel.publisher.unconfirmed == 0 else { return }
         let isStored = !isPartial
-        (completion, isPartial) = (nil, false)
+        completion = nil
+        isPartial = false
         done(isStored)
     }
 }

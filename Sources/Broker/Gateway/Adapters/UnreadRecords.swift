@@ -17,11 +17,15 @@ struct UnreadRecords {
 
     mutating func add(_ range: Range<Int>, now: Instant) {
         if bytes == 0 { lastProgress = now }
-        (bytes, end) = (bytes + range.count, range.upperBound)
+        bytes += range.count
+        end = range.upperBound
     }
 
     mutating func noteAccepted(_ total: Int, now: Instant) {
-        if total > accepted { (accepted, lastProgress) = (total, now) }
+        if total > accepted {
+            accepted = total
+            lastProgress = now
+        }
         bytes = max(0, min(bytes, end - total))
     }
 

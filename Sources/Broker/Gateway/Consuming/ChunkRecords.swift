@@ -18,7 +18,10 @@ struct ChunkRecords {
     /// Where the current sub-batch ends.
     private var subBatchEnd: (offset: UInt64, position: Int)?
 
-    init(_ chunk: StreamChunk) { (self.chunk, offset) = (chunk, chunk.firstOffset) }
+    init(_ chunk: StreamChunk) {
+        self.chunk = chunk
+        offset = chunk.firstOffset
+    }
 
     var isAtEnd: Bool { offset >= chunk.endOffset }
 
@@ -35,14 +38,16 @@ struct ChunkRecords {
                 guard let inner, inner.subBatch == nil else { return skip(to: end.offset) }
                 return record(inner.payload)
             }
-            (position, subBatchEnd) = (end.position, nil)
+            position = end.position
+            subBatchEnd = nil
         }
         guard let entry = StreamEntry(in: data, at: position), entry.recordCount > 0 else {
             return skip(to: chunk.endOffset)
         }
         guard let subBatch = entry.subBatch else { return record(entry.payload) }
         let endOffset = min(offset + UInt64(entry.recordCount), chunk.endOffset)
-        (position, subBatchEnd) = (entry.payload.lowerBound, (endOffset, entry.payload.upperBound))
+        position = entry.payload.lowerBound
+        subBatchEnd = (endOffset, entry.payload.upperBound)
         return subBatch.compression == 0 ? next(in: data) : skip(to: endOffset)
     }
 

@@ -2,10 +2,15 @@ package import Primitives
 
 /// How fast a consumer acknowledges. It is sampled from the consumer's counters, so it costs nothing per message.
 package struct ConsumerPace: Sendable {
+    private struct Sample {
+        var acknowledged: UInt64 = 0
+        var at = Instant.zero
+    }
+
     private static let interval = Interval.seconds(5)
 
-    private var older = (acknowledged: UInt64(0), at: Instant.zero)
-    private var newer = (acknowledged: UInt64(0), at: Instant.zero)
+    private var older = Sample()
+    private var newer = Sample()
     private var answered: UInt64 = 0
     /// Acknowledgements a second, over the last five to ten seconds.
     package private(set) var rate = 0.0
@@ -19,16 +24,19 @@ package struct ConsumerPace: Sendable {
         let answered = delivered &- UInt64(truncatingIfNeeded: held)
         if held == 0 { quietSince = nil } else if quietSince == nil || answered != self.answered { quietSince = now }
         self.answered = answered
+        let current = Sample(acknowledged: acknowledged, at: now)
         if newer.at == .zero {
-            (older, newer) = ((acknowledged, now), (acknowledged, now))
+            older = current
+            newer = current
         } else if now - newer.at >= ConsumerPace.interval + ConsumerPace.interval {
             // The consumer was idle and not sampled, so its acknowledgements since then are recent.
-            (older, newer) = (
-                (newer.acknowledged, Instant(nanoseconds: now.nanoseconds - ConsumerPace.interval.nanoseconds)),
-                (acknowledged, now)
-            )
+            older = Sample(
+                acknowledged: newer.acknowledged,
+                at: Instant(nanoseconds: now.nanoseconds - ConsumerPace.interval.nanoseconds))
+            newer = current
         } else if now - newer.at >= ConsumerPace.interval {
-            (older, newer) = (newer, (acknowledged, now))
+            older = newer
+            newer = current
         }
         let time = max(now - older.at, .seconds(1))
         rate = Double(acknowledged &- older.acknowledged) * 1e9 / Double(time.nanoseconds)

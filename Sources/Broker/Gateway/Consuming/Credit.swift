@@ -33,7 +33,8 @@ package final class Credit {
     }
 
     /// How long a message waits for credit, or for the gate, before other consumers can have it.
-    private static let waitLimits = (credit: Interval.milliseconds(500), gate: Interval.seconds(5))
+    private static let creditWaitLimit = Interval.milliseconds(500)
+    private static let gateWaitLimit = Interval.seconds(5)
 
     /// Nil once the subscription has ended, which breaks the reference cycles.
     private var subscription: Subscription?
@@ -62,7 +63,10 @@ package final class Credit {
     private var isActiveInQueue = false
     private var hasAskedActivity = false
 
-    init(_ subscription: Subscription) { (self.subscription, output) = (subscription, subscription.output) }
+    init(_ subscription: Subscription) {
+        self.subscription = subscription
+        output = subscription.output
+    }
 
     /// Whether so many bytes are buffered here that the queue's leader must pause deliveries.
     private(set) var isOverfull = false
@@ -84,7 +88,8 @@ package final class Credit {
     ///
     /// - Parameter drains: the credit is to be used up now; see ``CreditObserver/drained(available:)``.
     package func grant(_ count: UInt64, drains: Bool = false) {
-        (remaining, drain) = (count, drains ? .wanted : .none)
+        remaining = count
+        drain = drains ? .wanted : .none
         if drains { subscription?.feed?.drainBegan() }
         if count > 0, subscription?.channel.broker.planted(.ignoresCredit) == true { remaining += 1 }
         resume()
@@ -159,11 +164,13 @@ package final class Credit {
         guard let subscription, subscription.state == .active else { return }
         if case .none = drain {} else if remaining == 0 { return finishDrain(available: drain.ready) }
         guard let session = subscription.session else { return }
-        let (configuration, isHeld) = (subscription.channel.broker.configuration, isHeld())
+        let configuration = subscription.channel.broker.configuration
+        let isHeld = isHeld()
         if waiting.isEmpty && !isHeld { setOverfull(false) }
         var ahead = min(remaining, UInt64(configuration.autoAckWindow))
         ahead -= min(ahead, UInt64(waiting.count))
-        let (limit, given) = (received + ahead, max(granted, received))
+        let limit = received + ahead
+        let given = max(granted, received)
         switch drain {
         case .none:
             // More credit is passed on in steps, so that it does not cost a command for each message.
@@ -191,7 +198,8 @@ package final class Credit {
         drainCount += 1
         let serial = drainCount
         // The queue withdraws the credit that it cannot use.
-        (drain, granted) = (.asked(serial: serial), 0)
+        drain = .asked(serial: serial)
+        granted = 0
         session.drain(consumer, limit: limit) { [self] through, ready in
             guard case .asked(serial) = drain else { return }
             drain = .answered(through: through, ready: ready, hasMore: through >= limit && ready > 0)
@@ -200,7 +208,8 @@ package final class Credit {
     }
 
     private func finishDrain(available: UInt64?) {
-        (remaining, drain) = (0, .none)
+        remaining = 0
+        drain = .none
         observer?.drained(available: available)
         update()
     }
@@ -229,12 +238,12 @@ package final class Credit {
         }
         let since = starvedSince ?? now
         starvedSince = since
-        if now - since >= Credit.waitLimits.gate && subscription.mayRequeue {
+        if now - since >= Credit.gateWaitLimit && subscription.mayRequeue {
             // The queue would assign them again at once.
             granted = 0
             session.setCredit(subscription.consumer, limit: 0)
             requeueWaiting(keeping: 0)
-        } else if now - since >= Credit.waitLimits.credit {
+        } else if now - since >= Credit.creditWaitLimit {
             requeueWaiting(keeping: Int(clamping: remaining))
         }
         update()
@@ -254,6 +263,8 @@ package final class Credit {
     func end() {
         requeueWaiting(keeping: 0)
         gate?.remove(self)
-        (subscription, observer, gate) = (nil, nil, nil)
+        subscription = nil
+        observer = nil
+        gate = nil
     }
 }

@@ -46,11 +46,15 @@ final class StreamFeed {
     /// The records at which a shovel stops, because it must not skip them.
     private var unreadable: Range<UInt64>?
     /// Counts drains. Each one refreshes the stream's end offset, which a cursor without credit does not track.
-    private var drains = (begun: 0, asked: 0, answered: 0)
+    private var drainsBegun = 0
+    private var drainsAsked = 0
+    private var drainsAnswered = 0
 
     /// Starts to deliver in a later turn.
     init(_ cursor: StreamCursor, filter: StreamFilter?, for subscription: Subscription) {
-        (self.cursor, self.filter, self.subscription) = (cursor, filter, subscription)
+        self.cursor = cursor
+        self.filter = filter
+        self.subscription = subscription
         selection = subscription.options.filter.isEmpty ? nil : subscription.options.filter
         readsAMQP10 = subscription.options.readsAMQP10
         isStream = cursor.queue.type == .stream
@@ -65,7 +69,9 @@ final class StreamFeed {
 
     func close() {
         cursor.close()
-        (subscription, records, lengths) = (nil, nil, [])
+        subscription = nil
+        records = nil
+        lengths = []
     }
 
     func snapshot(consumed: UInt64) -> StreamConsumerSnapshot {
@@ -118,14 +124,14 @@ final class StreamFeed {
 
     // MARK: Draining
 
-    func drainBegan() { drains.begun += 1 }
+    func drainBegan() { drainsBegun += 1 }
 
     private func continueDrain(_ credit: Credit) {
-        guard cursor.isAtEnd, drains.asked == drains.answered else { return }
-        guard drains.answered < drains.begun else { return credit.streamIsExhausted() }
-        drains.asked = drains.begun
+        guard cursor.isAtEnd, drainsAsked == drainsAnswered else { return }
+        guard drainsAnswered < drainsBegun else { return credit.streamIsExhausted() }
+        drainsAsked = drainsBegun
         cursor.refreshEnd { [self] in
-            drains.answered = drains.asked
+            drainsAnswered = drainsAsked
             wake()
         }
     }

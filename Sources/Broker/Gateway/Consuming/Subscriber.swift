@@ -152,7 +152,8 @@ package struct DeliveryRun: ~Copyable {
     @inline(__always)
     private mutating func nextAdmitted() -> (number: UInt64, envelope: MessageView)? {
         while index < count {
-            let (number, length) = (firstNumber + UInt64(index), bodies.length(of: index))
+            let number = firstNumber + UInt64(index)
+            let length = bodies.length(of: index)
             let message = UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + length])
             index += 1
             offset += length

@@ -38,7 +38,8 @@ extension Subscription {
     /// received, so the queue never assigns its whole backlog at once.
     func slideLimit() {
         guard let limit = slidingLimit, state == .active else { return }
-        let (held, headroom) = (outstanding, Int(Subscription.headroom))
+        let held = outstanding
+        let headroom = Int(Subscription.headroom)
         guard held + headroom / 2 > Int(limit) || held + 4 * headroom < Int(limit) else { return }
         slidingLimit = UInt32(clamping: held + headroom)
         updateWindow()

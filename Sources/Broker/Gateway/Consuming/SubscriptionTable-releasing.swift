@@ -93,7 +93,8 @@ extension SubscriptionTable {
 extension ClosedRange<UInt64> {
     /// Returns the parts of this range of tags that are in none of the others, in ascending order.
     package func subtracting(_ others: [ClosedRange<UInt64>]) -> [ClosedRange<UInt64>] {
-        var (parts, first) = ([ClosedRange<UInt64>](), lowerBound)
+        var parts = [ClosedRange<UInt64>]()
+        var first = lowerBound
         for other in others.filter(overlaps).sorted(by: { $0.lowerBound < $1.lowerBound }) {
             if first < other.lowerBound { parts.append(first...other.lowerBound - 1) }
             first = Swift.max(first, other.upperBound + 1)

@@ -69,7 +69,8 @@ package final class SubscriptionTable {
         subscription.consumer = session.attach(subscription, consumer) { [self, channel] result in
             if case .done = result { return attached(subscription) }
             if !channel.hasEnded {
-                (subscription.attached, subscription.session) = (nil, nil)
+                subscription.attached = nil
+                subscription.session = nil
                 remove(subscription)
                 free(subscription)
             }
@@ -114,7 +115,8 @@ package final class SubscriptionTable {
             throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
         }
         let subscription = add(queue, options, ownTimeout: try options.number("x-consumer-timeout"), state: .attaching)
-        (subscription.subscriber, subscription.attached) = (subscriber, answer)
+        subscription.subscriber = subscriber
+        subscription.attached = answer
         byTag[options.tag] = subscription
         return subscription
     }
@@ -314,7 +316,8 @@ package final class SubscriptionTable {
 
     private func remove(_ subscription: Subscription) {
         if byTag[subscription.tag] === subscription { byTag[subscription.tag] = nil }
-        (subscription.state, subscription.subscriber) = (.cancelled, nil)
+        subscription.state = .cancelled
+        subscription.subscriber = nil
         subscription.feed?.close()
         subscription.credit?.end()
     }
@@ -415,9 +418,13 @@ package final class SubscriptionTable {
         for subscription in consumers { channel.announce("consumer.deleted", subscription.snapshot) }
         for case let subscription? in slots {
             remove(subscription)
-            (subscription.session, subscription.attached) = (nil, nil)
+            subscription.session = nil
+            subscription.attached = nil
         }
-        (slots, freeSlots, cancellations, unacked) = ([], [], [:], UnackedRing())
+        slots = []
+        freeSlots = []
+        cancellations = [:]
+        unacked = UnackedRing()
     }
 
     func holdsMessages(of session: QueueSession) -> Bool {

@@ -181,7 +181,8 @@ extension UnackedRing {
         mutating func add(_ item: Item, _ emit: (UInt32, ClosedRange<UInt64>) -> Void) {
             if item.source != source || item.number != last + 1 {
                 finish(emit)
-                (source, first) = (item.source, item.number)
+                source = item.source
+                first = item.number
             }
             last = item.number
         }

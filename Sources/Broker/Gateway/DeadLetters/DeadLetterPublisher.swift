@@ -215,7 +215,9 @@ final class DeadLetterPublisher {
     private func publishToBridge(
         _ id: DeadLetterID, _ message: Bytes, in vhost: String, isFetched: Bool, keys: [Bytes]?
     ) {
-        let (source, generation, size) = (id.source, broker.node.topology.generation, isFetched ? message.count : 0)
+        let source = id.source
+        let generation = broker.node.topology.generation
+        let size = isFetched ? message.count : 0
         source.letters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
         source.bridgedBytes += size
         bridgedBytes += size

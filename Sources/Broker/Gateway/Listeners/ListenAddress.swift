@@ -18,7 +18,8 @@ package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether `name` matches the host. Either of the two may omit its domain.
     package func isAt(_ name: String) -> Bool {
-        let (own, other) = (host.lowercased(), name.filter { $0 != "[" && $0 != "]" }.lowercased())
+        let own = host.lowercased()
+        let other = name.filter { $0 != "[" && $0 != "]" }.lowercased()
         if own == other { return true }
         let isNumeric = [own, other].contains { $0.contains(":") || $0.allSatisfy { $0.isNumber || $0 == "." } }
         guard !isNumeric, !own.contains(".") || !other.contains(".") else { return false }

@@ -54,7 +54,8 @@ package struct ProxyHeader: Hashable, Sendable {
         guard bytes.count >= 16 else { return nil }
         // The version is 2, and the command is LOCAL or PROXY.
         guard bytes[12] == 0x20 || bytes[12] == 0x21 else { throw .malformed }
-        let (family, length) = (bytes[13] >> 4, 16 + number(at: 14))
+        let family = bytes[13] >> 4
+        let length = 16 + number(at: 14)
         guard bytes.count >= length else { return nil }
         guard bytes[12] == 0x21, family == 1 || family == 2 else { return ProxyHeader(length: length) }
         let size = family == 1 ? 4 : 16

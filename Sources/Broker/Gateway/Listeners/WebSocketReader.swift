@@ -40,7 +40,8 @@ package struct WebSocketReader {
             let range = offset..<offset + Int(min(expected, UInt64(bytes.count - offset)))
             unmask(UnsafeMutableRawBufferPointer(rebasing: bytes[range]))
             offset = range.upperBound
-            let (opcode, isComplete) = (header[0] & 15, UInt64(range.count) == expected)
+            let opcode = header[0] & 15
+            let isComplete = UInt64(range.count) == expected
             remaining = isComplete ? nil : expected - UInt64(range.count)
             if isComplete { header.removeAll(keepingCapacity: true) }
             guard opcode >= 8 else {
@@ -58,7 +59,9 @@ package struct WebSocketReader {
 
     private mutating func parseHeader() throws(Violation) {
         guard header.count >= 2 else { return }
-        let (isFinal, opcode, shortLength) = (header[0] & 0x80 != 0, header[0] & 15, header[1] & 0x7F)
+        let isFinal = header[0] & 0x80 != 0
+        let opcode = header[0] & 15
+        let shortLength = header[1] & 0x7F
         guard header[0] & 0x70 == 0 else {
             throw Violation(reason: "a frame uses an extension that was not negotiated")
         }
@@ -84,7 +87,8 @@ package struct WebSocketReader {
     }
 
     private mutating func unmask(_ bytes: UnsafeMutableRawBufferPointer) {
-        let (wide, whole) = ((UInt64(mask) << 32 | UInt64(mask)).littleEndian, bytes.count & ~7)
+        let wide = (UInt64(mask) << 32 | UInt64(mask)).littleEndian
+        let whole = bytes.count & ~7
         for offset in stride(from: 0, to: whole, by: 8) {
             let word = bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
             bytes.storeBytes(of: word ^ wide, toByteOffset: offset, as: UInt64.self)

@@ -12,7 +12,9 @@ package struct LoginClient: Hashable, Sendable {
     package var vhost: String?
 
     package init(_ clientProtocol: ClientProtocol, address: String, isLoopback: Bool) {
-        (self.clientProtocol, self.address, self.isLoopback) = (clientProtocol, address, isLoopback)
+        self.clientProtocol = clientProtocol
+        self.address = address
+        self.isLoopback = isLoopback
     }
 }
 
@@ -21,7 +23,8 @@ package struct LoginRequest: Sendable {
     package var client: LoginClient
 
     package init(_ credentials: Credentials, from client: LoginClient) {
-        (self.credentials, self.client) = (credentials, client)
+        self.credentials = credentials
+        self.client = client
     }
 }
 

@@ -18,7 +18,7 @@ package struct MetadataWork {
 extension GatewayLoop {
     /// Handles changes that were applied to the local copy of the topology.
     package func topologyChanged(_ changes: [TopologyChange]) {
-        topologyGeneration += 1
+        freshness.topologyGeneration += 1
         metadataWork.filters.topologyChanged(changes)
         freshness.note(changes, in: node.topology)
         deadLetters.topologyChanged(changes)

@@ -12,8 +12,8 @@ struct MetadataFreshness {
     private var confirmed: UInt64 = 0
     /// The route generation. It increases whenever a change may have created a new route.
     private(set) var routeGeneration: UInt64 = 0
-    /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
-    var allowsNonUTF8 = false
+    /// Incremented on every topology change. A cached route is valid for one generation.
+    var topologyGeneration: UInt64 = 1
 
     mutating func note(_ changes: [TopologyChange], in topology: Topology) {
         var checked: Binding?

@@ -11,11 +11,17 @@ package struct Access {
 
     /// For a request without a connection.
     package init(_ broker: GatewayLoop, _ principal: Principal, vhost: String) {
-        (self.broker, self.vhost, connection, requester) = (broker, vhost, nil, principal)
+        self.broker = broker
+        self.vhost = vhost
+        connection = nil
+        requester = principal
     }
 
     init(_ connection: GatewayConnection) {
-        (broker, vhost, self.connection, requester) = (connection.broker, connection.vhost, connection, nil)
+        broker = connection.broker
+        vhost = connection.vhost
+        self.connection = connection
+        requester = nil
     }
 
     /// A connection's principal is not copied, because the client can renew it.

@@ -10,12 +10,16 @@ package struct NamedSubscription {
     private let queue: String
     private let operations: Operations
 
-    package init(queue: String, _ operations: Operations) { (self.queue, self.operations) = (queue, operations) }
+    package init(queue: String, _ operations: Operations) {
+        self.queue = queue
+        self.operations = operations
+    }
 
     /// Makes sure that the queue exists with this definition. As JMS prescribes, a subscription with another topic or
     /// filter is replaced and loses its messages, unless it has consumers.
     package func declare(_ wanted: TopicSubscription, _ answer: @escaping Operations.Answer<Void>) {
-        let (access, vhost) = (operations.access, operations.vhost)
+        let access = operations.access
+        let vhost = operations.vhost
         operations.attempt(answer) { () throws(Refusal) in
             // Everything that could refuse the new subscription is checked before the old one is deleted.
             try access.check(PermissionKind.allCases, queues: [queue])

@@ -7,6 +7,12 @@ import Topology
 /// First every message gets its publish number, and is returned or sent to its requester. Then the queues get their
 /// shares one after another, a batch at a time. A share that fits into one entry is one batch.
 final class Distribution {
+    private struct Cursor {
+        var share = 0
+        var run = 0
+        var offset = 0
+    }
+
     /// Messages that go to one queue together.
     fileprivate struct Batch {
         let share: HeldPublishes.Share
@@ -23,7 +29,7 @@ final class Distribution {
     fileprivate var numbered = 0
     /// The publish number of the first message; 0 if publishes are not confirmed.
     fileprivate var firstTag: UInt64 = 0
-    private var next = (share: 0, run: 0, offset: 0)
+    private var next = Cursor()
 
     init(_ held: HeldPublishes, settle: (() -> Void)? = nil) {
         messages = held.messages
@@ -46,9 +52,9 @@ final class Distribution {
             batch.positions.append(position)
             batch.bytes += size
             next.offset += 1
-            if next.offset == run.count { next = (next.share, next.run + 1, 0) }
+            if next.offset == run.count { next = Cursor(share: next.share, run: next.run + 1) }
         }
-        next = (next.share + 1, 0, 0)
+        next = Cursor(share: next.share + 1)
         batch.endsShare = true
         return batch
     }
@@ -59,7 +65,8 @@ extension Publisher {
     /// budget or the event loop's memory budget.
     func fanOut(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let size = head.count + body.count
-        let (bytes, work) = (size * targets.count, TurnBudget.copy(of: size) * targets.count)
+        let bytes = size * targets.count
+        let work = TurnBudget.copy(of: size) * targets.count
         guard work <= TurnBudget.limit, bytes < LargeBodies.minSize || broker.largeBodies.hasCapacity(forCopies: bytes)
         else {
             precondition(held.messages.isEmpty && pace.distribution == nil, "one message at a time")

@@ -24,7 +24,8 @@ struct ExchangeTallies {
     private var slots: [Name: Int] = [:]
     private var freeSlots: [Int] = []
     /// A faster lookup of the indices by exchange reference, valid for one topology generation.
-    private var known = (slots: [ExchangeRef: Int](), generation: UInt64(0))
+    private var cachedSlots: [ExchangeRef: Int] = [:]
+    private var cachedGeneration: UInt64 = 0
     /// The number of entries at which those of deleted exchanges are freed.
     private var sweepAt = 64
 
@@ -32,17 +33,21 @@ struct ExchangeTallies {
     mutating func slot(
         of exchange: ExchangeRef, named name: String, vhost: String, in topology: Topology, generation: UInt64
     ) -> Int {
-        if known.generation != generation { known = ([:], generation) }
-        if let slot = known.slots[exchange] { return slot }
+        if cachedGeneration != generation {
+            cachedSlots = [:]
+            cachedGeneration = generation
+        }
+        if let slot = cachedSlots[exchange] { return slot }
         let name = Name(vhost: Bytes(vhost), exchange: Bytes(name))
         let slot = slots[name] ?? add(name, topology)
-        known.slots[exchange] = slot
+        cachedSlots[exchange] = slot
         return slot
     }
 
     private mutating func add(_ name: Name, _ topology: Topology) -> Int {
         if slots.count >= sweepAt { sweep(topology) }
-        let (tally, slot) = (ExchangeTally(vhost: name.vhost, name: name.exchange), freeSlots.popLast())
+        let tally = ExchangeTally(vhost: name.vhost, name: name.exchange)
+        let slot = freeSlots.popLast()
         if let slot { tallies[slot] = tally } else { tallies.append(tally) }
         slots[name] = slot ?? tallies.count - 1
         return slot ?? tallies.count - 1

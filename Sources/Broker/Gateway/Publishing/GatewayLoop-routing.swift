@@ -62,7 +62,8 @@ extension GatewayLoop {
         defer { flushing.spareRouteBuffer = buffer }
         buffer.reseed(randomNumber())
         buffer.otherKeys = otherKeys
-        (buffer.bridgedExchange, buffer.isBridged) = (nil, isBridged ?? false)
+        buffer.bridgedExchange = nil
+        buffer.isBridged = isBridged ?? false
         if isBridged != nil || bridge?.isActive(in: vhost) == true {
             var bridged = configuration.mqtt.exchange
             buffer.bridgedExchange = bridged.withUTF8 { topology.exchangeRef(UnsafeRawBufferPointer($0), in: host) }
@@ -99,7 +100,7 @@ extension GatewayLoop {
     }
 
     /// Makes all publishers route their next messages again.
-    package func invalidateRoutes() { topologyGeneration += 1 }
+    package func invalidateRoutes() { freshness.topologyGeneration += 1 }
 
     /// Drops the cached routes soon after an answer of a login backend expires, because they may rest on it.
     func refreshRoutes(at expiry: Instant) {

@@ -46,7 +46,9 @@ struct HeldPublishes {
         _ state: PublishState, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, to targets: [RouteTarget]
     ) -> Int {
         let position = messages.count
-        var (requester, reachesBridge, newRuns) = (ReplyAddress?.none, false, 0)
+        var requester: ReplyAddress?
+        var reachesBridge = false
+        var newRuns = 0
         for target in targets {
             switch target {
             case .requester(let address): requester = address

@@ -122,7 +122,8 @@ extension Publisher {
 
     fileprivate func noteReserved() {
         connection.reservedBytes += reservation.wanted
-        (reservation.reserved, reservation.wanted) = (reservation.reserved + reservation.wanted, 0)
+        reservation.reserved += reservation.wanted
+        reservation.wanted = 0
     }
 
     /// Releases the reservation when the body is complete or abandoned.

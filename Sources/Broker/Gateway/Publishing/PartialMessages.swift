@@ -14,7 +14,8 @@ package struct PartialMessages {
     ///
     /// - Throws: if the incomplete messages would exceed the limit. The part is then not counted.
     package mutating func add(_ count: Int, on channel: GatewayChannel) throws(Refusal) {
-        let (publisher, largest) = (channel.publisher, channel.broker.configuration.maxMessageSize)
+        let publisher = channel.publisher
+        let largest = channel.broker.configuration.maxMessageSize
         let limit = max(PartialMessages.minLimit, PartialMessages.limitInMessages * largest)
         guard bytes + count <= limit else {
             throw .notAllowed("the incomplete messages of this connection exceed \(limit) bytes")

@@ -61,8 +61,12 @@ package final class PooledPublisher {
             guard case .notFound = error else { throw error }
             return route
         }
-        if key.count <= 255 { (route.queues, route.histories) = (routing.queues, routing.histories) }
-        (route.isCacheable, route.work) = (routing.isCacheable, routing.work)
+        if key.count <= 255 {
+            route.queues = routing.queues
+            route.histories = routing.histories
+        }
+        route.isCacheable = routing.isCacheable
+        route.work = routing.work
         route.tally = broker.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: broker.node.topology,
             generation: route.generation)
@@ -113,7 +117,8 @@ package final class PooledPublisher {
         }
         encoded.withUnsafeBytes { head.finish(properties: $0) }
         let options = PublishOptions(expiration: properties.expiration.flatMap { UInt64($0) }, publishingID: id)
-        var (open, outcome) = (route.queues.count + 1, PublishOutcome.unroutable)
+        var open = route.queues.count + 1
+        var outcome = PublishOutcome.unroutable
         func answer(_ result: PublishOutcome) {
             outcome.combine(with: result)
             open -= 1
@@ -123,7 +128,8 @@ package final class PooledPublisher {
         if connection == nil {
             resend = { [self] group in
                 var single = route
-                (single.queues, single.histories) = ([group], [])
+                single.queues = [group]
+                single.histories = []
                 publish(body, properties: properties, on: single, id: id, from: nil, done: answer)
             }
         }

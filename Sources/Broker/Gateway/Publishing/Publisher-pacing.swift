@@ -14,9 +14,15 @@ struct PublisherPace {
     /// Whether the channel waits for the end of an alarm, or for a stalled queue.
     var isSuspended = false
 
-    mutating func endSuspension(at now: Instant) { (isSuspended, lastProgress) = (false, now) }
+    mutating func endSuspension(at now: Instant) {
+        isSuspended = false
+        lastProgress = now
+    }
 
-    mutating func forgetOverdraft() { (overdraft, overdrawn) = (0, []) }
+    mutating func forgetOverdraft() {
+        overdraft = 0
+        overdrawn = []
+    }
 }
 
 // A publisher waits for the next turn when the loop's turn budget is spent, and for answers when the loop has too many

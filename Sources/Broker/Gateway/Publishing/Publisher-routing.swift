@@ -28,7 +28,8 @@ extension Publisher {
     func resolve(_ body: UnsafeRawBufferPointer, isLast: Bool) throws(Refusal) -> [RouteTarget] {
         let address = head.withAddress { Array($0) }
         let access = channel.access
-        let (topology, vhost) = (access.topology, access.vhost)
+        let topology = access.topology
+        let vhost = access.vhost
         let headers = try headerTable()
         // A link that names one queue moves a message that has been routed already.
         let isMoved = linkRound != nil && head.withParts { exchange, _, _ in exchange.isEmpty }

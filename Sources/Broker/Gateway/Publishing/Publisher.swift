@@ -54,7 +54,8 @@ package final class Publisher {
     var pace = PublisherPace()
     var publishedCount: UInt64 = 0
     /// The publish that is sampled for confirm latency, and its start time. The tag is 0 if there is none.
-    private var timed = (tag: UInt64(0), since: Instant.zero)
+    private var timedTag: UInt64 = 0
+    private var timedSince = Instant.zero
     /// The adapter knows that there are confirms to take.
     private var isAdapterNotified = false
     package internal(set) var congestion = Congestion()
@@ -268,7 +269,10 @@ package final class Publisher {
     @inline(__always)
     func nextTag(targets: Int) -> UInt64 {
         let tag = mode == .unconfirmed ? 0 : ledger.publish(targets: targets)
-        if timed.tag == 0 && mode == .confirming { timed = (tag, broker.node.instant) }
+        if timedTag == 0 && mode == .confirming {
+            timedTag = tag
+            timedSince = broker.node.instant
+        }
         return tag
     }
 
@@ -323,9 +327,9 @@ package final class Publisher {
             emit(answer)
             if channel.traced.hasPublishes { channel.noteAnswer(answer) }
         }
-        if timed.tag != 0 && timed.tag < ledger.oldest {
-            broker.statistics.confirmTimes.note(broker.node.instant - timed.since)
-            timed.tag = 0
+        if timedTag != 0 && timedTag < ledger.oldest {
+            broker.statistics.confirmTimes.note(broker.node.instant - timedSince)
+            timedTag = 0
         }
     }
 }

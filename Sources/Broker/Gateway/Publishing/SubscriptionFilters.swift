@@ -31,7 +31,8 @@ final class SubscriptionFilters {
 
     /// The evaluation steps that all selectors together may use for one message, and the minimum for each selector. The
     /// minimum is comparable to the cost of storing a copy.
-    private static let steps = (total: 8 * MessageSelector.stepLimit, least: 4_096)
+    private static let totalSteps = 8 * MessageSelector.stepLimit
+    private static let leastSteps = 4_096
     /// How many steps make one unit of `TurnBudget`.
     private static let stepsPerUnit = 256
 
@@ -44,7 +45,9 @@ final class SubscriptionFilters {
             switch change {
             case .queueCreated(let record): add(record)
             case .queueDeleted(let record): filters[record.group] = nil
-            case .replaced: (filters, knownThrough) = ([:], 0)
+            case .replaced:
+                filters = [:]
+                knownThrough = 0
             default: break
             }
         }
@@ -74,8 +77,7 @@ final class SubscriptionFilters {
         to queues: inout [GroupID], from publisher: GatewayConnection?, logger: Logger, fields: () -> SelectorFields
     ) -> Int {
         let selectorCount = queues.count { filters[$0]?.selector != nil }
-        let (total, least) = SubscriptionFilters.steps
-        let share = min(MessageSelector.stepLimit, max(least, total / max(1, selectorCount)))
+        let share = min(MessageSelector.stepLimit, max(Self.leastSteps, Self.totalSteps / max(1, selectorCount)))
         let message = selectorCount > 0 ? fields() : nil
         var spent = message?.size ?? 0
         queues.removeAll { group in

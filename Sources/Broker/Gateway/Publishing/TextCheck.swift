@@ -31,10 +31,10 @@ enum TextCheck {
 
 extension GatewayLoop {
     /// Whether the cluster still has to refuse bytes that are not text.
-    @inline(__always) var needsTextCheck: Bool { !freshness.allowsNonUTF8 && !mayAllowNonUTF8 }
+    @inline(__always) var needsTextCheck: Bool { !allowsNonUTF8 && !mayAllowNonUTF8 }
 
     private var mayAllowNonUTF8: Bool {
-        freshness.allowsNonUTF8 = node.topology.isEnabled(.queueTypes)
-        return freshness.allowsNonUTF8
+        allowsNonUTF8 = node.topology.isEnabled(.queueTypes)
+        return allowsNonUTF8
     }
 }

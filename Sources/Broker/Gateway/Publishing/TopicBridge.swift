@@ -62,7 +62,8 @@ extension Publisher {
         guard tag != 0 || returnable != nil else {
             return broker.publishToBridge(envelope, in: connection.vhost, from: connection, done: nil)
         }
-        let (bodyStart, addressEnd) = (envelope.count - body.count, head.addressEnd)
+        let bodyStart = envelope.count - body.count
+        let addressEnd = head.addressEnd
         broker.publishToBridge(envelope, in: connection.vhost, from: connection) { [self, channel] outcome in
             guard !channel.hasEnded else { return }
             if outcome == .unroutable, let returnable {

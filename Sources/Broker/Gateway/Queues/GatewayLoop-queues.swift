@@ -51,7 +51,8 @@ extension GatewayLoop {
     /// `connectionClosed` command removes the rest.
     private func deleteInBatches(_ queues: ArraySlice<QueueRecord>, then completion: @escaping () -> Void) {
         guard queues.count > GatewayLoop.deletionBatch else { return completion() }
-        var (unanswered, hasFailed) = (GatewayLoop.deletionBatch, false)
+        var unanswered = GatewayLoop.deletionBatch
+        var hasFailed = false
         for queue in queues.prefix(GatewayLoop.deletionBatch) {
             node.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id)) { [self] result in
                 precondition(unanswered > 0, "a proposal is answered once")

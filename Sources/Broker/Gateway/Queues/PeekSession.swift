@@ -16,7 +16,8 @@ package struct PeekedMessage: Sendable {
 private final class PeekSession: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID
-    private let range: (skipped: Int, count: Int)
+    private let skipped: Int
+    private let limit: Int
     /// The sequence number of the peek command; 0 if the queue is gone.
     private let sequence: UInt64
     private var messages: [PeekedMessage] = []
@@ -31,7 +32,7 @@ private final class PeekSession: QueueSessionDelegate {
     ) {
         self.handle = handle
         self.session = session
-        self.range = range
+        (skipped, limit) = range
         self.answer = answer
         sequence = handle.client.peek(
             session, skipped: UInt32(clamping: range.skipped), count: UInt32(clamping: range.count))
@@ -50,7 +51,7 @@ private final class PeekSession: QueueSessionDelegate {
     func applied(through: UInt64) {
         guard through >= sequence else { return }
         handle.close(session)
-        PeekSession.run(at: handle, range, answer)
+        PeekSession.run(at: handle, (skipped, limit), answer)
     }
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {

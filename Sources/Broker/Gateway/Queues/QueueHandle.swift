@@ -109,7 +109,10 @@ final class QueueHandle {
 
     func forgetWaiter(_ publisher: Publisher) {
         waiters.removeAll { $0 === publisher }
-        if waiters.isEmpty { (congestedSince, isStalled) = (nil, false) }
+        if waiters.isEmpty {
+            congestedSince = nil
+            isStalled = false
+        }
     }
 
     /// Whether the unanswered commands exceed what messages already in flight at the time of a stall can explain.
@@ -140,7 +143,9 @@ final class QueueHandle {
             connection.releaseReading()
         }
         let unblocked = waiters
-        (waiters, congestedSince, isStalled) = ([], nil, false)
+        waiters = []
+        congestedSince = nil
+        isStalled = false
         for publisher in unblocked { publisher.unblock(from: self) }
     }
 

@@ -370,7 +370,8 @@ final class QueueSession: QueueSessionDelegate {
 
     /// Logs that a message stays in its queue, at most once a minute.
     func logUndeliverable(_ obstacle: UndeliverableReason, in queue: String) {
-        let (broker, connection) = (channel.broker, channel.connection)
+        let broker = channel.broker
+        let connection = channel.connection
         guard broker.now >= silentUntil else { return }
         silentUntil = broker.now + .seconds(60)
         var metadata: Logger.Metadata = [

@@ -27,7 +27,9 @@ package final class ClientBudget {
     package var volatileBytes = 0
 
     init(_ memory: ClientMemory, _ configuration: BrokerConfiguration) {
-        (self.memory, limit, loops) = (memory, configuration.resourceLimits.clients, max(1, configuration.eventLoops))
+        self.memory = memory
+        limit = configuration.resourceLimits.clients
+        loops = max(1, configuration.eventLoops)
     }
 
     package var isTight: Bool { memory.heldBytes > limit / 2 }
@@ -109,7 +111,9 @@ package final class SharedBody {
     }
 
     fileprivate init(_ bytes: Bytes, _ fingerprint: Fingerprint, _ budget: ClientBudget) {
-        (self.bytes, self.fingerprint, self.budget) = (bytes, fingerprint, budget)
+        self.bytes = bytes
+        self.fingerprint = fingerprint
+        self.budget = budget
         budget.charge(bytes.count)
     }
 

@@ -14,7 +14,8 @@ package final class Authorization: Hashable, Sendable {
     /// The shortest time between two log lines about failures for one login.
     private static let warningInterval = Interval.seconds(60)
     /// The maximum number of backend queries in one batch, and the maximum total size of their names in bytes.
-    private static let requestLimit = (count: 1_024, bytes: 512 << 10)
+    private static let maxRequests = 1_024
+    private static let maxRequestBytes = 512 << 10
 
     private typealias Decisions = [(request: PermissionRequest, decision: AccessDecision)]
 
@@ -49,8 +50,7 @@ package final class Authorization: Hashable, Sendable {
         if let isAllowed = policy.decision(on: request, for: client) { return AccessDecision(isAllowed: isAllowed) }
         return state.withLock { state in
             if let known = state.answers.decision(on: request, now: now) { return known }
-            let limit = Authorization.requestLimit
-            let hasCapacity = state.undecided.count < limit.count && state.undecidedSize < limit.bytes
+            let hasCapacity = state.undecided.count < Self.maxRequests && state.undecidedSize < Self.maxRequestBytes
             if hasCapacity && state.undecided.insert(request).inserted { state.undecidedSize += request.size }
             return .denied
         }

@@ -12,7 +12,8 @@ extension GatewayLoop {
     /// - Parameter answer: called once on this event loop, either immediately or later.
     package func authenticate(_ request: LoginRequest, observer: LoginObserver? = nil, _ answer: @escaping LoginAnswer)
     {
-        let (logins, host) = (configuration.logins, request.client.address)
+        let logins = configuration.logins
+        let host = request.client.address
         let backends = (request.client.clientProtocol == .http ? logins.httpBackends : nil) ?? logins.backends
         let chain = BackendChain(backends: backends, request: request, broker: self, observer: observer)
         let conclude: LoginAnswer = { [self] result in

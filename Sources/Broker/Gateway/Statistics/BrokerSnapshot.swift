@@ -69,7 +69,10 @@ package struct ChannelSnapshot: Sendable {
     /// `running`, `flow` while its publishes wait for their queues, or `closing`.
     package var state = "running"
 
-    package init(client: ClientIdentity, number: UInt16) { (self.client, self.number) = (client, number) }
+    package init(client: ClientIdentity, number: UInt16) {
+        self.client = client
+        self.number = number
+    }
 }
 
 package struct ConsumerSnapshot: Sendable {
@@ -97,7 +100,10 @@ package struct ConsumerSnapshot: Sendable {
     package var stream: StreamConsumerSnapshot?
 
     package init(client: ClientIdentity, channel: UInt16, tag: String, queue: String) {
-        (self.client, self.channel, self.tag, self.queue) = (client, channel, tag, queue)
+        self.client = client
+        self.channel = channel
+        self.tag = tag
+        self.queue = queue
     }
 }
 
@@ -179,13 +185,16 @@ extension GatewayLoop {
 extension GatewayConnection {
     var snapshot: ConnectionSnapshot {
         var snapshot = ConnectionSnapshot(client: identity)
-        (snapshot.host, snapshot.port, snapshot.isEncrypted) = (endpoints.host, endpoints.port, endpoints.isEncrypted)
+        snapshot.host = endpoints.host
+        snapshot.port = endpoints.port
+        snapshot.isEncrypted = endpoints.isEncrypted
         snapshot.state = isOpen ? (isAlarmed ? "blocked" : "running") : phase == .closing ? "closing" : "starting"
         snapshot.channels = isOpen ? 1 : 0
         snapshot.clientProperties = clientProperties
         snapshot.mechanism = mechanism
         snapshot.connectedAt = connectedAt
-        (snapshot.receivedBytes, snapshot.sentBytes) = (receivedBytes, output.sentBytes)
+        snapshot.receivedBytes = receivedBytes
+        snapshot.sentBytes = output.sentBytes
         adapter?.describe(&snapshot)
         return snapshot
     }

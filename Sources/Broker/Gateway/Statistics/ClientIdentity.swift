@@ -24,7 +24,9 @@ package struct ClientFilter: Codable, Sendable {
     package var user: String?
 
     package init(connection: String? = nil, vhost: String? = nil, user: String? = nil) {
-        (self.connection, self.vhost, self.user) = (connection, vhost, user)
+        self.connection = connection
+        self.vhost = vhost
+        self.user = user
     }
 
     /// - Parameter user: nil if it is unknown, which matches no user.
@@ -46,7 +48,8 @@ extension GatewayConnection {
         if case .string(let name)? = clientProperties["connection_name"] { client.providedName = name }
         client.protocolName =
             (endpoints.isWebSocket ? "Web " : "") + (adapter?.protocolName ?? clientProtocol.displayName)
-        (client.user, client.vhost) = (user, vhost)
+        client.user = user
+        client.vhost = vhost
         (client.peerHost, client.peerPort) = (endpoints.peerHost, endpoints.peerPort)
         return client
     }

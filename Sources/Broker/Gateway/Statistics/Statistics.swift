@@ -4,7 +4,8 @@ package import Primitives
 package struct Statistics {
     package var churn = Churn()
     /// The two latest samples, taken every `sampleInterval`.
-    fileprivate var samples = (older: TrafficSample(), newer: TrafficSample())
+    fileprivate var olderSample = TrafficSample()
+    fileprivate var newerSample = TrafficSample()
     /// The traffic of channels that have ended.
     var endedTraffic = ByProtocol(repeating: MessageTraffic())
     /// The dead letters that this loop has published. They belong to no client.
@@ -58,12 +59,13 @@ extension GatewayLoop {
     package func takeExchangeTallies() -> [ExchangeTally] { statistics.exchanges.take() }
 
     func takeSample() {
-        guard now - statistics.samples.newer.at >= GatewayLoop.sampleInterval else { return }
-        statistics.samples = (statistics.samples.newer, sample)
+        guard now - statistics.newerSample.at >= GatewayLoop.sampleInterval else { return }
+        statistics.olderSample = statistics.newerSample
+        statistics.newerSample = sample
     }
 
     /// The sample from five to ten seconds ago, for computing rates.
     package var earlierSample: TrafficSample {
-        statistics.samples.older.at == .zero ? statistics.samples.newer : statistics.samples.older
+        statistics.olderSample.at == .zero ? statistics.newerSample : statistics.olderSample
     }
 }

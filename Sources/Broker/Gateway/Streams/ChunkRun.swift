@@ -17,8 +17,11 @@ final class ChunkRun {
     /// Returns nil if no chunk ends after `offset`.
     init?(_ chunks: [StreamChunk], of group: GroupID, from offset: UInt64, now: Instant) {
         guard let end = chunks.last?.endOffset, end > offset else { return nil }
-        (self.group, self.chunks, offsets) = (group, chunks, offset..<end)
+        self.group = group
+        self.chunks = chunks
+        offsets = offset..<end
         bytes = chunks.reduce(0) { $0 + $1.footprint }
-        (arrival, lastUse) = (now, now)
+        arrival = now
+        lastUse = now
     }
 }

@@ -22,7 +22,10 @@ package final class ChunkSubscription {
         package var properties: [(name: String, value: String)] = []
 
         package init(id: UInt8, stream: String, position: StreamPosition, credit: Int) {
-            (self.id, self.stream, self.position, self.credit) = (id, stream, position, credit)
+            self.id = id
+            self.stream = stream
+            self.position = position
+            self.credit = credit
         }
     }
 
@@ -58,7 +61,10 @@ package final class ChunkSubscription {
     private var isListed = false
 
     init(_ request: Request, to stream: QueueRecord, on owner: StreamChannel) {
-        (self.request, self.stream, self.owner, credit) = (request, stream, owner, request.credit)
+        self.request = request
+        self.stream = stream
+        self.owner = owner
+        credit = request.credit
     }
 
     package var id: UInt8 { request.id }
@@ -110,7 +116,8 @@ package final class ChunkSubscription {
 
     /// Joins a group. The client is sent no activity change before `answer` is called.
     func join(_ group: String, partition: UInt32?, _ answer: @escaping Operations.Answer<Void>) {
-        let (writer, consumer) = (owner.writer(for: stream), owner.channel.broker.nextNumber())
+        let writer = owner.writer(for: stream)
+        let consumer = owner.channel.broker.nextNumber()
         writer.join(group, consumer: consumer, partition: partition) { [self] hasJoined in
             guard hasJoined else {
                 return answer(.failure(.unavailable("the stream is not available, or has too many group members")))
@@ -185,12 +192,15 @@ package final class ChunkSubscription {
             details = StreamConsumerSnapshot(nextOffset: cursor.position, endOffset: cursor.endOffset)
             details.activity = membership == nil ? .up : .singleActive
         }
-        (details.consumed, details.subscription, details.properties) = (consumed, (id, credit), request.properties)
+        details.consumed = consumed
+        details.subscription = (id, credit)
+        details.properties = request.properties
         var snapshot = ConsumerSnapshot(
             client: owner.channel.connection.identity, channel: owner.channel.number, tag: "stream.subid-\(id)",
             queue: stream.name)
         snapshot.arguments = FieldTable(request.properties.map { FieldTable.Field($0.name, .string($0.value)) })
-        (snapshot.ackRequired, snapshot.stream) = (false, details)
+        snapshot.ackRequired = false
+        snapshot.stream = details
         return snapshot
     }
 }

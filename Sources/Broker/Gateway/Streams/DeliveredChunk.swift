@@ -14,13 +14,17 @@ enum DeliveredChunk {
     ///
     /// - Parameter cursor: its next chunks are included if they are small and have already arrived.
     static func make(_ first: StreamChunk, joining cursor: StreamCursor?) -> StreamChunk {
-        var (size, entries, records) = (first.data.count, first.entryCount, first.recordCount)
+        var size = first.data.count
+        var entries = first.entryCount
+        var records = first.recordCount
         func takeNext() -> StreamChunk? {
             guard let next = cursor?.peek, size + next.data.count <= joinedSize, next.data.count <= joinedSize / 8,
                 entries + next.entryCount <= Int(UInt16.max), next.firstOffset == first.firstOffset + UInt64(records),
                 next.time.milliseconds &- first.time.milliseconds <= joinedTime
             else { return nil }
-            (size, entries, records) = (size + next.data.count, entries + next.entryCount, records + next.recordCount)
+            size += next.data.count
+            entries += next.entryCount
+            records += next.recordCount
             return cursor?.next()
         }
         var following = size <= joinedSize / 8 ? takeNext() : nil
@@ -34,7 +38,9 @@ enum DeliveredChunk {
         let data = writer.take()
         var chunk = StreamChunk(
             entries: data, entryCount: entries, recordCount: records, checksum: CRC32.checksum(data))
-        (chunk.firstOffset, chunk.time, chunk.epoch) = (first.firstOffset, first.time, first.epoch)
+        chunk.firstOffset = first.firstOffset
+        chunk.time = first.time
+        chunk.epoch = first.epoch
         return chunk
     }
 

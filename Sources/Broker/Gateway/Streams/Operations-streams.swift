@@ -219,7 +219,10 @@ private final class OneShotStreamCommand: QueueSessionDelegate {
     private var sequence: UInt64 = 0
     private var answer: ((SessionEnd?) -> Void)?
 
-    init(_ handle: QueueHandle, _ session: SessionID) { (self.handle, self.session) = (handle, session) }
+    init(_ handle: QueueHandle, _ session: SessionID) {
+        self.handle = handle
+        self.session = session
+    }
 
     /// - Parameter answer: gets nil when the command is committed.
     func start(

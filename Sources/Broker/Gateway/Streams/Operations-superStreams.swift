@@ -22,7 +22,8 @@ extension Operations {
             let existing = topology.exchange(name, vhost: vhost)
             var arguments = arguments
             if arguments["x-queue-leader-locator"] == nil { arguments["x-queue-leader-locator"] = "balanced" }
-            let (partitionArguments, indices) = (arguments, partitions.indices)
+            let partitionArguments = arguments
+            let indices = partitions.indices
             let bindAll = {
                 forEach(indices, answer) { index, done in
                     bind(

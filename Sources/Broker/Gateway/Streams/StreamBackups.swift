@@ -61,7 +61,8 @@ package struct StreamBackups {
     package func backUpEnd(of group: GroupID, _ answer: @escaping Answer<StreamBackupPart>) {
         func part(at end: UInt64, _ offsets: [NamedNumber], _ sequences: [NamedNumber]) -> StreamBackupPart {
             var part = StreamBackupPart([], orAt: end)
-            (part.storedOffsets, part.sequences) = (offsets, sequences)
+            part.storedOffsets = offsets
+            part.sequences = sequences
             return part
         }
         guard !hasCopies else {
@@ -92,7 +93,8 @@ package struct StreamBackups {
     }
 
     private func read(_ group: GroupID, from start: UInt64, _ answer: @escaping Answer<StreamBackupPart>) {
-        var (request, lacking) = (UInt64(0), [NodeID: (until: UInt64, since: Instant)]())
+        var request = UInt64(0)
+        var lacking = [NodeID: (until: UInt64, since: Instant)]()
         func note(_ node: NodeID, lacksUntil end: UInt64) {
             lacking[node] = (end, lacking[node]?.since ?? broker.now)
             let running = (broker.node.topology.queue(group: group)?.members ?? []).filter(broker.node.isUp)
@@ -175,7 +177,9 @@ private final class StreamRestoration: QueueSessionDelegate {
     private var answer: ((Result<Void, StreamBackupFailure>) -> Void)?
 
     init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping (Result<Void, StreamBackupFailure>) -> Void) {
-        (self.handle, self.session, self.answer) = (handle, session, answer)
+        self.handle = handle
+        self.session = session
+        self.answer = answer
     }
 
     func send(_ first: [StreamCommand], _ bodies: [Bytes], _ last: [StreamCommand]) {

@@ -26,7 +26,8 @@ package final class StreamChannel {
     /// The bytes of chunks that one connection may read in one tick of its event loop.
     private static let deliveryBudget = 2 << 20
     /// A subscription keeps its properties, and tests every chunk against the filter values among them.
-    private static let propertyLimit = (count: 1_024, bytes: 64 << 10)
+    private static let maxProperties = 1_024
+    private static let maxPropertyBytes = 64 << 10
 
     let channel: GatewayChannel
     /// Nil once the channel has ended.
@@ -44,7 +45,8 @@ package final class StreamChannel {
     private var isWriteCheckScheduled = false
 
     package init(_ channel: GatewayChannel, adapter: any StreamAdapter) {
-        (self.channel, self.adapter) = (channel, adapter)
+        self.channel = channel
+        self.adapter = adapter
         channel.streams = self
     }
 
@@ -121,7 +123,8 @@ package final class StreamChannel {
     private func checkWriting() {
         isWriteCheckScheduled = false
         guard !channel.hasEnded else { return }
-        let (access, streams) = (channel.access, publishers.values.map(\.stream).sorted { $0.group < $1.group })
+        let access = channel.access
+        let streams = publishers.values.map(\.stream).sorted { $0.group < $1.group }
         access.whenDecided({ try? access.check([.write], queues: streams.map(\.name)) }) { [self] in
             guard !channel.hasEnded else { return }
             for stream in streams {
@@ -178,10 +181,15 @@ package final class StreamChannel {
         operations.withStream(request.stream, .read, answer) { [self] stream throws(Refusal) in
             try checkAvailable(stream)
             try checkSubscriptionLimit()
-            let (most, properties) = (StreamChannel.propertyLimit, request.properties)
-            guard properties.count <= most.count,
-                properties.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) <= most.bytes
-            else { throw .invalid("a subscription can have \(most.count) properties with \(most.bytes) bytes in all") }
+            let properties = request.properties
+            guard properties.count <= Self.maxProperties,
+                properties.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) <= Self.maxPropertyBytes
+            else {
+                throw .invalid(
+                    "a subscription can have \(Self.maxProperties) properties "
+                        + "with \(Self.maxPropertyBytes) bytes in all"
+                )
+            }
             guard let group = request.group else {
                 return operations.read(stream.name, from: request.position) { [self] result in
                     answer(
@@ -342,7 +350,9 @@ package final class StreamChannel {
         for publisher in publishers.values { publisher.end() }
         for subscription in subscriptionsInOrder { unsubscribe(subscription) }
         for writer in writers.values { writer.abandon() }
-        (publishers, writers, ready) = ([:], [:], Ring())
+        publishers = [:]
+        writers = [:]
+        ready = Ring()
         checkMemory()
     }
 

@@ -38,8 +38,12 @@ package final class StreamCursor {
     private var isClosed = false
 
     init(_ queue: QueueRecord, from offset: UInt64, _ status: StreamStatus, readers: StreamReaders) {
-        (self.queue, self.readers, startOffset, position) = (queue, readers, offset, offset)
-        (id, stream) = (readers.nextNumber(), readers.stream(queue.group, status))
+        self.queue = queue
+        self.readers = readers
+        startOffset = offset
+        position = offset
+        id = readers.nextNumber()
+        stream = readers.stream(queue.group, status)
         readers.add(self, to: stream)
     }
 
@@ -86,14 +90,18 @@ package final class StreamCursor {
         guard let (run, index) = current, position >= run.chunks[index].endOffset else { return }
         guard index + 1 == run.chunks.count else { return current = (run, index + 1) }
         current = following.take().map(locate)
-        (readSize, readsAhead) = (min(2 * readSize, StreamCursor.readSizes.upperBound), true)
+        readSize = min(2 * readSize, StreamCursor.readSizes.upperBound)
+        readsAhead = true
         readers.release(run, of: stream, by: self)
     }
 
     /// Stops reading. No callback follows.
     package func close() {
         guard !isClosed else { return }
-        (isClosed, onChunks, onEvicted, onEnd) = (true, nil, nil, nil)
+        isClosed = true
+        onChunks = nil
+        onEvicted = nil
+        onEnd = nil
         dropRuns()
         readers.remove(self, from: stream)
     }
@@ -118,7 +126,8 @@ package final class StreamCursor {
     // MARK: Events
 
     func receive(_ run: ChunkRun) {
-        (awaited, run.readers[id]) = (nil, self)
+        awaited = nil
+        run.readers[id] = self
         if current == nil { current = locate(in: run) } else { following = run }
     }
 

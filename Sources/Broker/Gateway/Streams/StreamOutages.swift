@@ -15,7 +15,10 @@ final class StreamOutages {
     /// When each unanswered probe was sent.
     private var probes: [GroupID: Instant] = [:]
 
-    init(_ broker: GatewayLoop, _ requests: StreamRequests) { (self.broker, self.requests) = (broker, requests) }
+    init(_ broker: GatewayLoop, _ requests: StreamRequests) {
+        self.broker = broker
+        self.requests = requests
+    }
 
     /// Sends a liveness probe to a stream's leader. A leader that is merely busy still answers.
     func probe(_ group: GroupID) {

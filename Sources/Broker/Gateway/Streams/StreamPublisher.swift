@@ -19,14 +19,20 @@ package final class StreamPublisher {
     private var filter: StreamFilter.Builder
     /// The batch's publishing IDs: the complete runs of consecutive ones, and the last run.
     private var runs: [ClosedRange<UInt64>] = []
-    private var run: (first: UInt64, last: UInt64) = (0, 0)
-    private var counts: (sent: UInt64, confirmed: UInt64, errored: UInt64) = (0, 0, 0)
+    private var runFirst: UInt64 = 0
+    private var runLast: UInt64 = 0
+    private var sentCount: UInt64 = 0
+    private var confirmedCount: UInt64 = 0
+    private var errorCount: UInt64 = 0
     /// Whether a batch has been sent since the last call of `releaseIdleMemory`.
     private var wasBusy = false
     private var hasEnded = false
 
     init(_ id: UInt8, reference: String, to stream: QueueRecord, on owner: StreamChannel) {
-        (self.id, self.reference, self.stream, self.owner) = (id, reference, stream, owner)
+        self.id = id
+        self.reference = reference
+        self.stream = stream
+        self.owner = owner
         writer = owner.writer(for: stream)
         sizeLimit = owner.channel.broker.configuration.maxMessageSize
         batch = StreamBatch(reference: Bytes(reference))
@@ -50,12 +56,12 @@ package final class StreamPublisher {
         if batch.entryCount == StreamPublisher.entryLimit || !batch.accepts(id: id, size: entry.count) { sendBatch() }
         if batch.isEmpty {
             owner.beganBatch(self)
-            run = (id, id)
-        } else if id == run.last &+ 1 && id != 0 {
-            run.last = id
+            (runFirst, runLast) = (id, id)
+        } else if id == runLast &+ 1 && id != 0 {
+            runLast = id
         } else {
-            runs.append(run.first...run.last)
-            run = (id, id)
+            runs.append(runFirst...runLast)
+            (runFirst, runLast) = (id, id)
         }
         if let filterValue { filter.add(filterValue) } else { filter.addUnfiltered() }
         batch.append(entry, id: id, records: records)
@@ -63,29 +69,30 @@ package final class StreamPublisher {
     }
 
     /// Counts entries that the adapter has answered with an error.
-    package func noteErrors(_ count: Int) { counts.errored += UInt64(count) }
+    package func noteErrors(_ count: Int) { errorCount += UInt64(count) }
 
     func sendBatch() {
         guard !batch.isEmpty else { return }
         batch.filter = filter.take()
         batch.compress()
         let records = UInt64(batch.recordCount)
-        counts.sent += records
+        sentCount += records
         owner.traffic.received += records
         owner.traffic.receivedToConfirm += records
-        writer.append(batch, ids: runs + [run.first...run.last], of: self)
+        writer.append(batch, ids: runs + [runFirst...runLast], of: self)
         batch.removeAll(keepingCapacity: true)
-        (runs, wasBusy) = ([], true)
+        runs = []
+        wasBusy = true
     }
 
     func confirm(_ ids: [ClosedRange<UInt64>], records: Int) {
-        counts.confirmed += UInt64(records)
+        confirmedCount += UInt64(records)
         owner.traffic.confirmed += UInt64(records)
         // The client may have given the ID to another publisher.
         if !hasEnded { owner.adapter?.confirm(ids, of: id) }
     }
 
-    var unconfirmed: Int { Int(counts.sent - counts.confirmed) }
+    var unconfirmed: Int { Int(sentCount - confirmedCount) }
 
     /// Releases the buffer if no batch has been sent since the last call.
     ///
@@ -106,8 +113,9 @@ package final class StreamPublisher {
     var snapshot: StreamPublisherSnapshot {
         var snapshot = StreamPublisherSnapshot(
             client: owner.channel.connection.identity, id: id, stream: stream.name, reference: reference)
-        snapshot.published = counts.sent + counts.errored
-        (snapshot.confirmed, snapshot.errored) = (counts.confirmed, counts.errored)
+        snapshot.published = sentCount + errorCount
+        snapshot.confirmed = confirmedCount
+        snapshot.errored = errorCount
         return snapshot
     }
 }

@@ -52,7 +52,9 @@ final class StreamReaders {
         var isQueued = false
 
         init(_ stream: Stream, from offset: UInt64, size: Int) {
-            (self.stream, self.offset, self.size) = (stream, offset, size)
+            self.stream = stream
+            self.offset = offset
+            self.size = size
         }
     }
 
@@ -69,7 +71,8 @@ final class StreamReaders {
     private var nextStatus = Instant.zero
 
     init(_ broker: GatewayLoop, _ requests: StreamRequests) {
-        (self.broker, self.requests) = (broker, requests)
+        self.broker = broker
+        self.requests = requests
         budget = broker.configuration.resourceLimits.streamReaders / max(1, broker.configuration.eventLoops)
     }
 
@@ -106,7 +109,8 @@ final class StreamReaders {
             read.cursors[cursor.id] = cursor
         } else {
             let read = Read(stream, from: offset, size: size)
-            (read.cursors[cursor.id], stream.reads[offset]) = (cursor, read)
+            read.cursors[cursor.id] = cursor
+            stream.reads[offset] = read
             enqueue(read)
         }
         return nil
@@ -163,7 +167,9 @@ final class StreamReaders {
             let used = cache.bytes + reserved
             guard used + needed <= budget || used <= budget / 2 else { return }
             waiting.popFirst()
-            (read.isQueued, read.reserved, read.reservedAt) = (false, needed, now)
+            read.isQueued = false
+            read.reserved = needed
+            read.reservedAt = now
             reserved += needed
             reservations.append((read, now))
             if let request = read.request { requests.resume(request) } else { send(read, size: size) }
@@ -202,7 +208,10 @@ final class StreamReaders {
         if let request = read.request.take() { requests.cancel(request) }
     }
 
-    private func endReservation(of read: Read) { (reserved, read.reserved) = (reserved - read.reserved, 0) }
+    private func endReservation(of read: Read) {
+        reserved -= read.reserved
+        read.reserved = 0
+    }
 
     private func receive(_ chunks: [StreamChunk], _ status: StreamStatus, for read: Read) {
         read.stream.note(status)
@@ -217,7 +226,8 @@ final class StreamReaders {
 
     private func hand(_ run: ChunkRun, toCursorsOf read: Read) {
         let cursors = read.cursors.values.sorted { $0.id < $1.id }
-        (read.cursors, read.stream.reads[read.offset]) = ([:], nil)
+        read.cursors = [:]
+        read.stream.reads[read.offset] = nil
         for cursor in cursors { cursor.receive(run) }
         for cursor in cursors { cursor.onChunks?() }
     }

@@ -17,7 +17,8 @@ final class StreamRequests {
     /// A replica answers or refuses a read of existing records within two seconds.
     private static let readTimeout = Interval.seconds(3)
     /// The wait after all replicas have refused. It doubles from the first value to the second.
-    private static let backoff = (first: Interval.milliseconds(2), last: Interval.milliseconds(250))
+    private static let minBackoff = Interval.milliseconds(2)
+    private static let maxBackoff = Interval.milliseconds(250)
 
     private struct Pending {
         let group: GroupID
@@ -31,7 +32,7 @@ final class StreamRequests {
         var repeatAt = Instant.distantFuture
         /// The nodes that have been asked in this round.
         var tried: [NodeID] = []
-        var backoff = StreamRequests.backoff.first
+        var backoff = StreamRequests.minBackoff
     }
 
     private unowned let broker: GatewayLoop
@@ -72,7 +73,8 @@ final class StreamRequests {
     /// Asks the next replica of this round: the hinted leader, the local one, and then the others.
     private func send(_ id: UInt64, hint: NodeID? = nil) {
         guard var request = pending[id] else { return }
-        let (node, here) = (broker.node, broker.gateway.node)
+        let node = broker.node
+        let here = broker.gateway.node
         let members = node.topology.queue(group: request.group)?.members ?? []
         // Rotated, so that the nodes without a replica spread over those with one.
         let start = members.isEmpty ? 0 : Int(here.rawValue) % members.count
@@ -89,8 +91,9 @@ final class StreamRequests {
             return node.send(.stream(request.query), group: request.group, to: target)
         }
         let delay = request.backoff
-        (request.tried, request.repeatAt) = ([], .distantFuture)
-        request.backoff = min(delay * 2, StreamRequests.backoff.last)
+        request.tried = []
+        request.repeatAt = .distantFuture
+        request.backoff = min(delay * 2, StreamRequests.maxBackoff)
         nextDue = min(nextDue, request.deadline)
         pending[id] = request
         node.schedule(after: delay) { [weak self] in

@@ -34,7 +34,9 @@ package final class StreamSession: QueueSessionDelegate {
     private var watches: [UInt64: UInt64] = [:]
 
     fileprivate init(_ handle: QueueHandle, _ id: SessionID, channel: GatewayChannel) {
-        (self.handle, self.id, self.channel) = (handle, id, channel)
+        self.handle = handle
+        self.id = id
+        self.channel = channel
     }
 
     /// Appends a batch that is not empty, and returns its sequence number; 0 if the session has ended.
@@ -119,7 +121,8 @@ package final class StreamSession: QueueSessionDelegate {
     func outcome(_ outcome: Outcome, of sequence: UInt64) { onRefused?(sequence) }
 
     func ended(_ end: SessionEnd) {
-        let (notify, waiters) = (onEnd, waiting)
+        let notify = onEnd
+        let waiters = waiting
         forget()
         if case .queueGone = end { notify?(.streamDeleted) } else { notify?(.lost) }
         for waiter in waiters { waiter.done() }
@@ -137,7 +140,11 @@ package final class StreamSession: QueueSessionDelegate {
 
     private func forget() {
         for watch in watches.keys { unwatch(watch) }
-        (isOpen, waiting, onApplied, onRefused, onEnd) = (false, Ring(), nil, nil, nil)
+        isOpen = false
+        waiting = Ring()
+        onApplied = nil
+        onRefused = nil
+        onEnd = nil
         if channel.streamSessions[handle.group] === self { channel.streamSessions[handle.group] = nil }
     }
 }

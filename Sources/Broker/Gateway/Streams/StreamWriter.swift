@@ -23,7 +23,8 @@ final class StreamWriter {
 
     /// The session's callbacks hold the writer until the session ends.
     init(_ stream: QueueRecord, on owner: StreamChannel) {
-        (self.stream, self.owner) = (stream, owner)
+        self.stream = stream
+        self.owner = owner
         session = owner.channel.streamSession(for: stream)
         session.onApplied = { [self] in applied(through: $0) }
         session.onRefused = { [self] in joining.removeValue(forKey: $0)?(false) }
@@ -38,7 +39,8 @@ final class StreamWriter {
     var activeBytes: Int { session.isSetAside ? 0 : pendingBytes }
 
     func append(_ batch: borrowing StreamBatch, ids: [ClosedRange<UInt64>], of publisher: StreamPublisher) {
-        let (sequence, bytes) = (session.append(batch), batch.encodedLength)
+        let sequence = session.append(batch)
+        let bytes = batch.encodedLength
         pending.append(
             PendingBatch(
                 sequence: sequence == 0 ? .max : sequence, publisher: publisher, ids: ids, records: batch.recordCount,
@@ -71,7 +73,8 @@ final class StreamWriter {
 
     /// Gives up on the unanswered commands. Their publishers and callbacks would otherwise keep the writer alive.
     func abandon() {
-        (pending, pendingBytes) = (Ring(), 0)
+        pending = Ring()
+        pendingBytes = 0
         for sequence in joining.keys.sorted() { joining.removeValue(forKey: sequence)?(false) }
     }
 }

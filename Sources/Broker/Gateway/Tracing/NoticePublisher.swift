@@ -10,20 +10,19 @@ final class NoticePublisher {
     private unowned let broker: GatewayLoop
     private let targets = PublishTargets()
     /// The cached value of `hasEventSubscribers`, and the topology generation for which it is valid.
-    private var audience: (generation: UInt64, isThere: Bool) = (0, false)
+    private var hadSubscribers = false
+    private var checkedGeneration: UInt64 = 0
 
     init(_ broker: GatewayLoop) { self.broker = broker }
 
     /// Whether the event exchange may route events to any destination.
     var hasEventSubscribers: Bool {
-        if audience.generation != broker.topologyGeneration {
-            audience = (
-                broker.topologyGeneration,
-                broker.node.topology.hasRoutes(
-                    exchange: GatewayLoop.eventExchange, vhost: broker.configuration.eventVirtualHost)
-            )
+        if checkedGeneration != broker.topologyGeneration {
+            checkedGeneration = broker.topologyGeneration
+            hadSubscribers = broker.node.topology.hasRoutes(
+                exchange: GatewayLoop.eventExchange, vhost: broker.configuration.eventVirtualHost)
         }
-        return audience.isThere
+        return hadSubscribers
     }
 
     /// - Parameters:
