@@ -30,11 +30,13 @@ extension ShovelDefinition {
     /// Validates the value of a `shovel` parameter by RabbitMQ's rules.
     package init(_ value: TopologyValue) throws(InvalidDefinition) {
         let fields = try DefinitionFields(value, of: "the shovel's definition", keys: Self.keys)
-        let (from, to) = (try Self.end("src", fields), try Self.end("dest", fields))
+        let from = try Self.end("src", fields)
+        let to = try Self.end("dest", fields)
         self.init(
             sourceURIs: from.uris, source: try Self.source(fields, address: from.address), targetURIs: to.uris,
             target: try Self.target(fields, address: to.address))
-        (sourceProtocol, targetProtocol) = (from.protocolName, to.protocolName)
+        sourceProtocol = from.protocolName
+        targetProtocol = to.protocolName
         try readSourceOptions(fields)
         try readTargetOptions(fields)
         try readLifetime(fields)
@@ -66,7 +68,8 @@ extension ShovelDefinition {
     /// Forms send an empty name for the alternative that was not chosen.
     private static func source(_ fields: DefinitionFields, address: String?) throws(InvalidDefinition) -> Source {
         if let address { return .address(address) }
-        let (queue, exchange) = (try fields.name("src-queue") ?? "", try fields.name("src-exchange") ?? "")
+        let queue = try fields.name("src-queue") ?? ""
+        let exchange = try fields.name("src-exchange") ?? ""
         let key = try fields.name("src-exchange-key") ?? ""
         guard queue.isEmpty != exchange.isEmpty else {
             throw InvalidDefinition("exactly one of 'src-queue' and 'src-exchange' is required")

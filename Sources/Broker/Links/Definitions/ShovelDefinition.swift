@@ -82,7 +82,10 @@ package struct ShovelDefinition: Hashable, Sendable {
     package var isInternal = false
 
     package init(sourceURIs: [LinkURI], source: Source, targetURIs: [LinkURI], target: Target) {
-        (self.sourceURIs, self.source, self.targetURIs, self.target) = (sourceURIs, source, targetURIs, target)
+        self.sourceURIs = sourceURIs
+        self.source = source
+        self.targetURIs = targetURIs
+        self.target = target
     }
 
     /// The queue that an AMQP 1.0 address means in this cluster, if it is `/queues/NAME` or a plain name.

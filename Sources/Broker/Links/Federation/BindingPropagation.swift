@@ -28,11 +28,16 @@ package struct BindingPropagation {
     private var bound: Set<Key> = []
     /// The keys that are to be sent although they are bound.
     private var toResend: Set<Key> = []
-    private var (additions, removals) = (Ring<Key>(), Ring<Key>())
+    private var additions = Ring<Key>()
+    private var removals = Ring<Key>()
     /// The keys in `additions` and in `removals`.
-    private var (adding, removing) = (Set<Key>(), Set<Key>())
+    private var adding = Set<Key>()
+    private var removing = Set<Key>()
 
-    package init(to upstream: FederationSite, maxHops: Int16) { (self.upstream, self.maxHops) = (upstream, maxHops) }
+    package init(to upstream: FederationSite, maxHops: Int16) {
+        self.upstream = upstream
+        self.maxHops = maxHops
+    }
 
     /// How many more links a binding may cross, this one included. Bindings travel against the messages, so the count
     /// is the tightest limit among the links so far. It is 0 for a binding that has come from the upstream.
@@ -56,7 +61,8 @@ package struct BindingPropagation {
     package func arguments(of key: Key, from downstream: FederationSite, origin: String) -> FieldTable {
         var arguments = FieldTable(key.arguments)
         var own = FieldTable(downstream.fields)
-        (own["exchange"], own["hops"]) = (.string(origin), .int16(hops(of: key.arguments)))
+        own["exchange"] = .string(origin)
+        own["hops"] = .int16(hops(of: key.arguments))
         let name = FederationFilter.bindingArgument
         let earlier: [FieldValue] = if case .array(let route)? = arguments[name] { route } else { [] }
         arguments[name] = .array([.table(own)] + earlier)

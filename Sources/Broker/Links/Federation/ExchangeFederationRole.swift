@@ -33,7 +33,10 @@ final class ExchangeFederationRole: LinkRole {
     private var refreshOffset = 0
 
     init(_ id: LinkID, _ definition: UpstreamDefinition, _ context: LinkContext) {
-        (self.id, self.definition, self.context, options) = (id, definition, context, LinkOptions(id, definition))
+        self.id = id
+        self.definition = definition
+        self.context = context
+        options = LinkOptions(id, definition)
         let name = context.broker.node.topology.federationName(configured: context.broker.configuration.clusterName)
         downstream = FederationSite(cluster: name, vhost: id.vhost)
         state = LinkState(exchangeLink: id)
@@ -85,7 +88,8 @@ final class ExchangeFederationRole: LinkRole {
     /// Stores the number of this connection's internal exchange, so that every successor knows to delete it.
     private func reserveExchange(for source: LinkConnection, then next: @escaping (Int64, _ older: [Int64]) -> Void) {
         var names = storedNames ?? UpstreamNames(cluster: clusterInQueueName, keepsQueue: false)
-        (clusterInQueueName, names.keepsQueue) = (names.cluster, definition.keepsQueue)
+        clusterInQueueName = names.cluster
+        names.keepsQueue = definition.keepsQueue
         if let unfinished, names.exchanges.last == unfinished, names.exchanges.count >= UpstreamNames.exchangeLimit {
             return next(unfinished, names.exchanges.dropLast())
         }

@@ -46,7 +46,10 @@ package enum FederationHeaders {
         hop["visit-count"] = .int64(min(visits, .max - 1) + 1)
         headers[FederationFilter.routeHeader] = .array([.table(hop)] + earlier)
         // The default exchange would route the message to the queues that these headers name.
-        if let copies = headers["CC"] { (headers["CC"], headers["x-original-cc"]) = (nil, copies) }
+        if let copies = headers["CC"] {
+            headers["CC"] = nil
+            headers["x-original-cc"] = copies
+        }
         headers["BCC"] = nil
     }
 

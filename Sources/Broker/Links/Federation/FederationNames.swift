@@ -8,7 +8,10 @@ package struct FederationSite: Hashable, Sendable {
     package var cluster: String?
     package var vhost: String
 
-    package init(cluster: String?, vhost: String) { (self.cluster, self.vhost) = (cluster, vhost) }
+    package init(cluster: String?, vhost: String) {
+        self.cluster = cluster
+        self.vhost = vhost
+    }
 
     /// The upstream of a connection.
     init(serverProperties: FieldTable, vhost: String) {

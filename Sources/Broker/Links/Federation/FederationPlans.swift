@@ -49,7 +49,8 @@ struct FederationPlans {
 
     /// - Parameter parameters: the upstreams of one virtual host; not empty.
     private init(_ parameters: [LinkParameter], in topology: Topology) {
-        (vhost, self.topology) = (parameters[0].vhost, topology)
+        vhost = parameters[0].vhost
+        self.topology = topology
         upstreams = parameters.compactMap { parameter in
             (try? UpstreamDefinition(parameter.value)).map { Upstream(parameter: parameter, definition: $0) }
         }
@@ -114,6 +115,8 @@ extension LinkOptions {
         for index in uris.indices where uris[index].vhost == nil { uris[index].vhost = id.vhost }
         let path = id.vhost.split(separator: "/", omittingEmptySubsequences: false).joined(separator: "%2F")
         self.init(sourceURIs: uris, targetURIs: [LinkURI(host: nil, vhost: id.vhost, redacted: "amqp:///" + path)])
-        (prefetch, reconnectDelay, hasSingleTarget) = (upstream.prefetch, upstream.reconnectDelay, id.kind == .queue)
+        prefetch = upstream.prefetch
+        reconnectDelay = upstream.reconnectDelay
+        hasSingleTarget = id.kind == .queue
     }
 }

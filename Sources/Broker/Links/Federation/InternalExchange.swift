@@ -21,8 +21,12 @@ final class InternalExchange {
         _ suffix: String, of queue: String, _ id: LinkID, maxHops: Int16, downstream: FederationSite,
         on connection: LinkConnection
     ) {
-        (self.suffix, self.queue, self.id) = (suffix, queue, id)
-        (name, self.downstream, self.connection) = (FederationNames.exchange(suffix, of: queue), downstream, connection)
+        self.suffix = suffix
+        self.queue = queue
+        self.id = id
+        name = FederationNames.exchange(suffix, of: queue)
+        self.downstream = downstream
+        self.connection = connection
         propagation = BindingPropagation(to: connection.site, maxHops: maxHops)
     }
 

@@ -24,7 +24,10 @@ final class QueueFederationRole: LinkRole {
     private var nextPoll: Instant? = .zero
 
     init(_ id: LinkID, _ definition: UpstreamDefinition, _ context: LinkContext) {
-        (self.id, self.definition, self.context, options) = (id, definition, context, LinkOptions(id, definition))
+        self.id = id
+        self.definition = definition
+        self.context = context
+        options = LinkOptions(id, definition)
     }
 
     var wantsMessages: Bool { demand.map { $0.ready == 0 && $0.consumers > 0 } ?? false }

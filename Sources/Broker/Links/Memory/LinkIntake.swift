@@ -24,7 +24,9 @@ package final class LinkIntake {
         package var partial = 0
 
         package init(count: Int = 0, bytes: Int = 0, partial: Int = 0) {
-            (self.count, self.bytes, self.partial) = (count, bytes, partial)
+            self.count = count
+            self.bytes = bytes
+            self.partial = partial
         }
     }
 
@@ -65,7 +67,10 @@ package final class LinkIntake {
 
     /// - Parameter maximum: the prefetch count of the link's definition.
     package init(_ budget: LinkBudget, maximum: UInt16) {
-        (self.budget, self.maximum, prefetch, nextFixedPrefetch) = (budget, maximum, maximum, maximum)
+        self.budget = budget
+        self.maximum = maximum
+        prefetch = maximum
+        nextFixedPrefetch = maximum
         budget.addLinks(1)
     }
 
@@ -78,7 +83,8 @@ package final class LinkIntake {
 
     /// - Parameter isEmpty: whether the source had no ready message.
     package func sourceOpened(_ control: Control, isEmpty: Bool) {
-        (self.control, isInvited) = (control, isEmpty)
+        self.control = control
+        isInvited = isEmpty
         prefetch = control == .fixedPrefetch ? nextFixedPrefetch : 1
     }
 
@@ -94,7 +100,8 @@ package final class LinkIntake {
     package func received(count: Int, bytes: Int, at now: Instant) {
         guard count > 0 else { return }
         size = max(bytes / count + LinkIntake.overhead, (size ?? 0) / 8 * 7)
-        (lastDelivery, isInvited) = (now, false)
+        lastDelivery = now
+        isInvited = false
         if case .open = turn { turn = .used }
     }
 
@@ -119,7 +126,10 @@ package final class LinkIntake {
         if isFinishedWithTurn(load, exceeds: held > allowance, at: now) { endTurn() }
         setWantsTurn(isOpen && (isStuck || (needsInvitation && !isInvited && load.count == 0)))
         waitingSince = turn == .requested ? waitingSince ?? now : nil
-        if turn == .open(since: nil) { (turn, isInvited) = (.open(since: now), true) }
+        if turn == .open(since: nil) {
+            turn = .open(since: now)
+            isInvited = true
+        }
 
         let canStopSource = control == .credit || control == .localCredit
         if canStopSource && (!isOpen || (needsInvitation && !isInvited)) { prefetch = 0 }
@@ -133,7 +143,8 @@ package final class LinkIntake {
     /// Gives everything back to the budget, because the link has stopped.
     package func close() {
         guard !isClosed else { return }
-        (isClosed, onTurn) = (true, nil)
+        isClosed = true
+        onTurn = nil
         setWantsTurn(false)
         if turn != .none { endTurn() }
         charge(0)

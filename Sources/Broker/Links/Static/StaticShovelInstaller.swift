@@ -18,7 +18,9 @@ package final class StaticShovelInstaller {
 
     @discardableResult package init(_ configured: [String: TopologyValue?], keepsRemoved: Bool, on broker: GatewayLoop)
     {
-        (self.configured, self.keepsRemoved, self.broker) = (configured, keepsRemoved, broker)
+        self.configured = configured
+        self.keepsRemoved = keepsRemoved
+        self.broker = broker
         if !configured.isEmpty || !storedNames.isEmpty { start() }
     }
 
@@ -58,7 +60,8 @@ package final class StaticShovelInstaller {
         let previous = node.topology.linkParameter(.shovel, vhost: StaticShovel.vhost, name: name)
         let stored = previous.flatMap { StaticShovel(stored: $0.value) }
         guard let definition = configured[name].flatMap({ $0 }) ?? stored?.definition else { return nil }
-        let (own, members) = (Int64(node.nodeID.rawValue), node.members.map { Int64($0.rawValue) })
+        let own = Int64(node.nodeID.rawValue)
+        let members = node.members.map { Int64($0.rawValue) }
         var nodes = stored?.nodes.filter { members.contains($0) && ($0 != own || keepsRemoved) } ?? []
         if configured[name] != nil && !nodes.contains(own) { nodes = (nodes + [own]).sorted() }
         let metadata = LinkID(.shovel, vhost: StaticShovel.vhost, name: name).metadata

@@ -41,14 +41,19 @@ final class ChunkFinder {
     ///   - uri: the address of the stream listener.
     ///   - cluster: the name that RabbitMQ must give before it gets the password.
     init(to uri: LinkURI, cluster: String, stream: String, _ context: LinkContext) {
-        (self.uri, self.cluster, self.stream, self.context, lastActivity) = (uri, cluster, stream, context, context.now)
+        self.uri = uri
+        self.cluster = cluster
+        self.stream = stream
+        self.context = context
+        lastActivity = context.now
         socket = context.dial(uri, for: self)
     }
 
     var isClosed: Bool { socket == nil }
 
     func find(from start: StreamOffsetSpecification, _ answer: @escaping Answer) {
-        (query, lastActivity) = ((start, answer), context.now)
+        query = (start, answer)
+        lastActivity = context.now
         if isOpen { subscribe() }
     }
 
@@ -137,7 +142,8 @@ extension ChunkFinder: LinkSocketDelegate {
         guard let used = try? received.withUnsafeBytes(parseFrames) else {
             return socketFailed("it does not speak the stream protocol")
         }
-        (input, unwanted) = (Array(received.dropFirst(used)), unwanted + max(0, used - received.count))
+        input = Array(received.dropFirst(used))
+        unwanted = unwanted + max(0, used - received.count)
     }
 
     func socketFailed(_ reason: String) {

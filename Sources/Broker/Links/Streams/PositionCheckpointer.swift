@@ -23,7 +23,9 @@ final class PositionCheckpointer {
     var onSaved: () -> Void = {}
 
     init(token: UInt64, epoch: UInt64, _ context: LinkContext) {
-        (state, self.epoch, self.context) = (LinkState(shovel: token), epoch, context)
+        state = LinkState(shovel: token)
+        self.epoch = epoch
+        self.context = context
     }
 
     private var stored: StreamPosition? { StreamPosition(state.value(in: context.broker.node.topology)) }
@@ -42,7 +44,8 @@ final class PositionCheckpointer {
         }
         // Another filter may leave the landmark out.
         if position.filter != source.filter { position.landmark = nil }
-        (position.filter, position.epoch) = (source.filter, epoch)
+        position.filter = source.filter
+        position.epoch = epoch
         return position
     }
 
@@ -55,12 +58,15 @@ final class PositionCheckpointer {
         guard lastWrite.map({ context.now - $0 >= wait }) ?? true, !isOutdated, stored?.epoch ?? 0 <= epoch else {
             return
         }
-        (isWriting, lastWrite) = (true, context.now)
+        isWriting = true
+        lastWrite = context.now
         let covered = unsavedCount
         state.store(position?.stored, on: context.broker.node) { [self] isStored in
-            (isWriting, hasFailed) = (false, !isStored)
+            isWriting = false
+            hasFailed = !isStored
             guard isStored else { return }
-            (saved, unsavedCount) = (position, unsavedCount - covered)
+            saved = position
+            unsavedCount -= covered
             onSaved()
         }
     }

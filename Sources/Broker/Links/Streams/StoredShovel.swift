@@ -15,7 +15,9 @@ package struct StoredShovel {
             let definition = ShovelDefinition(stored: parameter.value, vhost: parameter.vhost),
             let source = StreamSource(definition), let uri = definition.sourceURIs.first
         else { return nil }
-        (self.parameter, self.source, isRemote) = (parameter, source, uri.host != nil)
+        self.parameter = parameter
+        self.source = source
+        isRemote = uri.host != nil
         let stored = StreamPosition(LinkState(shovel: parameter.token).value(in: topology))
         position = stored?.source == source.digest ? stored : nil
         let name = uri.host == nil ? definition.source.queue : nil

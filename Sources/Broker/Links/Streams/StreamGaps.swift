@@ -44,7 +44,9 @@ final class StreamGaps {
     var onChecked: () -> Void = {}
 
     init(_ id: LinkID, _ source: StreamSource, _ context: LinkContext) {
-        (self.id, self.source, self.context) = (id, source, context)
+        self.id = id
+        self.source = source
+        self.context = context
     }
 
     var isChecking: Bool { !unchecked.isEmpty }
@@ -60,7 +62,8 @@ final class StreamGaps {
     /// Forgets the gaps of a consumer that has ended.
     func reset() {
         finder.take()?.close()
-        (unchecked, hasReported) = (Ring(), false)
+        unchecked = Ring()
+        hasReported = false
     }
 
     func tick() { finder?.tick() }
@@ -109,7 +112,8 @@ final class StreamGaps {
                 return fail("the stream has left out offsets, and \(problem)")
             }
             for index in 0..<unchecked.count { report(unchecked[index], "\(StreamGaps.advice) (\(problem))") }
-            (unchecked, nextAttempt) = (Ring(), context.now + StreamGaps.retryDelay)
+            unchecked = Ring()
+            nextAttempt = context.now + StreamGaps.retryDelay
         case .success(nil) where gap.isExact: return fail("RabbitMQ's stream listener lacks the offset \(gap.end)")
         case .success(let chunk?) where chunk.offsets.lowerBound < gap.end:
             if gap.isExact, case .offset(let offset) = gap.start {

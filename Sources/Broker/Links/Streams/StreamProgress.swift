@@ -17,7 +17,8 @@ final class StreamProgress {
     private let context: LinkContext
     private let checkpointer: PositionCheckpointer
     private let gaps: StreamGaps
-    private let started: (instant: Instant, time: WallTime)
+    private let startedAt: Instant
+    private let startWallTime: WallTime
     /// The most records that the shovel moves beyond its stored position, in addition to its prefetch count.
     private let slack: Int
     /// The sum of the two.
@@ -61,8 +62,12 @@ final class StreamProgress {
         advance: @escaping () -> Void
     ) {
         guard let source = options.streamSource else { return nil }
-        (self.id, self.source, self.epoch, self.context) = (id, source, epoch, context)
-        started = (context.now, context.broker.node.wallTime)
+        self.id = id
+        self.source = source
+        self.epoch = epoch
+        self.context = context
+        startedAt = context.now
+        startWallTime = context.broker.node.wallTime
         slack = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
         reach = UInt16(clamping: Int(options.prefetch) + slack)
         checkpointer = PositionCheckpointer(token: token, epoch: epoch, context)
@@ -95,7 +100,7 @@ final class StreamProgress {
 
     private func startingPosition(isTentative: Bool = false) -> StreamPosition {
         // The extra second allows for the difference between the brokers' clocks.
-        let now = started.time.milliseconds
+        let now = startWallTime.milliseconds
         let since = source.lookBack.map { (now - min(now, $0 + 1_000)) / 1_000 }
         return StreamPosition(
             source: source.digest, filter: source.filter, epoch: epoch, pass: context.broker.randomNumber(),
@@ -107,7 +112,7 @@ final class StreamProgress {
     /// Makes a consumer's arguments continue at the position.
     func resume(_ arguments: inout FieldTable) {
         endReading()
-        reading.isPrompt = isFirstSubscription && context.now - started.instant < StreamProgress.promptness
+        reading.isPrompt = isFirstSubscription && context.now - startedAt < StreamProgress.promptness
         isFirstSubscription = false
         arguments[LinkFrame.streamArgument] = .int64(Int64(bitPattern: position?.stream ?? 0))
         guard let position, isStream else { return }
@@ -123,14 +128,18 @@ final class StreamProgress {
 
     /// The source has accepted the consumer. This may fail the connection, to subscribe again at another place.
     func began(on connection: any EndConnection) {
-        (reading.connection, reading.repeats) = (connection, Int(reach))
+        reading.connection = connection
+        reading.repeats = Int(reach)
         reading.landmark?.since = context.now
         switch connection.streamStart {
         case nil:
             guard isIdentified else { break }
             position?.stream = 0
             return connection.fail("the source no longer identifies its stream, so the position is checked")
-        case let start? where start.stream == 0: (reading.isQueue, reading.landmark, position) = (true, nil, nil)
+        case let start? where start.stream == 0:
+            reading.isQueue = true
+            reading.landmark = nil
+            position = nil
         case let start?:
             guard isStream || adopt(on: connection) else { return }
             if isIdentified && position?.stream != start.stream {
@@ -175,7 +184,8 @@ final class StreamProgress {
         position = startingPosition()
         position?.since = nil
         position?.next = offset
-        (silences, gaps.obstacle) = (0, nil)
+        silences = 0
+        gaps.obstacle = nil
     }
 
     private func startOver(on connection: any EndConnection) {
@@ -186,7 +196,8 @@ final class StreamProgress {
     func sourceFailed(_ reason: String) {
         // RabbitMQ refuses the argument for a queue, whose messages have offsets if they once came from a stream.
         if !source.isDeclared && reading.connection == nil && reason.firstRange(of: StreamSource.offsetKey) != nil {
-            (position, refusesOffsets) = (nil, true)
+            position = nil
+            refusesOffsets = true
         }
         endReading()
     }
@@ -205,7 +216,9 @@ final class StreamProgress {
         guard !reading.isQueue, let head = messages.first else { return true }
         reading.isUndecided = false
         guard head.identity == nil, !refusesOffsets, let first = StreamRecord(head) else {
-            (reading.isQueue, reading.landmark, position) = (true, nil, nil)
+            reading.isQueue = true
+            reading.landmark = nil
+            position = nil
             return true
         }
         guard isStream || adopt(on: connection) else { return false }
@@ -233,9 +246,8 @@ final class StreamProgress {
             reading.expected = record.offset + 1
             reading.unacknowledged.append((messages[index].deliveryTag, record))
             guard let pass else { continue }
-            (messages[index].identity, messages[index].mayBeStored) = (
-                pass &+ UInt64(record.offset), reading.repeats > 0
-            )
+            messages[index].identity = pass &+ UInt64(record.offset)
+            messages[index].mayBeStored = reading.repeats > 0
             reading.repeats -= 1
         }
         anchor()
@@ -289,7 +301,8 @@ final class StreamProgress {
     ///   - takesMessages: whether a delivery could arrive now.
     func tick(_ connection: (any EndConnection)?, takesMessages: Bool) {
         if checkpointer.isOutdated, let stored = checkpointer.load(for: source) {
-            (position, isFirstSubscription) = (stored, false)
+            position = stored
+            isFirstSubscription = false
             connection?.fail("another node has moved the shovel's position in the meantime")
         }
         save()

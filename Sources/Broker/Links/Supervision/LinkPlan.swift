@@ -16,8 +16,11 @@ package struct LinkPlan: Hashable, Sendable {
     package var definition: Definition
 
     init(_ id: LinkID, token: UInt64, of parameter: LinkParameter, _ definition: Definition) {
-        (self.id, self.token, self.definition) = (id, token, definition)
-        (isPaused, hasStarted) = (parameter.isPaused, parameter.hasStarted)
+        self.id = id
+        self.token = token
+        self.definition = definition
+        isPaused = parameter.isPaused
+        hasStarted = parameter.hasStarted
     }
 
     /// All links of the cluster, in a fixed order.

@@ -36,7 +36,8 @@ extension LinkState {
         let stored = topology.parameters.filter { isState($0.name) }
         guard !stored.isEmpty else { return [] }
         // A shovel's state must also match its source.
-        var (shovels, exchanges): ([String: ShovelDefinition], Set<String>) = ([:], [])
+        var shovels: [String: ShovelDefinition] = [:]
+        var exchanges: Set<String> = []
         for plan in plans {
             if case .shovel(let shovel) = plan.definition { shovels[LinkState(shovel: plan.token).key] = shovel }
             if plan.id.kind == .exchange { exchanges.insert(LinkState(exchangeLink: plan.id).key) }

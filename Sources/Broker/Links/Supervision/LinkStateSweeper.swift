@@ -15,7 +15,8 @@ final class LinkStateSweeper {
     /// Whether a definition or the placement has changed since the last call.
     func takeDefinitionChange(in topology: Topology) -> Bool {
         guard hasParameterChanged else { return false }
-        (hasParameterChanged, needsSweep) = (false, true)
+        hasParameterChanged = false
+        needsSweep = true
         let current = topology.parameters.filter { LinkParameter.isReserved($0.name) && !LinkState.isState($0.name) }
         defer { definitions = current }
         return current != definitions
@@ -26,7 +27,8 @@ final class LinkStateSweeper {
         needsSweep = needsSweep || areNew
         guard needsSweep, removals == 0, node.leader(of: .topology).node == node.nodeID else { return }
         let obsolete = LinkState.obsolete(in: node.topology, plans: plans())
-        (needsSweep, removals) = (!obsolete.isEmpty, obsolete.count)
+        needsSweep = !obsolete.isEmpty
+        removals = obsolete.count
         for state in obsolete { state.store(nil, on: node) { [self] _ in removals -= 1 } }
     }
 }

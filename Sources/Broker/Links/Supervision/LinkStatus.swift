@@ -25,7 +25,10 @@ package struct LinkID: Hashable, Sendable, Codable {
     package var shovelType: String { isStatic ? "static" : "dynamic" }
 
     package init(_ kind: Kind, vhost: String, name: String, upstream: String = "") {
-        (self.kind, self.vhost, self.name, self.upstream) = (kind, vhost, name, upstream)
+        self.kind = kind
+        self.vhost = vhost
+        self.name = name
+        self.upstream = upstream
     }
 }
 
@@ -74,5 +77,8 @@ package struct LinkStatus: Hashable, Sendable, Codable {
     /// When the target last confirmed a message, in milliseconds since 1970.
     package var lastProgress: UInt64?
 
-    package init(_ id: LinkID, since: WallTime) { (self.id, self.since) = (id, since.milliseconds) }
+    package init(_ id: LinkID, since: WallTime) {
+        self.id = id
+        self.since = since.milliseconds
+    }
 }

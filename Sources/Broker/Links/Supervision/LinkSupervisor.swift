@@ -24,7 +24,9 @@ package final class LinkSupervisor {
         var isDeleting = false
 
         init(_ plan: LinkPlan, epoch: UInt64, since: WallTime) {
-            (self.plan, self.epoch, self.since) = (plan, epoch, since)
+            self.plan = plan
+            self.epoch = epoch
+            self.since = since
         }
     }
 
@@ -43,9 +45,15 @@ package final class LinkSupervisor {
     /// The keys of `entries` in a fixed order, which keeps the simulator deterministic.
     private var order: [LinkID] = []
     private var confirmedAt: Instant?
-    private var (isConfirming, isAssigning, isTicking, isUpdateDue) = (false, false, false, false)
-    private var (hasTopologyChanged, needsReconciling, isResponsible) = (true, false, false)
-    private var (needsPlanning, isStopped) = (true, false)
+    private var isConfirming = false
+    private var isAssigning = false
+    private var isTicking = false
+    private var isUpdateDue = false
+    private var hasTopologyChanged = true
+    private var needsReconciling = false
+    private var isResponsible = false
+    private var needsPlanning = true
+    private var isStopped = false
 
     /// Starts supervising. The broker keeps the supervisor from then on.
     @discardableResult package init(on broker: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
@@ -62,7 +70,8 @@ package final class LinkSupervisor {
             if let link = entry.link { return link.status }
             var status = LinkStatus(entry.plan.id, since: entry.since)
             let options = entry.plan.makeRole(context).options
-            (status.sourceURI, status.targetURI) = (options.sourceURIs[0].redacted, options.targetURIs[0].redacted)
+            status.sourceURI = options.sourceURIs[0].redacted
+            status.targetURI = options.targetURIs[0].redacted
             status.state = .paused
             return status
         }
@@ -114,7 +123,8 @@ package final class LinkSupervisor {
         hasTopologyChanged = false
         let isReplanned = sweeper.takeDefinitionChange(in: node.topology) || needsPlanning
         if isReplanned {
-            (needsPlanning, needsReconciling) = (false, true)
+            needsPlanning = false
+            needsReconciling = true
             plans = LinkPlan.all(in: node.topology).map { ($0, LinkPlacement.slot(of: $0.id)) }
             slots = Dictionary(plans.map { ($0.slot, $0.plan) }) { first, _ in first }.map { ($0.key, $0.value) }
                 .sorted { $0.slot < $1.slot }
@@ -187,7 +197,8 @@ package final class LinkSupervisor {
     private func renewLease() {
         let now = context.now
         if let confirmedAt, now - confirmedAt > LinkSupervisor.lease {
-            (self.confirmedAt, needsReconciling) = (nil, true)
+            self.confirmedAt = nil
+            needsReconciling = true
             if entries.values.contains(where: { $0.link != nil }) {
                 context.broker.logger.warning("stopping this node's links, because it cannot reach the metadata leader")
             }

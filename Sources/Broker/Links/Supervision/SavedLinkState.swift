@@ -16,7 +16,9 @@ package struct SavedLinkState: Sendable {
     package var localStream: UInt64?
 
     package init(_ owner: Owner, value: TopologyValue?, localStream: UInt64? = nil) {
-        (self.owner, self.value, self.localStream) = (owner, value, localStream)
+        self.owner = owner
+        self.value = value
+        self.localStream = localStream
     }
 
     package static func all(in topology: Topology) -> [SavedLinkState] {
@@ -62,7 +64,8 @@ package struct SavedLinkState: Sendable {
             guard shovel.parameter.isPaused, !shovel.parameter.hasStarted || shovel.position == nil else {
                 return .warn("has already run in this cluster, so it does not go back to \(saved)")
             }
-            (position.epoch, position.pass) = (0, pass)
+            position.epoch = 0
+            position.pass = pass
             // With any other identity than the stream's, the shovel begins at the first record.
             if localStream != nil, let queue = shovel.localSource {
                 if queue.type == .stream {

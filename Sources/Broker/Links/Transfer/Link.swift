@@ -49,7 +49,8 @@ package final class Link {
     private var loopGuard: LoopGuard?
     /// The link has asked for its source's length, and has no answer yet.
     private var isAsking = false
-    private var (startedAt, lastDelivery): (Instant, Instant)
+    private var startedAt: Instant
+    private var lastDelivery: Instant
     /// When the target last answered, or was given a message while it owed no answer.
     private var lastAnswer: Instant
     private var onStopped: [() -> Void] = []
@@ -57,7 +58,10 @@ package final class Link {
     var onFinished: (() -> Void)?
 
     init(_ id: LinkID, token: UInt64, epoch: UInt64, role: any LinkRole, _ context: LinkContext) {
-        (self.token, self.epoch, self.role, self.context) = (max(token, 1), epoch, role, context)
+        self.token = max(token, 1)
+        self.epoch = epoch
+        self.role = role
+        self.context = context
         options = role.options
         intake = LinkIntake(context.budget, maximum: options.prefetch)
         reporter = LinkReporter(id, context)
@@ -68,15 +72,20 @@ package final class Link {
         target = LinkEnd(options.targetURIs, address: options.amqp10Target, longestDelay: delay, random: random >> 32)
         limit = TransferLimit(options.deleteAfter)
         lastFingerprint = context.broker.randomNumber() >> 1
-        (startedAt, lastDelivery, lastAnswer) = (context.now, context.now, context.now)
+        startedAt = context.now
+        lastDelivery = context.now
+        lastAnswer = context.now
         intake.onTurn = { [weak self] in self?.advance(after: .zero) }
         stream = StreamProgress(id, options, token: token, epoch: epoch, context) { [weak self] in self?.advance() }
     }
 
     var status: LinkStatus {
         var status = reporter.status
-        (status.sourceURI, status.targetURI) = (source.uri.redacted, target.uri.redacted)
-        (status.forwarded, status.pending, status.remaining) = (window.forwarded, window.pending, limit.remaining)
+        status.sourceURI = source.uri.redacted
+        status.targetURI = target.uri.redacted
+        status.forwarded = window.forwarded
+        status.pending = window.pending
+        status.remaining = limit.remaining
         return status
     }
 
@@ -212,7 +221,8 @@ package final class Link {
         stream?.resume(&queue.consumerArguments)
         queue.consumerArguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token))
         connection.consume(from: queue) { [self] in
-            (consumer, lastDelivery) = (.active, context.now)
+            consumer = .active
+            lastDelivery = context.now
             stream?.began(on: connection)
             stream?.detect(queue.name, on: connection) { [weak self] in self?.advance() }
             updateGuarantee()
@@ -230,7 +240,8 @@ package final class Link {
         }
         recovery.received(messages)
         for index in messages.indices {
-            (messages[index].fingerprint, messages[index].receivedAt) = (fingerprint(of: messages[index]), lastDelivery)
+            messages[index].fingerprint = fingerprint(of: messages[index])
+            messages[index].receivedAt = lastDelivery
         }
         role.rewrite(&messages, from: connection.uri, to: target.uri)
         if context.planted(.dropsRedeliveries) && !connection.supportsLinks {
@@ -414,7 +425,8 @@ extension Link: LinkConnectionOwner {
             window.resetTarget()
             retries.cancel()
         }
-        (needsRound, isAsking) = (true, false)
+        needsRound = true
+        isAsking = false
         if case .closing = phase { return abort() }
         guard let delay else {
             reporter.report(.failed, reason: source.failure ?? target.failure)

@@ -15,7 +15,11 @@ final class LinkCleanUp: LinkConnectionOwner {
 
     init(_ id: LinkID, role: any LinkRole, _ reason: CleanUpReason, _ context: LinkContext, done: @escaping () -> Void)
     {
-        (self.id, self.role, self.reason, self.context, self.done) = (id, role, reason, context, done)
+        self.id = id
+        self.role = role
+        self.reason = reason
+        self.context = context
+        self.done = done
         untried = role.options.sourceURIs[...]
         connect()
     }
@@ -49,5 +53,8 @@ final class LinkCleanUp: LinkConnectionOwner {
         abort()
     }
 
-    func received(from connection: any EndConnection) { (connection.deliveries, connection.confirms) = ([], []) }
+    func received(from connection: any EndConnection) {
+        connection.deliveries = []
+        connection.confirms = []
+    }
 }

@@ -24,7 +24,9 @@ struct LinkEnd {
     /// - Parameter random: chooses the first URI, so that links spread over a cluster's nodes.
     init(_ uris: [LinkURI], address: String?, longestDelay: Interval?, random: UInt64) {
         self.address = address
-        (self.uris, self.longestDelay, index) = (uris, longestDelay, Int(random % UInt64(uris.count)))
+        self.uris = uris
+        self.longestDelay = longestDelay
+        index = Int(random % UInt64(uris.count))
     }
 
     var uri: LinkURI { uris[index] }
@@ -43,7 +45,10 @@ struct LinkEnd {
         }
     }
 
-    mutating func notePrepared(at now: Instant) { (preparedAt, failure) = (now, nil) }
+    mutating func notePrepared(at now: Instant) {
+        preparedAt = now
+        failure = nil
+    }
 
     mutating func noteProgress() { failures = 0 }
 
@@ -53,7 +58,9 @@ struct LinkEnd {
     mutating func noteFailure(_ reason: String, at now: Instant) -> Interval? {
         let wasPrepared = preparedAt != nil
         if let preparedAt, now - preparedAt > LinkEnd.provenAfter { failures = 0 }
-        (connection, preparedAt, failure) = (nil, nil, "\(uri): \(reason)")
+        connection = nil
+        preparedAt = nil
+        failure = "\(uri): \(reason)"
         failures += 1
         guard longestDelay != nil || (!wasPrepared && failures < uris.count) else { return nil }
         index = (index + 1) % uris.count

@@ -25,7 +25,8 @@ extension [LinkMessage] {
                     return envelope[(start - base)..<(start - base + part.count)]
                 }
                 (self[index].exchange, self[index].routingKey) = (slice(view.exchange), slice(view.routingKey))
-                (self[index].properties, self[index].body) = (slice(view.properties), slice(view.body))
+                self[index].properties = slice(view.properties)
+                self[index].body = slice(view.body)
                 self[index].format = .amqp091
             }
         }
@@ -50,8 +51,11 @@ extension [LinkMessage] {
             }
         }
         for (index, payload) in batch.take().enumerated() {
-            (self[index].exchange, self[index].routingKey, self[index].properties) = (Bytes(), Bytes(), Bytes())
-            (self[index].format, self[index].body) = (.amqp10, payload)
+            self[index].exchange = Bytes()
+            self[index].routingKey = Bytes()
+            self[index].properties = Bytes()
+            self[index].format = .amqp10
+            self[index].body = payload
         }
     }
 }

@@ -26,7 +26,8 @@ struct LinkReporter {
     mutating func report(_ state: LinkStatus.State, reason: String?) {
         guard state != status.state || reason != status.reason else { return }
         if state != status.state { status.since = context.broker.node.wallTime.milliseconds }
-        (status.state, status.reason) = (state, reason)
+        status.state = state
+        status.reason = reason
         switch state {
         case .failed: warn("link failed: \(reason ?? "")")
         case .blocked: warn("link is blocked by an alarm of its target: \(reason ?? "")")
@@ -42,7 +43,8 @@ struct LinkReporter {
         let now = context.now
         logged = logged.filter { now - $0.value < LinkReporter.repeatAfter }
         guard logged[text] == nil, logged.count < 16 else { return }
-        (logged[text], isLoggedAsRunning) = (now, false)
+        logged[text] = now
+        isLoggedAsRunning = false
         context.broker.logger.warning("\(text)", metadata: status.id.metadata)
     }
 }

@@ -60,10 +60,6 @@ package struct LinkOptions: Hashable, Sendable {
     package var mayLoop = false
     package var deleteAfter = ShovelDefinition.DeleteAfter.never
     package var deleteAfterDuration: Interval?
-
-    package init(sourceURIs: [LinkURI], targetURIs: [LinkURI]) {
-        (self.sourceURIs, self.targetURIs) = (sourceURIs, targetURIs)
-    }
 }
 
 /// The queue from which a link consumes.
@@ -76,9 +72,10 @@ package struct SourceQueue: Hashable, Sendable {
     package var length: UInt32
 
     package init(_ name: String, consumerTag: String = "", consumerArguments: FieldTable = [:], length: UInt32 = 0) {
-        (self.name, self.consumerTag, self.consumerArguments, self.length) = (
-            name, consumerTag, consumerArguments, length
-        )
+        self.name = name
+        self.consumerTag = consumerTag
+        self.consumerArguments = consumerArguments
+        self.length = length
     }
 }
 
@@ -97,7 +94,8 @@ package final class LinkContext {
     package var planted = BugSwitch<TransferBug>()
 
     init(_ broker: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
-        (self.broker, self.dialer) = (broker, dialer)
+        self.broker = broker
+        self.dialer = dialer
         self.adapters = adapters
         budget = LinkBudget(limit: broker.configuration.resourceLimits.links)
     }

@@ -40,7 +40,8 @@ final class LocalShovels {
     /// Where the shovels of a queue send its messages; nil if it has none, or if they differ.
     func hop(from queue: GroupID, in topology: Topology) -> Hop? {
         if resolvedAt != topology.lastApplied {
-            (hops, resolvedAt) = ([:], topology.lastApplied)
+            hops = [:]
+            resolvedAt = topology.lastApplied
             for (vhost, name, hop) in shovels {
                 if let group = topology.queue(name, vhost: vhost)?.group { hops[group, default: []].insert(hop) }
             }

@@ -46,8 +46,12 @@ struct LoopGuard {
     /// Fails unless a shovel without a limit has both ends in this cluster.
     init?(from: LinkURI, queue: SourceQueue, to: LinkURI, _ options: LinkOptions, _ context: LinkContext) {
         guard options.mayLoop, from.host == nil, to.host == nil else { return nil }
-        (sourceVhost, targetVhost, shovels) = (from.vhost ?? "/", to.vhost ?? "/", context.localShovels)
-        (source, isSourceAnAddress, self.context) = (queue.name, options.amqp10Source != nil, context)
+        sourceVhost = from.vhost ?? "/"
+        targetVhost = to.vhost ?? "/"
+        shovels = context.localShovels
+        source = queue.name
+        isSourceAnAddress = options.amqp10Source != nil
+        self.context = context
         targetRoute = options.amqp10Target.flatMap(AMQP10Address.route)
     }
 
@@ -55,7 +59,11 @@ struct LoopGuard {
     mutating func screen(_ window: inout TransferWindow) {
         let version = context.broker.node.topology.lastApplied
         let hasChanged = version != screenedAt || shovels !== context.localShovels
-        if hasChanged { (harmless, screenedAt, shovels) = ([], version, context.localShovels) }
+        if hasChanged {
+            harmless = []
+            screenedAt = version
+            shovels = context.localShovels
+        }
         guard hasChanged || problem == nil || !window.isHoldingBack else { return }
         problem = nil
         window.admit(again: hasChanged) { !loops($0) }
@@ -94,7 +102,8 @@ struct LoopGuard {
     private func returns(
         _ message: LinkMessage, sentWith first: Route, routing: (Route, _ vhost: String) -> [GroupID]
     ) -> Bool {
-        let (sources, queues) = (sourceQueues, routing(first, targetVhost))
+        let sources = sourceQueues
+        let queues = routing(first, targetVhost)
         guard !sources.isEmpty else { return false }
         if sources.allSatisfy(queues.contains) { return true }
         let stored = message.origin.map { Route(exchange: $0.exchange, key: $0.key) } ?? first
@@ -125,7 +134,8 @@ struct LoopGuard {
     /// The source queue. An AMQP 1.0 source that names an exchange has a queue with an unknown name, which is reached
     /// if all queues with its binding are.
     private var sourceQueues: [GroupID] {
-        let (topology, vhost) = (context.broker.node.topology, sourceVhost)
+        let topology = context.broker.node.topology
+        let vhost = sourceVhost
         guard let (exchange, key) = isSourceAnAddress ? AMQP10Address.route(of: source) : ("", source) else {
             return []
         }

@@ -18,10 +18,14 @@ final class ShovelRole: LinkRole {
     private var hasWarned = false
 
     init(_ id: LinkID, token: UInt64, _ definition: ShovelDefinition, _ context: LinkContext) {
-        (self.id, self.definition, self.context) = (id, definition, context)
+        self.id = id
+        self.definition = definition
+        self.context = context
         var options = LinkOptions(sourceURIs: definition.sourceURIs, targetURIs: definition.targetURIs)
-        (options.prefetch, options.reconnectDelay) = (definition.prefetch, definition.reconnectDelay)
-        (options.deleteAfter, options.deleteAfterDuration) = (definition.deleteAfter, definition.deleteAfterDuration)
+        options.prefetch = definition.prefetch
+        options.reconnectDelay = definition.reconnectDelay
+        options.deleteAfter = definition.deleteAfter
+        options.deleteAfterDuration = definition.deleteAfterDuration
         if case .count(let count) = definition.deleteAfter {
             options.prefetch = max(1, min(options.prefetch, UInt16(clamping: count)))
         }

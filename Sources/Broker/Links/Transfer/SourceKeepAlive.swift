@@ -38,13 +38,17 @@ final class SourceKeepAlive {
     private(set) var problem: String?
 
     /// - Parameter name: that of the link's connections.
-    init(name: String, _ context: LinkContext) { (self.name, self.context) = ("\(name) (waiting)", context) }
+    init(name: String, _ context: LinkContext) {
+        self.name = "\(name) (waiting)"
+        self.context = context
+    }
 
     /// Called several times a second while the link waits.
     func keep(_ queue: String, at source: LinkConnection, isReading: Bool) {
         if kept?.source !== source {
             stop()
-            (kept, nextProbe) = ((source, queue), context.now + SourceKeepAlive.delay)
+            kept = (source, queue)
+            nextProbe = context.now + SourceKeepAlive.delay
         }
         substitute?.connection.tick()
         holder?.connection.tick()
@@ -56,7 +60,8 @@ final class SourceKeepAlive {
         guard let connection = isReading ? source : substitute.flatMap({ $0.isOpen ? $0.connection : nil }) else {
             return
         }
-        (asked, nextProbe) = (connection, context.now + SourceKeepAlive.interval)
+        asked = connection
+        nextProbe = context.now + SourceKeepAlive.interval
         connection.ask(.queueDeclare(QueueDeclare(queue: queue, passive: true))) { [self] in
             guard asked === connection else { return }
             asked = nil
@@ -68,7 +73,11 @@ final class SourceKeepAlive {
         guard kept != nil else { return }
         substitute.take()?.connection.leave(context)
         holder.take()?.connection.leave(context)
-        (kept, asked, problem, nextAttempt, mayHold) = (nil, nil, nil, .zero, nil)
+        kept = nil
+        asked = nil
+        problem = nil
+        nextAttempt = .zero
+        mayHold = nil
     }
 
     private func handle(_ answer: Result<Method, LinkConnection.Refused>, from connection: LinkConnection) {
@@ -128,10 +137,15 @@ final class SourceKeepAlive {
 
     private func reportUnknownType() {
         note("the user needs the configure permission to find out its type")
-        (asked, nextProbe) = (nil, nextAttempt)
+        asked = nil
+        nextProbe = nextAttempt
     }
 
-    private func decide(mayHold: Bool) { (self.mayHold, asked, nextProbe) = (mayHold, nil, context.now) }
+    private func decide(mayHold: Bool) {
+        self.mayHold = mayHold
+        asked = nil
+        nextProbe = context.now
+    }
 
     /// RabbitMQ 4 gives credit only to AMQP 1.0 clients, which it always accepts.
     private func hold(_ queue: String, at uri: LinkURI, version: Int) {
@@ -140,7 +154,8 @@ final class SourceKeepAlive {
         }
         var uri = uri
         uri.amqp10 = LinkURI.AMQP10Settings(idleTimeout: 1_000 * UInt32(uri.heartbeat))
-        (uri.user, uri.vhost) = (uri.user ?? "guest", uri.vhost ?? "/")
+        uri.user = uri.user ?? "guest"
+        uri.vhost = uri.vhost ?? "/"
         let address = AMQP10Address.text(ofQueue: queue)
         holder = (AMQP10EndConnection(to: uri, address: address, name: name, context, owner: self), false)
     }
@@ -153,7 +168,8 @@ final class SourceKeepAlive {
         holder?.isConsuming = false
         connection.consume(from: SourceQueue(queue, consumerArguments: arguments)) { [self] in
             holder?.isConsuming = true
-            (problem, nextReplacement) = (nil, context.now + SourceKeepAlive.replacementInterval)
+            problem = nil
+            nextReplacement = context.now + SourceKeepAlive.replacementInterval
         }
     }
 

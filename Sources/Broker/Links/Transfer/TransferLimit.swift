@@ -20,7 +20,8 @@ package struct TransferLimit {
     /// A new connection to the source has found this many ready messages. What the old one held comes again.
     package mutating func sourceOpened(length: UInt32) {
         if isByLength && remaining == nil { remaining = UInt64(length) }
-        (taken, isExceeded) = (0, false)
+        taken = 0
+        isExceeded = false
     }
 
     /// Returns whether to forward a delivery. Redeliveries do not count towards a queue's length: another runner of the
@@ -37,6 +38,7 @@ package struct TransferLimit {
     package mutating func acknowledged(_ count: Int, fresh: Int) {
         guard let before = remaining else { return }
         let counted = UInt64(isByLength ? fresh : count)
-        (remaining, taken) = (before - counted, taken - counted)
+        remaining = before - counted
+        taken -= counted
     }
 }

@@ -82,8 +82,10 @@ package struct TransferWindow {
     package mutating func takeNext() -> (message: LinkMessage, mayRepeat: Bool)? {
         guard findNext() else { return nil }
         let index = cursor - base
-        let (message, wasSent) = (messages[index], slots[index].wasSent)
-        (slots[index].state, slots[index].wasSent) = (.sent, true)
+        let message = messages[index]
+        let wasSent = slots[index].wasSent
+        slots[index].state = .sent
+        slots[index].wasSent = true
         publishes.append(cursor)
         inFlight += 1
         return (message, wasSent || message.isRedelivered || message.mayBeStored)
@@ -119,11 +121,13 @@ package struct TransferWindow {
     package mutating func takeAcknowledgement() -> (tag: UInt64, count: Int, fresh: Int)? {
         var count = 0
         while count < slots.count && slots[count].state == .confirmed { count += 1 }
-        var (tag, fresh): (UInt64, Int) = (0, 0)
+        var tag: UInt64 = 0
+        var fresh: Int = 0
         for _ in 0..<count {
             guard let message = messages.popFirst() else { break }
             slots.popFirst()
-            (tag, bytes) = (message.deliveryTag, bytes - message.size)
+            tag = message.deliveryTag
+            bytes -= message.size
             if !message.isRedelivered { fresh += 1 }
         }
         base += count
@@ -140,19 +144,27 @@ package struct TransferWindow {
 
     /// Starts a round on a new connection to the target. Its publish tags count from 1.
     package mutating func resetTarget() {
-        (publishes, firstTag, inFlight, sendLimit) = (Ring(), 1, 0, .max)
+        publishes = Ring()
+        firstTag = 1
+        inFlight = 0
+        sendLimit = .max
         rewind()
     }
 
     private mutating func rewind() {
-        (isRefused, cursor) = (false, base)
+        isRefused = false
+        cursor = base
         for index in 0..<slots.count where slots[index].state == .sent { slots[index].state = .waiting }
     }
 
     /// Drops all messages, because the source has lost the link's connection and will deliver them again.
     package mutating func resetSource() {
-        (base, cursor) = (end, end)
-        (messages, slots, bytes, pending) = (Ring(), Ring(), 0, 0)
+        base = end
+        cursor = base
+        messages = Ring()
+        slots = Ring()
+        bytes = 0
+        pending = 0
     }
 
     /// As `resetSource`, but keeps the oldest unconfirmed message, and those that were redeliveries, because this
@@ -164,7 +176,8 @@ package struct TransferWindow {
         }
         resetSource()
         for var message in kept {
-            (message.deliveryTag, message.isRedelivered) = (0, true)
+            message.deliveryTag = 0
+            message.isRedelivered = true
             append(message)
         }
     }

@@ -27,8 +27,10 @@ final class AMQP10EndConnection: EndConnection {
     private var socket: (any LinkSocket)?
     private var phase = Phase.opening
     private var link: AMQP10ClientLink?
-    /// `askedAt` is when the connection or the link was asked for.
-    private var (askedAt, lastSent, lastReceived): (Instant, Instant, Instant)
+    /// When the connection or the AMQP 1.0 link was requested.
+    private var askedAt: Instant
+    private var lastSent: Instant
+    private var lastReceived: Instant
     private var isReading = true
     private var onAttached: (() -> Void)?
     private var onClosed: (() -> Void)?
@@ -51,9 +53,15 @@ final class AMQP10EndConnection: EndConnection {
     private var lastProgress: Instant
 
     init(to uri: LinkURI, address: String, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
-        (self.uri, self.address, self.context, self.owner) = (uri, address, context, owner)
+        self.uri = uri
+        self.address = address
+        self.context = context
+        self.owner = owner
         linkName = "\(name) \(String(context.broker.randomNumber(), radix: 16))"
-        (askedAt, lastSent, lastReceived, lastProgress) = (context.now, context.now, context.now, context.now)
+        askedAt = context.now
+        lastSent = context.now
+        lastReceived = context.now
+        lastProgress = context.now
         var configuration = uri.amqp10Configuration(containerID: linkName)
         configuration.maximumMessageSize = AMQP10EndConnection.messageLimit
         configuration.properties = [("product", "Warren"), ("platform", "Swift"), ("connection_name", name)].map {
@@ -72,7 +80,9 @@ final class AMQP10EndConnection: EndConnection {
     }
 
     private func attach(_ request: Performative.Attach, then done: @escaping () -> Void) {
-        (link, onAttached, askedAt) = (client.session.attach(request), done, context.now)
+        link = client.session.attach(request)
+        onAttached = done
+        askedAt = context.now
         flush()
     }
 
@@ -159,7 +169,8 @@ final class AMQP10EndConnection: EndConnection {
 
     func setReading(_ isOn: Bool) {
         guard isOn != isReading else { return }
-        (isReading, lastReceived) = (isOn, context.now)
+        isReading = isOn
+        lastReceived = context.now
         socket?.setReading(isOn)
     }
 
@@ -176,7 +187,8 @@ final class AMQP10EndConnection: EndConnection {
 
     func publish(from window: inout TransferWindow, mandatory: Bool) -> String? {
         guard let link else { return nil }
-        let (session, limit) = (client.session, link.answer?.maximumMessageSize ?? 0)
+        let session = client.session
+        let limit = link.answer?.maximumMessageSize ?? 0
         while session.canSend(on: link) && window.findNext() {
             if limit > 0 && window.nextSize > limit {
                 // The messages before it are finished first.
@@ -185,7 +197,8 @@ final class AMQP10EndConnection: EndConnection {
             }
             guard let (message, _) = window.takeNext() else { break }
             message.body.withUnsafeBytes { _ = session.send($0, on: link) }
-            (lastTag, lastProgress) = (lastTag + 1, context.now)
+            lastTag += 1
+            lastProgress = context.now
             if client.bufferedByteCount >= 256 << 10 { flush() }
         }
         flush()
@@ -252,7 +265,10 @@ final class AMQP10EndConnection: EndConnection {
             abort()
             return done()
         }
-        (phase, owner, onAttached, onClosed) = (.closing, nil, nil, done)
+        phase = .closing
+        owner = nil
+        onAttached = nil
+        onClosed = done
         setReading(true)
         if let link { client.session.detach(link) } else { client.close() }
         flush()
@@ -267,7 +283,10 @@ final class AMQP10EndConnection: EndConnection {
 
     func abort() {
         socket?.close()
-        (phase, socket, owner, onAttached) = (.closed, nil, nil, nil)
+        phase = .closed
+        socket = nil
+        owner = nil
+        onAttached = nil
         onClosed.take()?()
     }
 }
@@ -298,7 +317,9 @@ extension AMQP10EndConnection: LinkSocketDelegate {
         for payload in batch.take() {
             lastTag += 1
             var message = LinkMessage()
-            (message.format, message.body, message.deliveryTag) = (.amqp10, payload, lastTag)
+            message.format = .amqp10
+            message.body = payload
+            message.deliveryTag = lastTag
             message.isRedelivered = payload.hasFailedDeliveries
             deliveries.append(message)
         }

@@ -124,7 +124,10 @@ package struct FrameDecoder: ~Copyable {
     }
 
     private mutating func finishMessage() -> Event {
-        defer { (message, isReturn) = (LinkMessage(), false) }
+        defer {
+            message = LinkMessage()
+            isReturn = false
+        }
         return isReturn ? .returned : .delivery(message)
     }
 }

@@ -29,7 +29,8 @@ extension LinkConnection: EndConnection {
     }
 
     func setPrefetch(_ count: UInt16) {
-        (prefetch.wanted, prefetch.withholdsAcknowledgements) = (max(count, 1), count == 0)
+        prefetch.wanted = max(count, 1)
+        prefetch.withholdsAcknowledgements = count == 0
         if count > 0 { sendWithheldAcknowledgement() }
         guard prefetch.wanted != prefetch.sent, !prefetch.isChanging else { return }
         prefetch.isChanging = true

@@ -21,7 +21,10 @@ final class LocalSocket: LinkSocket {
         let socket: LocalSocket
         let principal: Principal?
 
-        init(_ socket: LocalSocket, principal: Principal?) { (self.socket, self.principal) = (socket, principal) }
+        init(_ socket: LocalSocket, principal: Principal?) {
+            self.socket = socket
+            self.principal = principal
+        }
 
         var waitingBytes: Int { socket.toLink.count }
         var isWritable: Bool { waitingBytes < LocalSocket.window }
@@ -53,14 +56,17 @@ final class LocalSocket: LinkSocket {
     /// Each element holds whole frames, because a link writes nothing else.
     private var toBroker = Ring<Bytes>()
     private var toLink = ByteWriter()
-    private var (isBrokerReading, isLinkReading) = (true, true)
-    private var (isClosedByBroker, isAwake) = (false, false)
+    private var isBrokerReading = true
+    private var isLinkReading = true
+    private var isClosedByBroker = false
+    private var isAwake = false
 
     init(
         _ uri: LinkURI, number: Int, adapters: LocalAdapters, on broker: GatewayLoop,
         for delegate: any LinkSocketDelegate
     ) {
-        (self.broker, self.delegate) = (broker, delegate)
+        self.broker = broker
+        self.delegate = delegate
         let endpoints = ConnectionEndpoints(
             peerHost: "link", peerPort: number, host: "local", port: 0, isLoopback: true)
         let transport = Transport(self, principal: LocalSocket.principal(for: uri, broker.node.topology))
