@@ -24,9 +24,11 @@ package struct BackendConfiguration: Sendable {
     private static let kinds: [any BackendOptions.Type] = [
         HTTPBackendOptions.self, LDAPOptions.self, OAuth2Options.self,
     ]
-    private static let chainPrefixes = (all: "auth_backends.", http: "http_dispatch.auth_backends.")
+    private static let chainPrefix = "auth_backends."
+    private static let httpChainPrefix = "http_dispatch.auth_backends."
     private static let cachePrefix = "auth_cache."
-    private static let (internalName, cacheName) = ("internal", "cache")
+    private static let internalName = "internal"
+    private static let cacheName = "cache"
     private static var knownNames: [String] { [internalName] + kinds.map { $0.names[0] } + [cacheName] }
 
     private var chain: [UInt: Entry] = [:]
@@ -39,7 +41,7 @@ package struct BackendConfiguration: Sendable {
 
     package init() {}
 
-    package static let keyPrefixes = [chainPrefixes.all, chainPrefixes.http, cachePrefix] + kinds.map { $0.keyPrefix }
+    package static let keyPrefixes = [chainPrefix, httpChainPrefix, cachePrefix] + kinds.map { $0.keyPrefix }
 
     package static func owns(_ key: String) -> Bool { keyPrefixes.contains(where: key.hasPrefix) }
 
@@ -52,11 +54,12 @@ package struct BackendConfiguration: Sendable {
 
     /// The order in which keys must be applied: each one decides whether those after it are in use.
     package static func rank(of key: String) -> Int {
-        key.hasPrefix(chainPrefixes.all) || key.hasPrefix(chainPrefixes.http) ? 0 : key.hasPrefix(cachePrefix) ? 1 : 2
+        key.hasPrefix(chainPrefix) || key.hasPrefix(httpChainPrefix) ? 0 : key.hasPrefix(cachePrefix) ? 1 : 2
     }
 
     private static func backendName(_ value: String) -> String? {
-        let (prefix, value) = ("rabbit_auth_backend_", value.lowercased())
+        let prefix = "rabbit_auth_backend_"
+        let value = value.lowercased()
         let name = value.hasPrefix(prefix) ? String(value.dropFirst(prefix.count)) : value
         return name == internalName || name == cacheName ? name : kinds.first { $0.names.contains(name) }?.names[0]
     }
@@ -74,8 +77,8 @@ package struct BackendConfiguration: Sendable {
     // MARK: Settings
 
     package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
-        let (prefixes, unused) = (BackendConfiguration.chainPrefixes, "auth_backends does not list this backend")
-        for (prefix, path) in [(prefixes.all, \Self.chain), (prefixes.http, \Self.httpChain)]
+        let unused = "auth_backends does not list this backend"
+        for (prefix, path) in [(Self.chainPrefix, \Self.chain), (Self.httpChainPrefix, \Self.httpChain)]
         where key.hasPrefix(prefix) {
             let parts = key.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
             let role = parts.dropFirst().first
@@ -113,8 +116,8 @@ package struct BackendConfiguration: Sendable {
 
     /// What is wrong with the settings together. Each line begins with the key that it is about.
     package var problems: [String] {
-        let prefixes = BackendConfiguration.chainPrefixes
-        var entries = chain.map { ("\(prefixes.all)\($0)", $1) } + httpChain.map { ("\(prefixes.http)\($0)", $1) }
+        var entries =
+            chain.map { ("\(Self.chainPrefix)\($0)", $1) } + httpChain.map { ("\(Self.httpChainPrefix)\($0)", $1) }
         entries.append(("auth_cache.cached_backend", cached))
         let incomplete = entries.filter {
             $1.authentication == nil

@@ -27,7 +27,8 @@ package struct LDAPIdentity: Hashable, Sendable, CustomStringConvertible {
     /// and for one with a NUL, at which a server might cut it off.
     package init?(name: String, password: [UInt8]) {
         guard !name.isEmpty, !password.isEmpty, !name.utf8.contains(0), !password.contains(0) else { return nil }
-        (self.name, self.password) = (name, password)
+        self.name = name
+        self.password = password
     }
 
     package var description: String { name.isEmpty ? "anonymous" : "'\(name)'" }

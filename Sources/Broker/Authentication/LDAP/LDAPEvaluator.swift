@@ -13,7 +13,9 @@ package final class LDAPEvaluator {
     private var userDN: String { variables["user_dn"] ?? "" }
 
     package init(_ directory: any LDAPDirectory, variables: LDAPText.Variables, groupBase: String) {
-        (self.directory, self.variables, self.groupBase) = (directory, variables, groupBase)
+        self.directory = directory
+        self.variables = variables
+        self.groupBase = groupBase
     }
 
     /// Returns nil if the query has no answer, as for a group that does not exist. That denies even under `not`, so
@@ -82,7 +84,8 @@ package final class LDAPEvaluator {
     /// Searches upwards from the user, and visits each group once.
     private func isNestedMember(of group: String, _ attribute: String, _ scope: LDAPScope) throws -> Bool? {
         let target = LDAPText.comparable(dn: group)
-        var (pending, seen) = ([userDN][...], Set<[UInt8]>())
+        var pending = [userDN][...]
+        var seen = Set<[UInt8]>()
         while let member = pending.popFirst() {
             let filter = LDAPText.filter(attribute, equals: member)
             guard let parents = try directory.search(groupBase, scope, filter: filter, attribute: nil) else {

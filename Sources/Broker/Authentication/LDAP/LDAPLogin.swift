@@ -46,7 +46,8 @@ package struct LDAPLogin: Sendable {
             guard found.count == 1 else {
                 return found.isEmpty ? unknown : .refused("the DN lookup has found \(found.count) entries")
             }
-            (dn, bindName) = (found[0], found[0])
+            dn = found[0]
+            bindName = found[0]
             return nil
         }
 
@@ -74,7 +75,9 @@ package struct LDAPLogin: Sendable {
     }
 
     private init(name: String, dn: String, identity: LDAPIdentity) {
-        (self.name, self.dn, self.identity) = (name, dn, identity)
+        self.name = name
+        self.dn = dn
+        self.identity = identity
     }
 
     /// - Throws: a `LoginRefusal` if the access is denied because a group is missing.

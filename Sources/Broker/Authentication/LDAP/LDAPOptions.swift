@@ -70,7 +70,8 @@ package struct LDAPOptions: BackendOptions {
 
     package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
         let parts = key.split(separator: ".", maxSplits: 1)
-        let (rest, optional) = (parts.dropFirst().first, value == "none" ? nil : value)
+        let rest = parts.dropFirst().first
+        let optional = value == "none" ? nil : value
         switch (parts.first ?? "", rest) {
         case ("servers", nil), ("ssl_options", nil): return optional == nil ? .applied : .invalid(expected: "none")
         case ("servers", let position?):

@@ -34,7 +34,8 @@ package enum LDAPText {
     package static func fill(
         _ pattern: String, _ variables: Variables, escape: (_ name: String, _ value: String) -> String = { $1 }
     ) -> String {
-        var (rest, result) = (Array(pattern.utf8)[...], [UInt8]())
+        var rest = Array(pattern.utf8)[...]
+        var result = [UInt8]()
         while let byte = rest.popFirst() {
             if byte == UInt8(ascii: "$"), rest.first == UInt8(ascii: "{"),
                 let end = rest.firstIndex(of: UInt8(ascii: "}")),
@@ -62,7 +63,8 @@ package enum LDAPText {
 
     /// Returns a form in which DNs are equal regardless of ASCII case, blanks around separators and style of escapes.
     package static func comparable(dn: String) -> [UInt8] {
-        var (rest, result) = (Array(dn.utf8)[...].drop { $0 == 0x20 }, [UInt8]())
+        var rest = Array(dn.utf8)[...].drop { $0 == 0x20 }
+        var result = [UInt8]()
         while var byte = rest.popFirst() {
             if ",=+".utf8.contains(byte) {
                 while result.last == 0x20 { result.removeLast() }

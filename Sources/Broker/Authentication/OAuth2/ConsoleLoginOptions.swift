@@ -70,7 +70,8 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
     ///
     /// - Parameter backend: nil if it is not in use.
     package func problems(with backend: OAuth2Options?) -> [String] {
-        let (prefix, enabling) = (ConsoleLoginOptions.keyPrefix, ConsoleLoginOptions.enablingKey)
+        let prefix = ConsoleLoginOptions.keyPrefix
+        let enabling = ConsoleLoginOptions.enablingKey
         guard isEnabled else { return [] }
         guard let backend else { return ["\(enabling) needs oauth2 in auth_backends"] }
         var problems = named.filter { !$0.value.isDisabled && !backend.resourceServerIDs.contains($0.value.id) }.map {

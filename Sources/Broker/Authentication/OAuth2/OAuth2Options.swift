@@ -36,7 +36,8 @@ package struct OAuth2Options: BackendOptions {
     }
 
     package var problems: [String] {
-        let (prefix, all) = (OAuth2Options.keyPrefix, resourceServers)
+        let prefix = OAuth2Options.keyPrefix
+        let all = resourceServers
         var problems = root.problems(section: prefix)
         problems += servers.flatMap { $1.problems(section: "\(prefix)resource_servers.\($0).") }.sorted()
         if all.isEmpty { problems.append("\(prefix)resource_server_id is not set, but auth_backends lists oauth2") }
@@ -80,7 +81,8 @@ package struct OAuth2Options: BackendOptions {
 
     /// Returns the one resource server that a token is for.
     func resourceServer(for token: WebToken) throws(LoginRefusal) -> ResourceServer {
-        let (audience, all) = (token.claims["aud"]?.words ?? [], resourceServers)
+        let audience = token.claims["aud"]?.words ?? []
+        let all = resourceServers
         let named = all.filter { audience.contains($0.id) }
         let candidates = named.isEmpty ? all.filter { $0.options.verifiesAudience == false } : named
         guard candidates.count <= 1 else { throw .refused("the token's audience fits more than one resource server") }

@@ -62,7 +62,10 @@ struct ResourceServerOptions: Sendable {
         merged.verifiesAudience = verifiesAudience ?? root.verifiesAudience
         merged.requiresExpiry = requiresExpiry ?? root.requiresExpiry
         if usernameClaims.isEmpty { merged.usernameClaims = root.usernameClaims }
-        if aliases.isEmpty { (merged.namedAliases, merged.indexedAliases) = (root.namedAliases, root.indexedAliases) }
+        if aliases.isEmpty {
+            merged.namedAliases = root.namedAliases
+            merged.indexedAliases = root.indexedAliases
+        }
         return merged
     }
 }

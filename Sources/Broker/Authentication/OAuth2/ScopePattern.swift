@@ -14,7 +14,8 @@ struct ScopePattern: Sendable {
     ///
     /// - Parameter variables: the token's string claims. As in RabbitMQ, an unknown variable stands for its own name.
     init?(_ text: some Collection<UInt8>, variables: [String: [UInt8]]) {
-        var (rest, literal) = (Array(text)[...], [UInt8]())
+        var rest = Array(text)[...]
+        var literal = [UInt8]()
         while let byte = rest.popFirst() {
             switch Unicode.Scalar(byte) {
             case "*":

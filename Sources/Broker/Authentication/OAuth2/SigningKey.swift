@@ -85,10 +85,12 @@ package final class SigningKey: @unchecked Sendable {
         // A failure leaves entries in this thread's error queue.
         defer { ERR_clear_error() }
         guard algorithms.contains(token.algorithm) else { return false }
-        let (text, algorithm) = (token.signedPart, token.algorithm)
+        let text = token.signedPart
+        let algorithm = token.algorithm
         switch material {
         case .secret(let secret):
-            var (code, count) = ([UInt8](repeating: 0, count: Int(EVP_MAX_MD_SIZE)), UInt32(0))
+            var code = [UInt8](repeating: 0, count: Int(EVP_MAX_MD_SIZE))
+            var count = UInt32(0)
             return HMAC(algorithm.digest, secret, Int32(secret.count), text, text.count, &code, &count) != nil
                 && token.signature.count == Int(count) && CRYPTO_memcmp(code, token.signature, Int(count)) == 0
         case .publicKey(let key):

@@ -35,7 +35,9 @@ package struct WebToken: Sendable {
         }
         // RFC 7515, section 4.1.11: a critical extension must be understood, and Warren implements none.
         guard header["crit"] == nil else { throw .refused("the token needs an unsupported extension") }
-        (self.algorithm, self.claims, self.signature) = (algorithm, claims, signature)
+        self.algorithm = algorithm
+        self.claims = claims
+        self.signature = signature
         keyID = header["kid"]?.string
         signedPart = Array(text[..<parts[1].endIndex])
     }

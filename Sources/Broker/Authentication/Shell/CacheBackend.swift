@@ -29,7 +29,9 @@ final class CacheBackend: Authenticator {
     private let secret = (0..<32).map { _ in UInt8.random(in: 0...255) }
 
     init(_ backend: any Authenticator, lifetime: Interval, cachesRefusals: Bool) {
-        (self.backend, self.lifetime, self.cachesRefusals) = (backend, lifetime, cachesRefusals)
+        self.backend = backend
+        self.lifetime = lifetime
+        self.cachesRefusals = cachesRefusals
     }
 
     var name: String { "cache(\(backend.name))" }

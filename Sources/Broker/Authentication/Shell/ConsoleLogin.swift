@@ -53,7 +53,8 @@ package final class ConsoleLogin: Sendable {
     /// Returns where the browser goes to log in, and what it must keep until it comes back.
     package func begin(redirectURI: String) async throws(LoginRefusal) -> (url: String, state: String, verifier: String)
     {
-        let (state, verifier) = (ConsoleLogin.randomText(), ConsoleLogin.randomText())
+        let state = ConsoleLogin.randomText()
+        let verifier = ConsoleLogin.randomText()
         var digest = [UInt8](repeating: 0, count: 32)
         guard EVP_Digest(verifier, verifier.utf8.count, &digest, nil, EVP_sha256(), nil) == 1 else {
             throw .unavailable("SHA-256 is not available")

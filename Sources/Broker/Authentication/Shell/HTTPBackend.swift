@@ -19,7 +19,8 @@ final class HTTPBackend: Authenticator {
     fileprivate let logger: Logger
 
     init(_ options: HTTPBackendOptions, logger: Logger) throws(ConfigurationError) {
-        (self.options, self.logger) = (options, logger)
+        self.options = options
+        self.logger = logger
         client = try BackendHTTPClient(options.tls, section: "auth_http.ssl_options")
         limiter = RequestLimiter(concurrency: 64, timeout: options.timeout)
     }

@@ -12,7 +12,8 @@ final class LDAPBackend: Authenticator {
     fileprivate let constants: [LDAPRules.Subject: Bool]
 
     init(_ options: LDAPOptions, logger: Logger) throws(ConfigurationError) {
-        (self.options, self.logger) = (options, logger)
+        self.options = options
+        self.logger = logger
         pool = try LDAPPool(options)
         constants = LDAPRules.Subject.allCases.reduce(into: [:]) { constants, subject in
             if case .constant(let value) = options.rules.query(subject) { constants[subject] = value }

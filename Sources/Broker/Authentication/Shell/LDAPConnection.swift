@@ -38,12 +38,14 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
             descriptor = warren_ldap_connect(host, String(options.port), milliseconds, $0, $1)
         }
         guard descriptor >= 0 else { throw BackendFailure("cannot connect: \(cause)") }
-        let (socket, name) = (Socket(descriptor), options.tls.serverName ?? host)
+        let socket = Socket(descriptor)
+        let name = options.tls.serverName ?? host
         guard let handle = warren_ldap_open(descriptor, name.contains(":") ? "ldap://[\(name)]" : "ldap://\(name)")
         else {
             throw BackendFailure("libldap cannot set up a connection")
         }
-        (self.socket, self.handle) = (socket, handle)
+        self.socket = socket
+        self.handle = handle
     }
 
     deinit {

@@ -82,7 +82,8 @@ final class LDAPPool: Sendable {
         var (first, reused) = state.withLock { ($0.preferred, $0.idle.popLast()?.connection) }
         var causes: [String] = []
         for attempt in servers.indices {
-            let (position, now) = ((first + attempt) % servers.count, NIODeadline.now())
+            let position = (first + attempt) % servers.count
+            let now = NIODeadline.now()
             // A server that hangs must leave time for the others.
             let deadline = now + .nanoseconds((end - now).nanoseconds / Int64(servers.count - attempt))
             do {
@@ -122,7 +123,10 @@ final class LDAPPool: Sendable {
         let value = try connection.limited(to: deadline) { try work(connection) }
         let expiry = NIODeadline.now() + .nanoseconds(Int64(clamping: options.idleTimeout.nanoseconds))
         let isSweepNeeded = state.withLock { state in
-            if state.preferred != server { (state.preferred, state.idle) = (server, []) }
+            if state.preferred != server {
+                state.preferred = server
+                state.idle = []
+            }
             state.idle.append((connection, expiry))
             return !exchange(&state.isSweepScheduled, with: true)
         }

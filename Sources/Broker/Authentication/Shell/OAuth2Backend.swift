@@ -18,7 +18,8 @@ final class OAuth2Backend: Authenticator {
         for server in options.resourceServers where stores[server.options.provider] == nil {
             stores[server.options.provider] = try SigningKeyStore(options, resourceServer: server.id, logger: logger)
         }
-        (self.options, self.stores) = (options, stores)
+        self.options = options
+        self.stores = stores
     }
 
     var name: String { "oauth2" }
@@ -30,7 +31,8 @@ final class OAuth2Backend: Authenticator {
         }
         // A token that was read from a file or from a command's output often ends with a line break.
         let text = password.dropLast(password.reversed().prefix { $0 == 10 || $0 == 13 }.count).map(\.self)
-        let (now, began) = (broker.node.wallTime, NIODeadline.now())
+        let now = broker.node.wallTime
+        let began = NIODeadline.now()
         BackendLoop.eventLoop.flatSubmit { [self] in verify(text, for: request.client, now: now, began: began) }
             .answerOnCurrentLoop { answer($0.flatMap { $0 }) }
     }

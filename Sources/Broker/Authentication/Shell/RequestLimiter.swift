@@ -43,7 +43,8 @@ final class RequestLimiter: Sendable {
         var users: [String: (running: Int, waiting: Ring<Request>, isListed: Bool)] = [:]
         /// The users who have a waiting request and may start one, in turn.
         var turns = Ring<String>()
-        var (running, waiting) = (0, 0)
+        var running = 0
+        var waiting = 0
         var lastAnswer = NIODeadline.distantPast
         var isDown = false
     }
@@ -53,7 +54,8 @@ final class RequestLimiter: Sendable {
     private let state = NIOLoopBoundBox<State?>.makeEmptyBox(eventLoop: BackendLoop.eventLoop)
 
     init(concurrency: Int, timeout: Interval) {
-        (self.concurrency, self.timeout) = (concurrency, .nanoseconds(Int64(clamping: timeout.nanoseconds)))
+        self.concurrency = concurrency
+        self.timeout = .nanoseconds(Int64(clamping: timeout.nanoseconds))
     }
 
     /// Runs `work` on the backends' thread when it is the user's turn. It can be called from any thread.
@@ -70,7 +72,9 @@ final class RequestLimiter: Sendable {
                 return loop.makeFailedFuture(
                     BackendFailure("\(RequestLimiter.waitingLimit) requests are waiting already"))
             }
-            let (promise, request, began) = (loop.makePromise(of: Value.self), Request(), NIODeadline.now())
+            let promise = loop.makePromise(of: Value.self)
+            let request = Request()
+            let began = NIODeadline.now()
             let wasDown = state.isDown
             let limit = wasDown ? min(timeout, RequestLimiter.timeoutWhileDown) : timeout
             let timer = loop.assumeIsolated().scheduleTask(deadline: began + limit) {
@@ -117,7 +121,10 @@ final class RequestLimiter: Sendable {
             }
             list(user, state)
             start? { [self] hasAnswered in
-                if hasAnswered { (state.lastAnswer, state.isDown) = (.now(), false) }
+                if hasAnswered {
+                    state.lastAnswer = .now()
+                    state.isDown = false
+                }
                 state.running -= 1
                 state.users[user]?.running -= 1
                 list(user, state)

@@ -125,7 +125,8 @@ final class SigningKeyStore: Sendable {
 
     /// A failure keeps the keys that are known, so that an outage of the provider does not lock clients out.
     private func download() -> EventLoopFuture<KeySet> {
-        let (provider, deadline) = (client.provider, NIODeadline.now() + OAuth2Client.timeout)
+        let provider = client.provider
+        let deadline = NIODeadline.now() + OAuth2Client.timeout
         state.value.isDownloading = true
         let endpoints =
             provider.endpoints.keySet != nil
