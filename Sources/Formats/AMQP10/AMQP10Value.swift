@@ -33,7 +33,6 @@ package enum AMQP10Value: Hashable, Sendable {
     case array([AMQP10Value])
     indirect case described(descriptor: AMQP10Value, AMQP10Value)
 
-    /// A key of a map with its value.
     package struct Pair: Hashable, Sendable {
         package var key: AMQP10Value
         package var value: AMQP10Value

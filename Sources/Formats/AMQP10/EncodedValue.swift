@@ -19,7 +19,6 @@ package struct EncodedValue {
 
     package var isNull: Bool { bytes[0] == FormatCode.null.rawValue }
 
-    /// Nil for a value that is not a boolean.
     package var flag: Bool? {
         var reader = ByteReader(bytes)
         return try? reader.readFlag()

@@ -10,7 +10,6 @@ package struct AMQP10ClientConfiguration: Sendable {
         /// The server takes the user from the TLS certificate.
         case external
 
-        /// The name of the SASL mechanism, and the client's first response.
         var mechanism: (name: String, response: Bytes)? {
             switch self {
             case .withoutSASL: nil

@@ -56,6 +56,5 @@ package enum AMQP10ClientFailure: Error, Hashable, Sendable, CustomStringConvert
 }
 
 extension AMQP10Error {
-    /// The condition and the description in one line.
     package var summary: String { description.map { "\(condition): \($0)" } ?? condition }
 }

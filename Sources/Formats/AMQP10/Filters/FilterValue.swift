@@ -42,7 +42,6 @@ enum FilterValue: Sendable {
 
     var isUnknown: Bool { if case .unknown = self { true } else { false } }
 
-    /// Nil unless the value is a Boolean.
     var truth: Bool? { if case .boolean(let truth) = self { truth } else { nil } }
 
     /// The nearest floating-point number; nil unless the value is a number.

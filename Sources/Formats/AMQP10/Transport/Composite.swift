@@ -49,7 +49,6 @@ struct FieldReader {
 
     func invalid(_ field: StaticString) -> DecodingFailure { .invalid("\(type.name) has an invalid \(field)") }
 
-    /// Returns a mandatory field's value.
     func required<Value>(_ value: Value?, _ field: StaticString) throws(DecodingFailure) -> Value {
         guard let value else { throw .invalid("\(type.name) has no \(field)") }
         return value
