@@ -14,7 +14,6 @@ package struct Connect: Hashable, Sendable {
         package let value: String
     }
 
-    /// The session expiry interval of a session that never expires.
     package static let neverExpires = UInt32.max
 
     /// The bit of the protocol level by which a bridge of Mosquitto identifies itself before MQTT 5.0.

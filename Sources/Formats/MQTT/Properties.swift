@@ -187,7 +187,6 @@ extension PacketReader {
 }
 
 extension ByteWriter {
-    /// Writes a property whose value is a number.
     package mutating func write(_ property: Property, _ value: UInt32) {
         write(property.rawValue)
         switch property.valueType {

@@ -17,7 +17,6 @@ package struct MQTTSubscription: Hashable, Sendable {
 
 /// A SUBSCRIBE or UNSUBSCRIBE packet. The subscriptions of an UNSUBSCRIBE packet have only their filters.
 package struct Subscribe: Hashable, Sendable {
-    /// The most filters in one packet.
     package static let maxFilters = 10_000
 
     package let packetID: UInt16

@@ -11,7 +11,6 @@ package struct TopicMap<Value> {
 
     package var count: Int { tree.count }
     package var nodeCount: Int { tree.nodeCount }
-    /// The slots of all keys.
     package var slots: [Int] { tree.slots }
 
     package func key(at slot: Int) -> Bytes { tree.path(at: slot) }
