@@ -10,17 +10,14 @@ package enum JSON: Hashable, Sendable {
     case array([JSON])
     case object([String: JSON])
 
-    /// The member of an object.
     package subscript(_ key: String) -> JSON? {
         if case .object(let members) = self { members[key] } else { nil }
     }
 
-    /// The text of a string.
     package var string: String? {
         if case .string(let text) = self { text } else { nil }
     }
 
-    /// A whole number.
     package var integer: Int64? {
         switch self {
         case .integer(let value): value
@@ -29,7 +26,6 @@ package enum JSON: Hashable, Sendable {
         }
     }
 
-    /// A number of either kind.
     package var double: Double? {
         switch self {
         case .integer(let value): Double(value)
@@ -49,12 +45,10 @@ package enum JSON: Hashable, Sendable {
         }
     }
 
-    /// The elements of an array.
     package var array: [JSON]? {
         if case .array(let elements) = self { elements } else { nil }
     }
 
-    /// The value of a truth value.
     package var bool: Bool? {
         if case .bool(let value) = self { value } else { nil }
     }
@@ -71,7 +65,6 @@ package enum JSON: Hashable, Sendable {
 }
 
 extension JSON: Decodable {
-    /// Reads any JSON value.
     package init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
         if container.decodeNil() {
@@ -93,7 +86,6 @@ extension JSON: Decodable {
 }
 
 extension JSON: Encodable {
-    /// Writes the value as JSON.
     package func encode(to encoder: any Encoder) throws {
         var container = encoder.singleValueContainer()
         switch self {
@@ -149,14 +141,11 @@ extension JSON: CustomStringConvertible {
 extension JSON: ExpressibleByStringLiteral, ExpressibleByBooleanLiteral, ExpressibleByDictionaryLiteral,
     ExpressibleByArrayLiteral
 {
-    /// A string.
     package init(stringLiteral value: String) { self = .string(value) }
-    /// A boolean.
     package init(booleanLiteral value: Bool) { self = .bool(value) }
     /// An object; a later member of the same name wins.
     package init(dictionaryLiteral elements: (String, JSON)...) {
         self = .object(Dictionary(elements) { _, last in last })
     }
-    /// An array.
     package init(arrayLiteral elements: JSON...) { self = .array(elements) }
 }

@@ -9,7 +9,6 @@ package struct JSONProblem: Error, Hashable, CustomStringConvertible {
     /// What is wrong there.
     package var reason: String
 
-    /// One line.
     package var description: String { "line \(line), column \(column): \(reason)" }
 }
 
