@@ -11,7 +11,6 @@ enum BodyLayout: Equatable {
     case string
     /// A `value` section with a binary value.
     case binary
-    /// No section.
     case absent
     /// The body is the encoding of a `value` section or of `sequence` sections.
     case encoded

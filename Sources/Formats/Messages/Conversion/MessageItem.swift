@@ -78,7 +78,6 @@ private struct ItemGroup<Source: MessageItem, Target: MessageItem> {
 }
 
 extension Bytes {
-    /// The bytes that `write` appends.
     init(written write: (inout ByteWriter) -> Void) {
         var writer = ByteWriter()
         write(&writer)

@@ -18,8 +18,6 @@ struct PropertyFields {
     var userID: UnsafeRawBufferPointer?
     var appID: UnsafeRawBufferPointer?
 
-    init() {}
-
     /// Reads the flags and the list. The header table is not validated.
     init(_ raw: UnsafeRawBufferPointer) throws(DecodingFailure) {
         var reader = ByteReader(raw)
