@@ -24,7 +24,6 @@ package struct STOMPFrame {
         )
     }
 
-    /// The value of a header.
     package subscript(name: StaticString) -> UnsafeRawBufferPointer? {
         for index in fields.indices {
             let header = header(at: index)
