@@ -2,7 +2,6 @@ import Primitives
 
 /// The server's answer to a `StreamClientRequest` other than Metadata.
 package struct StreamResponse: Hashable, Sendable {
-    /// One value of a StreamStats response.
     package struct Statistic: Hashable, Sendable {
         package var name: String
         package var value: Int64

@@ -11,7 +11,6 @@ package enum StreamServerFrame: Hashable, Sendable {
         package init(id: UInt64, code: StreamCode) { (self.id, self.code) = (id, code) }
     }
 
-    /// The most errors in one frame.
     package static let errorLimit = 65_536
 
     case response(StreamResponse)
