@@ -18,7 +18,6 @@ extension AMQP10Error {
         self.init(condition, refusal.text)
     }
 
-    /// The condition and the description, for a log line.
     var text: String { description.map { "\(condition): \($0)" } ?? condition }
 }
 

@@ -61,7 +61,6 @@ class AMQP10Link {
     /// Sets the link up, and calls `accept` or `fail`, now or later.
     func start() throws(AMQP10Error) {}
 
-    /// Takes the link's part of a `flow`.
     func receive(_ flow: Performative.Flow.Link, wantsEcho: Bool) {}
 
     /// Releases what the link holds. If the session has ended too, its channel is about to end.

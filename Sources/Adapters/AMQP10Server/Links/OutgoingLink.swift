@@ -10,7 +10,6 @@ class OutgoingLink: AMQP10Link {
     /// A `flow` that waits for the `attach`, or for the rest of a message.
     private var owedFlow: (isDrained: Bool, available: UInt32?)?
 
-    /// The client's credit has changed.
     func creditChanged() {}
 
     /// The session's window has opened again.

@@ -12,7 +12,6 @@ final class TopicLink: ConsumingLink {
     /// A queue learns of a consumer's end after its client does, so a conflict is retried for a moment.
     private static let retries = (count: 5, pause: Interval.milliseconds(100))
 
-    /// The queue of the link's durable subscription.
     private var durableQueue: String?
 
     static func handles(_ source: Terminus?) -> Bool {
