@@ -2,7 +2,6 @@ import AMQP
 import Gateway
 
 extension AMQPError {
-    /// A refusal in this adapter's words.
     init(_ refusal: Refusal, method: MethodID = MethodID(rawValue: 0)) {
         switch refusal {
         case .forbidden, .reserved: self.init(.accessRefused, refusal.text, method: method)

@@ -9,7 +9,6 @@ import QuorumQueue
 /// Methods are done strictly in order. One that has to wait, for the topology or for a queue's leader, keeps the frames
 /// behind it back until it is answered; deliveries and confirms go on meanwhile.
 final class ClientChannel {
-    /// A frame kept back.
     private struct DeferredFrame {
         var type: FrameType
         var payload: Bytes
@@ -257,7 +256,6 @@ final class ClientChannel {
         if error.scope == .channel { fail(error) } else { connection.fail(error) }
     }
 
-    /// Closes the channel for a reason.
     func fail(_ error: AMQPError) {
         guard !isClosing && !hasEnded else { return }
         broker.logger.info(

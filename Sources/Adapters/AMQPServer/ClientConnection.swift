@@ -193,7 +193,6 @@ package final class ClientConnection: ProtocolAdapter {
 
     // MARK: Output
 
-    /// Appends a method frame.
     func send(_ method: Method, channel: UInt16) {
         let start = output.bytes.count
         method.encodeFrame(channel: channel, into: &output.bytes)

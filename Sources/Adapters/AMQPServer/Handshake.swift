@@ -6,7 +6,6 @@ import Primitives
 package struct ConnectionTuning: Hashable, Sendable {
     /// Bytes of a whole frame.
     package var frameMax: UInt32
-    /// Highest channel number.
     package var channelMax: UInt16
     /// Seconds; 0 for none.
     package var heartbeat: UInt16
@@ -20,7 +19,7 @@ package struct ClientCapabilities: Hashable, Sendable {
     package var consumerCancelNotify = false
     /// It wants to hear when the broker stops reading from it.
     package var connectionBlocked = false
-    /// It is a shovel or a federation link of Warren, and understands ``LinkFrame``.
+    /// The client is a shovel or a federation link of Warren, and understands ``AMQP/LinkFrame``.
     package var links = false
 
     package init() {}
