@@ -24,7 +24,6 @@ final class Confirmation {
 }
 
 extension PublishOutcome {
-    /// The outcome of a store's `publish` command.
     init(_ outcome: MQTTStoreOutcome) {
         switch outcome {
         case .notFound: self = .unroutable

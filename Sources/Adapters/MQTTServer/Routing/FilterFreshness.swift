@@ -24,7 +24,7 @@ struct FilterFreshness {
     private(set) var required: Version?
     private var announced: Version?
     private var deleted: GroupID?
-    /// Counts the reasons for doubt, and those after which the leader has answered a read.
+    /// Counts the invalidations of the filters, and those after which the leader has answered a read.
     private(set) var invalidations: UInt64 = 0
     var revalidated: UInt64 = 0
 

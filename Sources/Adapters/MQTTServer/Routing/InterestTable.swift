@@ -55,7 +55,6 @@ struct InterestTable {
 
     var isEmpty: Bool { filters.count == 0 }
 
-    /// The filters of this gateway's clients.
     var localInterests: [(filter: Bytes, interest: Interest)] {
         filters.slots.compactMap { slot in
             filters[slot: slot].flatMap { $0.local.isEmpty ? nil : (filters.key(at: slot), $0.localInterest) }

@@ -6,8 +6,8 @@ import Primitives
 import Replication
 import Topology
 
-/// One gateway's side of a virtual host's MQTT store. Each command takes effect once and in order, across link failures
-/// and leader changes. The first command creates the store if there is none.
+/// One gateway's side of a virtual host's MQTT store. Each command takes effect once and in order, across peer link
+/// failures and leader changes. The first command creates the store if there is none.
 final class MQTTStoreClient {
     private enum AttachState {
         case detached
@@ -287,7 +287,7 @@ final class MQTTStoreClient {
         attach(to: node)
     }
 
-    /// A node has come up or gone down, or its link has been reset.
+    /// A node has come up or gone down, or its peer link has been reset.
     func peerLinkChanged(_ node: NodeID) {
         if attachState.node == node || attachState.node == nil { findLeader() }
     }
@@ -296,7 +296,7 @@ final class MQTTStoreClient {
         redirections = 0
         switch attachState {
         case .detached where group != nil: findLeader()
-        // The request may have been sent while there was no link.
+        // The request may have been sent while there was no peer link.
         case .attaching where frames.received == 0 && broker.now - stateChangedAt > MQTTStoreClient.attachTimeout:
             findLeader()
         case .detached: create()

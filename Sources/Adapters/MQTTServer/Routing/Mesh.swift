@@ -380,7 +380,7 @@ final class Mesh {
         peer.givenUpAt = peer.isReachable ? nil : broker.now + MeshProcesses.giveUpTimeout
     }
 
-    /// A node has come up or gone down, or its link has been reset.
+    /// A node has come up or gone down, or its peer link has been reset.
     func peerLinkChanged(_ node: NodeID) {
         guard isActive else { return }
         followMembers()

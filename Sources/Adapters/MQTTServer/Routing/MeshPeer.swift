@@ -2,7 +2,7 @@ import Primitives
 
 /// The two streams of records between this gateway and another.
 ///
-/// A stream is a sequence of numbered batches, which the sender keeps until they are acknowledged. A lost link is
+/// A stream is a sequence of numbered batches, which the sender keeps until they are acknowledged. A lost peer link is
 /// therefore a pause. The stream to an unreachable gateway is *suspended* if it holds a QoS 1 or 2 message or too many
 /// bytes, and a new epoch later starts with the sender's whole state.
 final class MeshPeer {
@@ -34,7 +34,7 @@ final class MeshPeer {
     var lastProbe = Instant.zero
     /// When a frame last arrived although its node counted as down, usually through a relay.
     var heardWhileDownAt: Instant?
-    /// When it will have been unreachable for `MeshProcesses.giveUpTimeout`. Nil while it is reachable, and after that time.
+    /// When the unreachable peer exceeds `MeshProcesses.giveUpTimeout`. Nil after that, and while it is reachable.
     var givenUpAt: Instant?
     var lease: MeshLease
 

@@ -119,7 +119,6 @@ final class MeshProcesses {
         for node in processes.filter(\.value.hasEnded).keys { processes[node]?.mayHaveOverlooked = true }
     }
 
-    /// A node has left the cluster.
     func remove(_ node: NodeID) {
         let process = processes[node] ?? Process()
         if !process.hasEnded { end(node) }

@@ -4,7 +4,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Carries the mesh's frames through a third node while the link between two nodes is cut. Two nodes that each reach a
+/// Carries the mesh's frames through a third node while the peer link of two nodes is cut. Two nodes that each reach a
 /// majority have a neighbour in common.
 final class MeshRelay {
     /// A frame for this gateway, without its envelope.

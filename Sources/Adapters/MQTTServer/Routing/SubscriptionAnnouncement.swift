@@ -8,7 +8,7 @@ import Primitives
 /// when the client reads. A gateway that gets an `interest` record therefore holds its acknowledgement until its
 /// retained messages are committed.
 final class SubscriptionAnnouncement {
-    /// A link can be so slow that every round takes longer than a hold.
+    /// A peer link can be so slow that every round takes longer than a hold.
     private static let maxRounds = 8
 
     private let session: MQTTSession

@@ -140,7 +140,7 @@ final class VirtualHostRouter {
 
     func targets(of topic: UnsafeRawBufferPointer, isKept: Bool) -> MessageTargets {
         var targets = interests.targets(of: topic, isKept: isKept)
-        // The store itself knows who subscribes, so a doubt costs a log entry but never a message.
+        // The store itself knows who subscribes, so stale filters cost a log entry but never a message.
         if isKept && !targets.needsStore && store.mayHaveOtherFilters { targets.needsStore = true }
         router.turns.charge(4)
         return targets

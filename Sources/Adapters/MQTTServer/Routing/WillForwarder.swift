@@ -7,7 +7,7 @@ import Topology
 /// Forwards the wills that a store has published to the subscribers that the store does not serve: clean sessions and
 /// queues. The main event loop of the store's leader does this, and the store keeps each will until it is done.
 final class WillForwarder {
-    /// How long CONNACK waits for a will, and the longest time between two questions whether it has been forwarded.
+    /// How long CONNACK waits for a will, and the longest time between two queries whether it has been forwarded.
     private static let connackDelay = Interval.seconds(1)
 
     private unowned let host: VirtualHostRouter
