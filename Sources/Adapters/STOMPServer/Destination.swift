@@ -15,7 +15,6 @@ enum Destination {
 
     static let temporaryPrefix = "/temp-queue/"
 
-    /// Parses the `destination` header of a frame.
     init(_ frame: STOMPFrame, topicExchange: String) throws(STOMPFailure) {
         guard let header = frame["destination"] else {
             throw STOMPFailure("Missing destination", "'\(frame.command.name)' must include a 'destination' header")

@@ -6,7 +6,6 @@ struct STOMPFailure: Error {
     var message: String
     /// The frame's body.
     var detail: String
-    /// The subscription that the error is about.
     var subscription: String?
 
     init(_ message: String, _ detail: String) {
