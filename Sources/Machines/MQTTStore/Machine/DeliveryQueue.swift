@@ -60,14 +60,12 @@ package struct DeliveryQueue: Sendable {
     package private(set) var first: UInt64 = 1
     /// An earlier connection may have sent the messages up to this number.
     package internal(set) var sentThrough: UInt64 = 0
-    /// The number of unfinished deliveries.
     package private(set) var unfinished = 0
     /// The number of rows that are marked as `isReplay`.
     private(set) var replayed = 0
 
     package static func packetID(for number: UInt64) -> UInt16 { UInt16((number &- 1) % 65_535) + 1 }
 
-    /// The number that the next message gets.
     package var next: UInt64 { first + UInt64(items.count) }
     /// The rows that the queue holds, including finished deliveries behind an unfinished one.
     var count: Int { items.count }

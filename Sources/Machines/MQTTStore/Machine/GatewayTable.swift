@@ -16,7 +16,6 @@ package struct GatewayTable: Sendable {
     /// The newest process of each node. `records` holds only gateways of these processes.
     package internal(set) var incarnations: [NodeID: Incarnation] = [:]
 
-    /// The nodes that have connected clients.
     package var nodesWithClients: [NodeID] {
         Set(records.filter { !$0.value.sessions.isEmpty }.keys.map(\.node)).sorted()
     }

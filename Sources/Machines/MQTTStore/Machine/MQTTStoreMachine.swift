@@ -25,7 +25,7 @@ package struct MQTTStoreMachine: Sendable {
 
     package var time: WallTime { queues.time }
     package var rules: MQTTStoreRules { queues.rules }
-    /// The work that the last entry has caused, in the units of ``MQTTStoreWork``, apart from that which its size bounds.
+    /// The work that the last entry has caused, in the units of ``MQTTStoreWork``, except what its size bounds.
     package var work: Int { queues.work }
 
     package var nextTimeout: WallTime? {

@@ -7,9 +7,7 @@ package struct RetainedMessages: Sendable {
     static let searchLimit = 1 << 20
 
     private var topics = TopicMap<UInt64>()
-    /// The size of the messages.
     package private(set) var bytes = 0
-    /// The size of the topic names.
     private(set) var topicBytes = 0
 
     package var count: Int { topics.count }
@@ -41,7 +39,6 @@ package struct RetainedMessages: Sendable {
         return work + MQTTStoreWork.delivery * found.count
     }
 
-    /// The topic of a message that is retained.
     func topic(of message: StoredMessage) -> Bytes { topics.key(at: Int(message.retainedSlot)) }
 
     subscript(topic: Bytes) -> UInt64? { topics[topic] }

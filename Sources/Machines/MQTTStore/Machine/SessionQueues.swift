@@ -38,9 +38,7 @@ package struct SessionQueues: Sendable {
     var returning = Ring<UInt64>()
     var retired = RetiredSubscriptions()
 
-    /// The rows of all queues.
     var rows: Int { sessions.rows + sharedBacklog }
-    /// Whether `cleanUp` has something to do.
     var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty || !retired.isEmpty }
 
     /// Adds work that version 1 does not count. Its count decides how many sessions an entry ends, and must not change.

@@ -22,14 +22,11 @@ package struct SessionTable: Sendable {
     private(set) var connectionSize = StoredSession(clientID: Bytes()).connectionSize
     /// The rows of all queues, and those of them that are marked as `isReplay`.
     private(set) var (rows, replayed) = (0, 0)
-    /// The unfinished deliveries of all sessions.
     package private(set) var unfinished = 0
 
-    /// The number of clients' sessions.
     package var count: Int { numbers.count }
     /// The session numbers by client identifier, in no particular order.
     package var clients: [Bytes: UInt64] { numbers }
-    /// The numbers of the clients' sessions, ascending.
     package var sortedNumbers: [UInt64] { numbers.values.sorted() }
     var nextDeadline: WallTime? { deadlines.min?.time }
 

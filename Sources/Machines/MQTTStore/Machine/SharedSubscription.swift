@@ -11,7 +11,6 @@ package struct SharedSubscription: Sendable {
     var ready = Ring<UInt64>()
     /// The IDs of the waiting messages.
     package internal(set) var queue = Ring<UInt64>()
-    /// Their size.
     var bytes = 0
 
     /// Takes members out of `ready`.

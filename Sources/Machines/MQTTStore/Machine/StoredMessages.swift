@@ -90,9 +90,7 @@ package struct StoredMessages: Sendable {
     private var liveEntries = 0
     private(set) var lastID: UInt64 = 0
     package private(set) var count = 0
-    /// The number of messages with an expiry interval.
     private(set) var expiringCount = 0
-    /// The size of all messages.
     package private(set) var bytes = 0
     /// The size of the entries that hold them.
     package private(set) var pinnedBytes = 0

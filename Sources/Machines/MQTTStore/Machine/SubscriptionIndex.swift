@@ -74,7 +74,6 @@ package struct SubscriptionIndex: Sendable {
         return .filterChanged(filter, after)
     }
 
-    /// The number of subscriptions that match a topic.
     func subscriberCount(of topic: UnsafeRawBufferPointer) -> Int {
         var slots: [Int] = []
         filters.filters(matching: topic, into: &slots)

@@ -48,7 +48,6 @@ package struct ExportCursor: Hashable, Sendable {
 }
 
 extension MQTTStoreReader {
-    /// The most deliveries in one record.
     private static let deliveriesPerRecord = 16_384
 
     mutating func export(from start: ExportCursor) -> MQTTStoreAnswer? {

@@ -4,7 +4,7 @@ package import Primitives
 /// The start of every payload between a gateway and a store's leader.
 ///
 /// A gateway *attaches* to a leader with a new epoch. Within an epoch, each side numbers its frames from 1. A gap in
-/// the numbers ends the epoch, and so does a lost link or a change of leader.
+/// the numbers ends the epoch, and so does a lost peer link or a change of leader.
 package struct MQTTStoreFrameHeader: Hashable, Sendable {
     package var gateway: MQTTStoreBatch.Sender
     package var epoch: UInt64
