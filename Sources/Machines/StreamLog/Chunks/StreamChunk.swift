@@ -54,7 +54,6 @@ package struct StreamChunk: Hashable, Sendable {
         (recordCount, entryCount) = (offsets.count, 0)
     }
 
-    /// The offset after the last record.
     package var endOffset: UInt64 { firstOffset + UInt64(recordCount) }
 
     /// About how much memory the chunk takes. It is at least the encoded size.

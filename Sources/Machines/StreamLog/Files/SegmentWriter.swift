@@ -224,7 +224,6 @@ final class SegmentWriter<D: Disk> {
         stream.upperBound = offset
     }
 
-    /// Deletes the files of the segments that match.
     func delete(from stream: StoredStream, where isUnwanted: (StoredSegment) -> Bool) throws(DiskFailure) {
         var deleted: Set<ObjectIdentifier> = []
         defer { if !deleted.isEmpty { stream.segments.removeAll { deleted.contains(ObjectIdentifier($0)) } } }

@@ -6,7 +6,6 @@ package struct StreamInventory: Hashable, Sendable {
     package var ranges: [Range<UInt64>] = []
     /// The sum of the chunks' `data.count`.
     package var dataBytes: UInt64 = 0
-    /// The size of the stream's files.
     package var diskBytes: UInt64 = 0
     package var segmentCount = 0
     /// The time of the oldest chunk, which may be unknown only if `ranges` is empty.

@@ -59,7 +59,6 @@ package struct StreamState: Sendable {
         case formerHistory = 2
     }
 
-    /// The most ranges in `givenUp`.
     private static let givenUpLimit = 65_536
     /// In a snapshot's role, announces that `givenUp` follows.
     private static let givenUpFlag: UInt8 = 0x80

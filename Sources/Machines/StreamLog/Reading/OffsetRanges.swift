@@ -8,7 +8,6 @@ package struct OffsetRanges: Hashable, Sendable {
     package init(_ ranges: [Range<UInt64>] = []) { for range in ranges { insert(range) } }
 
     package var isEmpty: Bool { ranges.isEmpty }
-    /// The number of offsets.
     package var count: UInt64 { ranges.reduce(0) { $0 + ($1.upperBound - $1.lowerBound) } }
 
     /// Returns the range that holds `offset`, or else the next one.

@@ -29,7 +29,7 @@ package struct StreamStatus: Hashable, Sendable {
     package var recordCount: UInt64 { nextOffset - firstOffset }
 }
 
-/// A question to a replica of a stream. Any request can be repeated, at the same replica or another.
+/// A request to a replica of a stream. Any request can be repeated, at the same replica or another.
 package enum StreamRequest: Hashable, Sendable {
     /// About `byteLimit` bytes of chunks from an offset on. Any replica answers, as soon as it has a chunk, or after
     /// `pollTime` without any. With a limit of 0, it answers at once with the status alone.
