@@ -13,7 +13,6 @@ final class DeliveryCursor {
     let session: UInt64
     let connection: UInt64
     unowned let attachment: GatewayAttachment
-    /// The next number to send.
     var next: UInt64 = 0
     /// It is in `GatewayAttachment.ready`, or waits for an entry.
     var isScheduled = false
@@ -65,7 +64,6 @@ final class DeliveryCursor {
         }
     }
 
-    /// Forgets the deliveries below a number.
     func forget(below first: UInt64) {
         while next - UInt64(sizes.count) < first, let size = sizes.popFirst() {
             release(next - UInt64(sizes.count) - 1, size: Int(size))

@@ -14,7 +14,7 @@ final class GatewayAttachment {
     var header: MQTTStoreFrameHeader
     /// The request to attach, until the leader serves.
     var request: (answeredThrough: UInt64, filterVersion: UInt64)?
-    /// The link has lost frames, so nothing more is sent or accepted.
+    /// The peer link has lost frames, so nothing more is sent or accepted.
     var isBroken = false
     /// The last command whose outcome has been sent.
     var reported: UInt64 = 0

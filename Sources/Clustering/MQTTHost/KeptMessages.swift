@@ -1,6 +1,6 @@
 import Primitives
 
-/// The large messages that a gateway keeps, so that they cross the link once and its sessions share them.
+/// The large messages that a gateway keeps, so that they cross the peer link once and its sessions share them.
 ///
 /// A message is kept while a delivery of it is unfinished. The leader does not learn when a clean session has been
 /// sent a retained message, so those are kept for some time after they were last asked for.
