@@ -27,10 +27,10 @@ package enum GatewayEvent: Sendable {
     case deadLettersWait(GroupID)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
-    /// The link to a node is gone, with what was on its way. Nothing of the next link comes before this, but what the
+    /// The peer link to a node is gone, with the data in flight. Nothing of the next one comes before this, but what the
     /// lost one brought in the same tick comes behind it.
     case peerLinkReset(NodeID)
-    /// The link to a node can take more again.
+    /// The peer link to a node can take more again.
     case peerLinkDrained(NodeID)
     /// The node log begins or ceases to lack space.
     case logSpaceChanged(LogSpace)

@@ -4,15 +4,12 @@ import Replication
 
 /// What this node knows of one group.
 package struct GroupStatus: Hashable, Sendable {
-    /// The group.
     package var group: GroupID
     /// The leader, as far as this node knows.
     package var leader: NodeID?
     /// All members, in order.
     package var members: [NodeID]
-    /// The term of this replica.
     package var term: Term
-    /// The last index of its log.
     package var lastIndex: LogIndex
     /// The last index that it knows to be committed.
     package var commit: LogIndex
@@ -26,7 +23,6 @@ package struct GroupStatus: Hashable, Sendable {
     package var messagesDelayed: Int
     /// Dead letters: to be published elsewhere, or kept because they failed too often.
     package var messagesDead: Int
-    /// Attached consumers.
     package var consumers: Int
     /// How often a message may fail; nil for ever.
     package var deliveryLimit: Int?

@@ -18,7 +18,7 @@ extension HostedQueue {
         case .returned: reconcileSessions(of: peer)
         case .suspected: suspendSessions(of: peer)
         case .peerLinkLost:
-            // The sessions of a suspected node continue for as long as its link delivers commands.
+            // The sessions of a suspected node continue for as long as its peer link delivers commands.
             if !host.isUp(peer) && leadership?.port.isAttached(to: peer) ?? false {
                 suspendSessions(of: peer)
             } else {

@@ -178,7 +178,6 @@ final class HostedQueue: HostedMachine {
         leadership = nil
     }
 
-    /// Handles a message of a queue client.
     func receive(_ message: ClientMessage, _ leadership: QueueLeadership) {
         if case .status(let gateway, let requestID) = message {
             // Every declaration asks for the counts, and counts as a use of the queue.

@@ -16,7 +16,6 @@ package enum QueueHostBug: Sendable {
             for queue in queues.values { queue.machine.planted.activeBug = bug }
         }
 
-        /// Activates a bug in the leaders of all queues.
         package func plant(_ bug: QueueHostBug) { planted.activeBug = bug }
     }
 #endif

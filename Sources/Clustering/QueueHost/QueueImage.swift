@@ -1,7 +1,7 @@
 package import Primitives
 import QuorumQueue
 
-/// What became of a question about an image.
+/// The answer to a request for an image.
 package enum QueueImageAnswer: Sendable {
     /// The image is there, with so many messages.
     case opened(UInt64, messages: Int)
@@ -16,7 +16,6 @@ package enum QueueImageAnswer: Sendable {
 package struct QueueImagePart: Sendable {
     /// A message as the queue keeps it.
     package struct Message: Sendable {
-        /// Its body.
         package let body: Bytes
         /// See `LiveRange.due`.
         package let due: WallTime
@@ -31,13 +30,12 @@ package struct QueueImagePart: Sendable {
 /// The messages of a queue as they were at one moment. While somebody reads it, the queue goes on, and no snapshot of
 /// this replica gives up the entries that hold them.
 struct QueueImage {
-    /// The number of the question that it answers.
+    /// The ID of the request that this part answers.
     let id: UInt64
     let ranges: [LiveRange]
     /// Bytes of the replica's log when it was taken.
     let logSize: Int
     var lastUse: Instant
-    /// The part that is being read.
     var reading: Reading?
 
     struct Reading {

@@ -19,7 +19,6 @@ struct QueueLease {
     /// Whether the queue is still this node's to end.
     var claim = Claim.assumed
 
-    /// How far its end is.
     enum End {
         case open
         /// The queue is asked whether it has consumers, by a command in its log.

@@ -7,7 +7,6 @@ package struct QueueOutput: Sendable {
     package var leaderMessages: [(group: GroupID, from: NodeID, to: UInt16?, message: LeaderMessage)] = []
     /// Queues led by this node that have dead letters and no dead-letter publisher.
     package var deadLettersWaiting: [GroupID] = []
-    /// Answers to requests about images.
     package var images: [(requestID: UInt64, answer: QueueImageAnswer)] = []
     /// Work on the files of streams. The jobs run in order, and each is answered by `StreamService.finished`.
     package var streamJobs: [StreamJob] = []

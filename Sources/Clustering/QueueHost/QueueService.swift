@@ -120,7 +120,7 @@ package final class QueueService: MachineService {
         deliver(answers, group: group)
     }
 
-    /// Passes messages to the gateways: directly to those of this node, and over the links to the others.
+    /// Passes messages to the gateways: directly to those of this node, and over the peer links to the others.
     func deliver(_ messages: [(GatewayID, LeaderMessage)], group: GroupID) {
         for (gateway, message) in messages {
             if gateway.node == host.node {
@@ -137,7 +137,6 @@ package final class QueueService: MachineService {
         }
     }
 
-    /// Updates the departure counters of a queue's type.
     func countDepartures(of replica: ReplicaHandle, _ change: (inout RemovalCounts) -> Void) {
         // The history of an exchange holds only copies of messages that its queues received.
         if host.topology.queue(group: replica.group)?.isHistory ?? false { return }

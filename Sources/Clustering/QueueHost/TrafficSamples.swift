@@ -7,7 +7,6 @@ package struct QueueRates: Hashable, Sendable {
     private var later = QueueSample()
     private var time = Interval.seconds(1)
 
-    /// Nothing moves.
     package init() {}
 
     init(from earlier: QueueSample, to later: QueueSample, within time: Interval) {
@@ -79,7 +78,6 @@ package struct TrafficSamples {
 
     func isAtRest(at now: Instant) -> Bool { now - lastActivity >= TrafficSamples.interval }
 
-    /// - Parameter queue: what it has now.
     package func rates(at now: Instant, _ queue: QueueSample) -> QueueRates {
         guard !isAtRest(at: now) else { return QueueRates() }
         return QueueRates(from: older.queue, to: queue, within: max(now - older.at, .seconds(1)))

@@ -24,7 +24,6 @@ struct LoggedAppends {
         if service.loggedCount < LoggedAppends.limit { service.loggedCount += 1 } else { appends.popFirst() }
     }
 
-    /// Forgets the appends that begin before an offset.
     mutating func forget(before offset: UInt64) {
         while let start, start < offset {
             appends.popFirst()

@@ -12,7 +12,7 @@ final class StreamRepair {
     static let loop = UInt16.max
     /// The most streams of a node that fetch at once.
     private static let concurrency = 4
-    /// A request is lost with its link, so the wait for an answer is short. It adapts to slow links and disks.
+    /// A request is lost with its peer link, so the timeout is short. It adapts to slow networks and disks.
     private static let answerTimeouts = Interval.milliseconds(250)...Interval.seconds(8)
     private static let retryDelay = Interval.milliseconds(100)
     /// Records that no replica has are asked for again at this interval.

@@ -65,7 +65,6 @@ final class StreamWriter {
 
     private var now: Instant { stream.host.now }
 
-    /// The offset of the next append.
     var nextOffset: UInt64 { waiting.last?.chunk.endOffset ?? availableEnd }
 
     /// Continues at an offset before which the files are supposed to hold everything.
