@@ -59,8 +59,6 @@ package final class AMQP10Connection: ProtocolAdapter {
         return buffer.count
     }
 
-    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
-
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         if gateway.output.hasLostSocket && input.isDrained { leave() }

@@ -61,8 +61,6 @@ package final class STOMPConnection: ProtocolAdapter {
         return buffer.count
     }
 
-    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
-
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         if output.hasLostSocket && input.isDrained { close() }

@@ -64,8 +64,6 @@ package final class StreamConnection: ProtocolAdapter {
         return buffer.count
     }
 
-    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
-
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         if output.hasLostSocket && input.isDrained && session?.order.isIdle != false { close() }

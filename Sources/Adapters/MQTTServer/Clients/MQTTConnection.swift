@@ -70,8 +70,6 @@ package final class MQTTConnection: ProtocolAdapter {
         return buffer.count
     }
 
-    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
-
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         guard output.hasLostSocket else { return }

@@ -72,6 +72,8 @@ extension ProtocolAdapter {
         return consumed
     }
 
+    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
+
     /// The socket accepts output again. This is often called in the middle of a write.
     package func becameWritable() { gateway.output.becameWritable() }
 
