@@ -141,15 +141,7 @@ final class StreamRepair {
     private func readLog(for gap: Range<UInt64>) {
         // After a failure, only one entry is read, so that no other entry's damage is held against it.
         let appends = stream.writer.logged.appends(in: gap, limit: logFailures == 0 ? 1_024 : 1)
-        var (locations, size) = ([EntryLocation](), 0)
-        for append in appends where append.index != locations.last?.index {
-            guard size < EntryHeader.sizeLimit, let location = stream.queue?.replica.location(of: append.index) else {
-                break
-            }
-            locations.append(location)
-            size += Int(location.length)
-        }
-        guard !locations.isEmpty, let id = stream.queue?.replica.read(locations) else {
+        guard let id = stream.queue?.replica.readFirstEntries(of: appends) else {
             return noteLogFailure(at: gap.lowerBound)
         }
         enter(.readingLog(appends, id: id, from: gap.lowerBound, since: host.now))
@@ -160,8 +152,7 @@ final class StreamRepair {
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) -> Bool {
         guard case .readingLog(let appends, id, let offset, _) = phase, let queue = stream.queue else { return false }
         enter(.idle)
-        if case .failure(.damaged(let location)) = result { queue.replica.reportDamage(at: location) }
-        let entries = Dictionary(((try? result.get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
+        let entries = result.entriesByIndex(reportingDamageTo: queue.replica)
         var chunks: [StreamChunk] = []
         for append in appends {
             guard let entry = entries[append.index], let chunk = append.chunk(from: entry, in: queue) else { break }

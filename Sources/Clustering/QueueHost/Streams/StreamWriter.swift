@@ -134,28 +134,20 @@ final class StreamWriter {
         sinceSync.bytes += chunk.footprint
     }
 
-    /// Reads the entries of the next appends, of about the size of one full entry together.
     private func readEntries(for queue: HostedQueue) {
         guard source.read == nil else { return }
-        var (locations, size) = ([LogIndex: EntryLocation](), 0)
-        // After a failure, only the first is read, so that no other entry's damage is held against it.
-        for position in 0..<min(waiting.count, source.failures == 0 ? 1_024 : 1) where size < EntryHeader.sizeLimit {
-            guard let location = queue.replica.location(of: waiting[position].index) else { break }
-            if locations.updateValue(location, forKey: location.index) == nil { size += Int(location.length) }
-        }
-        guard !locations.isEmpty else {
-            source.failures += 1
-            return stream.wake(at: now + .milliseconds(100))
-        }
-        source.read = queue.replica.read(locations.values.sorted { $0.index < $1.index })
+        // After a failure, only one entry is read, so that no other entry's damage is held against it.
+        source.read = queue.replica.readFirstEntries(of: waiting.prefix(source.failures == 0 ? 1_024 : 1))
+        guard source.read == nil else { return }
+        source.failures += 1
+        stream.wake(at: now + .milliseconds(100))
     }
 
     /// Returns whether the read was this stream's.
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) -> Bool {
         guard source.read == id else { return stream.repair.entriesRead(id, result) }
         source.read = nil
-        source.entries = Dictionary(((try? result.get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
-        if case .failure(.damaged(let location)) = result { stream.queue?.replica.reportDamage(at: location) }
+        source.entries = result.entriesByIndex(reportingDamageTo: stream.queue?.replica)
         let isUsable = waiting.first.map { source.entries[$0.index] != nil } ?? true
         source.failures = isUsable ? 0 : source.failures + 1
         if isUsable { advance() }
@@ -275,6 +267,29 @@ final class StreamWriter {
         let later = (0..<waiting.count).partitioningIndex { waiting[$0].chunk.time >= time }
         let chunk = position < recent.count ? recent[position] : later < waiting.count ? waiting[later].chunk : nil
         return chunk.map { ($0.firstOffset, $0.time) }
+    }
+}
+
+extension ReplicaHandle {
+    /// Starts reading the entries of consecutive appends, up to about the size of one full entry together.
+    ///
+    /// - Returns: the ID of the read, or nil if the log does not have the first entry.
+    func readFirstEntries(of appends: some Sequence<StreamAppend>) -> UInt64? {
+        var locations: [EntryLocation] = []
+        var size = 0
+        for append in appends where append.index != locations.last?.index {
+            guard size < EntryHeader.sizeLimit, let location = location(of: append.index) else { break }
+            locations.append(location)
+            size += Int(location.length)
+        }
+        return locations.isEmpty ? nil : read(locations)
+    }
+}
+
+extension Result<[Entry], EntryReadFailure> {
+    func entriesByIndex(reportingDamageTo replica: ReplicaHandle?) -> [LogIndex: Entry] {
+        if case .failure(.damaged(let location)) = self { replica?.reportDamage(at: location) }
+        return Dictionary(((try? get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
     }
 }
 
