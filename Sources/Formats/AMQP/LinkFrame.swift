@@ -91,5 +91,8 @@ package struct StreamStart: Hashable, Sendable {
     /// The first offset that the consumer can get.
     package var offset: UInt64
 
-    package init(stream: UInt64, offset: UInt64) { (self.stream, self.offset) = (stream, offset) }
+    package init(stream: UInt64, offset: UInt64) {
+        self.stream = stream
+        self.offset = offset
+    }
 }
