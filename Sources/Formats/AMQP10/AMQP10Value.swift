@@ -37,7 +37,10 @@ package enum AMQP10Value: Hashable, Sendable {
         package var key: AMQP10Value
         package var value: AMQP10Value
 
-        package init(_ key: AMQP10Value, _ value: AMQP10Value) { (self.key, self.value) = (key, value) }
+        package init(_ key: AMQP10Value, _ value: AMQP10Value) {
+            self.key = key
+            self.value = value
+        }
     }
 
     /// Sixteen bytes in network order.
@@ -45,7 +48,10 @@ package enum AMQP10Value: Hashable, Sendable {
         package var high: UInt64
         package var low: UInt64
 
-        package init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
+        package init(high: UInt64, low: UInt64) {
+            self.high = high
+            self.low = low
+        }
     }
 
     /// The text of a string or a symbol; nil for other types.

@@ -17,7 +17,8 @@ package final class AMQP10Client {
     private var splitter = FrameSplitter()
 
     package init(_ configuration: AMQP10ClientConfiguration) {
-        (self.configuration, session) = (configuration, AMQP10ClientSession(configuration))
+        self.configuration = configuration
+        session = AMQP10ClientSession(configuration)
         if configuration.authentication == .withoutSASL {
             sendOpen()
         } else {
@@ -111,7 +112,8 @@ package final class AMQP10Client {
             guard open.maximumFrameSize >= AMQP10Frame.minimumMaximumSize else {
                 throw .violation("amqp:frame-size-too-small", "the server's max-frame-size is below 512")
             }
-            (server, phase) = (open, .open)
+            server = open
+            phase = .open
             session.begin(maximumFrameSize: Int(min(open.maximumFrameSize, configuration.maximumFrameSize)))
         case (.opening, .performative(.close(let error), _)), (.open, .performative(.close(let error), _)),
             (.closing, .performative(.close(let error), _)):
@@ -135,8 +137,10 @@ package final class AMQP10Client {
 
     private func sendOpen() {
         var open = Performative.Open(containerID: configuration.containerID)
-        (open.hostname, open.idleTimeout) = (configuration.hostname, configuration.idleTimeout)
-        (open.maximumFrameSize, open.channelMaximum) = (configuration.maximumFrameSize, 0)
+        open.hostname = configuration.hostname
+        open.idleTimeout = configuration.idleTimeout
+        open.maximumFrameSize = configuration.maximumFrameSize
+        open.channelMaximum = 0
         open.extensions.properties = configuration.properties
         session.output.write(AMQP10ProtocolHeader.amqp.bytes)
         session.write(.open(open))

@@ -38,6 +38,7 @@ package struct AMQP10ClientConfiguration: Sendable {
     package var reopensWindow = true
 
     package init(containerID: String, authentication: Authentication) {
-        (self.containerID, self.authentication) = (containerID, authentication)
+        self.containerID = containerID
+        self.authentication = authentication
     }
 }

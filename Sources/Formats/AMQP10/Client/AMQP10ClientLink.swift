@@ -25,7 +25,11 @@ package final class AMQP10ClientLink {
     private var partial: PartialMessage?
     private var assembly = ByteWriter()
 
-    init(_ request: Performative.Attach) { (name, handle, role) = (request.name, request.handle, request.role) }
+    init(_ request: Performative.Attach) {
+        name = request.name
+        handle = request.handle
+        role = request.role
+    }
 
     /// The messages that a sender may still send, or that a receiver has asked for and not yet received.
     package var credit: UInt32 { role == .sender ? sendCredit.remaining : receiveCredit.remaining }
@@ -36,7 +40,8 @@ package final class AMQP10ClientLink {
     var flowState: Performative.Flow.Link {
         var flow = Performative.Flow.Link(handle: handle)
         flow.deliveryCount = role == .sender ? sendCredit.count : receiveCredit.count
-        (flow.credit, flow.drains) = (credit, isDraining)
+        flow.credit = credit
+        flow.drains = isDraining
         return flow
     }
 
@@ -82,7 +87,8 @@ extension Performative.Attach {
     /// - Parameter address: nil if each message names its own target.
     package static func sender(name: String, to address: String?, mode: SenderSettleMode = .unsettled) -> Self {
         var request = Self(name: name, handle: 0, role: .sender)
-        (request.source, request.target) = (SourceTerminus(Terminus()), .node(Terminus(address: address)))
+        request.source = SourceTerminus(Terminus())
+        request.target = .node(Terminus(address: address))
         request.senderSettleMode = mode
         return request
     }
@@ -90,7 +96,8 @@ extension Performative.Attach {
     /// A request for a receiver. The client chooses the handle.
     package static func receiver(name: String, from address: String?, mode: SenderSettleMode = .unsettled) -> Self {
         var request = Self(name: name, handle: 0, role: .receiver)
-        (request.source, request.target) = (SourceTerminus(Terminus(address: address)), .node(Terminus()))
+        request.source = SourceTerminus(Terminus(address: address))
+        request.target = .node(Terminus())
         request.senderSettleMode = mode
         return request
     }

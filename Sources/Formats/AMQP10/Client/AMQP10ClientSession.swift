@@ -29,7 +29,8 @@ package final class AMQP10ClientSession {
     private var lastMessage = Bytes()
 
     init(_ configuration: AMQP10ClientConfiguration) {
-        (maximumMessageSize, reopensWindow) = (configuration.maximumMessageSize, configuration.reopensWindow)
+        maximumMessageSize = configuration.maximumMessageSize
+        reopensWindow = configuration.reopensWindow
         windowSize = configuration.incomingWindow
     }
 
@@ -51,7 +52,10 @@ package final class AMQP10ClientSession {
 
     func abandon() {
         for link in links { link?.state = .detached }
-        (phase, links, unsent, pendingDisposition) = (.ended, [], nil, nil)
+        phase = .ended
+        links = []
+        unsent = nil
+        pendingDisposition = nil
     }
 
     /// Asks for a link, on the lowest free handle. The event `attached` or `detached` follows. If the session is not
@@ -110,8 +114,11 @@ package final class AMQP10ClientSession {
         nextDeliveryID &+= 1
         withUnsafeBytes(of: id.bigEndian) { tag in
             var transfer = Transfer(handle: link.handle)
-            (transfer.deliveryID, transfer.tag, transfer.messageFormat) = (id, tag, 0)
-            (transfer.isSettled, transfer.state) = (isSettled, state)
+            transfer.deliveryID = id
+            transfer.tag = tag
+            transfer.messageFormat = 0
+            transfer.isSettled = isSettled
+            transfer.state = state
             let rest = writeFrames(of: payload, startingWith: transfer)
             if !rest.isEmpty { unsent = (link, Bytes(copying: rest)) }
         }
@@ -122,7 +129,8 @@ package final class AMQP10ClientSession {
     private func writeFrames(
         of payload: UnsafeRawBufferPointer, startingWith first: Transfer
     ) -> UnsafeRawBufferPointer {
-        var (transfer, rest) = (first, payload)
+        var transfer = first
+        var rest = payload
         while sendWindow.consume() {
             rest = output.write(transfer, payload: rest, channel: 0, maximumSize: maximumFrameSize)
             if rest.isEmpty { break }
@@ -200,7 +208,8 @@ package final class AMQP10ClientSession {
         var flow = Performative.Flow(
             nextIncomingID: receiveWindow.count, incomingWindow: receiveWindow.remaining,
             nextOutgoingID: sendWindow.count, outgoingWindow: Self.outgoingWindow)
-        (flow.link, flow.wantsEcho) = (link?.flowState, wantsEcho)
+        flow.link = link?.flowState
+        flow.wantsEcho = wantsEcho
         write(.flow(flow))
     }
 
@@ -240,7 +249,8 @@ package final class AMQP10ClientSession {
         case (.begun, .detach(let handle, let isClosed, let error)):
             let link = try self.link(withServerHandle: handle)
             detach(link, isClosed: isClosed, nil)
-            (link.state, links[Int(link.handle)]) = (.detached, nil)
+            link.state = .detached
+            links[Int(link.handle)] = nil
             return .detached(link, error)
         case (.begun, .end(let error)), (.ending, .end(let error)):
             end()
@@ -266,7 +276,8 @@ package final class AMQP10ClientSession {
         guard let link = asked ?? nil else {
             throw .violation("amqp:not-allowed", "the server attached a link that the client did not ask for")
         }
-        (link.answer, link.serverHandle) = (answer, answer.handle)
+        link.answer = answer
+        link.serverHandle = answer.handle
         link.receiveCredit.start(at: answer.initialDeliveryCount ?? 0)
         // A server refuses a link by leaving out its own terminus, and gives the reason in a `detach`.
         let hasTerminus = link.role == .sender ? answer.target != nil : answer.source != nil
@@ -316,7 +327,8 @@ package final class AMQP10ClientSession {
         guard disposition.role == .receiver, !disposition.isSettled, let state = disposition.state else { return }
         if case .received = state { return }
         var answer = disposition
-        (answer.role, answer.isSettled) = (.sender, true)
+        answer.role = .sender
+        answer.isSettled = true
         write(.disposition(answer))
     }
 }

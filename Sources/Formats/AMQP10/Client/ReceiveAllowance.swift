@@ -11,12 +11,17 @@ struct ReceiveAllowance {
 
     mutating func start(at count: UInt32) { self.count = count }
 
-    mutating func grant(_ allowance: UInt32) { (remaining, tolerated) = (allowance, max(allowance, tolerated)) }
+    mutating func grant(_ allowance: UInt32) {
+        remaining = allowance
+        tolerated = max(allowance, tolerated)
+    }
 
     /// Counts what has arrived or has been drained, and returns whether the sender was allowed to use that much.
     mutating func consume(_ used: UInt32 = 1) -> Bool {
         guard used <= tolerated else { return false }
-        (count, remaining, tolerated) = (count &+ used, remaining - min(remaining, used), tolerated - used)
+        count &+= used
+        remaining = remaining - min(remaining, used)
+        tolerated -= used
         return true
     }
 }

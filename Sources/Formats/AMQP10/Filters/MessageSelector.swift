@@ -7,7 +7,8 @@ package struct MessageSelector: Sendable {
     private let expression: SQLExpression
 
     package init(_ text: String) throws(InvalidFilter) {
-        (self.text, expression) = (text, try SQLParser.parse(text, as: .jms))
+        self.text = text
+        expression = try SQLParser.parse(text, as: .jms)
     }
 
     /// Whether the selector is true for a message; nil if it takes more than `steps` to find out.

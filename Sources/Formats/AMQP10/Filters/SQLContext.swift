@@ -19,10 +19,17 @@ struct SQLContext {
     /// The steps that a selector has left. Once they are used up, whatever needs more is unknown.
     private(set) var steps = Int.max
 
-    init(_ message: AMQP10Message, now: Int64?) { (self.message, dialect, self.now) = (.decoded(message), .amqp, now) }
+    init(_ message: AMQP10Message, now: Int64?) {
+        self.message = .decoded(message)
+        dialect = .amqp
+        self.now = now
+    }
 
     init(_ fields: SelectorFields, steps: Int) {
-        (message, dialect, now, self.steps) = (.jms(fields), .jms, nil, steps)
+        message = .jms(fields)
+        dialect = .jms
+        now = nil
+        self.steps = steps
     }
 
     var isExhausted: Bool { steps <= 0 }

@@ -73,7 +73,8 @@ package final class SelectorFields {
 
     private func applicationProperty(_ name: Bytes, steps: inout Int) -> FilterValue {
         if let value = known[name] { return value }
-        var (found, left) = (EncodedValue?.none, steps)
+        var found: EncodedValue?
+        var left = steps
         name.withUnsafeBytes { name in
             try? applicationProperties?.forEachPair { key, value throws(DecodingFailure) in
                 left -= SelectorFields.stepsPerProperty

@@ -39,8 +39,10 @@ package struct Terminus: Hashable, Sendable {
 
     /// Reads the fields that sources and targets begin with. Their capabilities are at different positions.
     fileprivate init(_ fields: inout FieldReader) throws(DecodingFailure) {
-        (address, durability) = (try fields.text("address"), try fields.number("durable") ?? 0)
-        (expiryPolicy, timeout) = (try fields.text("expiry-policy"), try fields.number("timeout") ?? 0)
+        address = try fields.text("address")
+        durability = try fields.number("durable") ?? 0
+        expiryPolicy = try fields.text("expiry-policy")
+        timeout = try fields.number("timeout") ?? 0
         isDynamic = try fields.flag("dynamic") ?? false
         dynamicNodeProperties = try fields.map("dynamic-node-properties")
     }
@@ -69,8 +71,10 @@ package struct SourceTerminus: Hashable, Sendable {
     fileprivate init(_ fields: inout FieldReader) throws(DecodingFailure) {
         guard fields.type == .source else { throw fields.unexpected(as: "a source") }
         terminus = try Terminus(&fields)
-        (distributionMode, filters) = (try fields.text("distribution-mode"), try fields.map("filter"))
-        (defaultOutcome, outcomes) = (try fields.composite(DeliveryState.init), try fields.symbols("outcomes"))
+        distributionMode = try fields.text("distribution-mode")
+        filters = try fields.map("filter")
+        defaultOutcome = try fields.composite(DeliveryState.init)
+        outcomes = try fields.symbols("outcomes")
         terminus.capabilities = try fields.symbols("capabilities")
     }
 
@@ -130,15 +134,19 @@ extension Performative {
         package var extensions = Extensions()
 
         package init(name: String, handle: UInt32, role: AMQP10Role) {
-            (self.name, self.handle, self.role) = (name, handle, role)
+            self.name = name
+            self.handle = handle
+            self.role = role
         }
 
         init(_ fields: inout FieldReader) throws(DecodingFailure) {
             name = try fields.required(fields.text("name"), "name")
-            (handle, role) = (try fields.required(fields.number("handle"), "handle"), try AMQP10Role(&fields))
+            handle = try fields.required(fields.number("handle"), "handle")
+            role = try AMQP10Role(&fields)
             senderSettleMode = try fields.choice("snd-settle-mode") ?? .mixed
             receiverSettleMode = try fields.choice("rcv-settle-mode") ?? .first
-            (source, target) = (try fields.composite(SourceTerminus.init), try fields.composite(TargetTerminus.init))
+            source = try fields.composite(SourceTerminus.init)
+            target = try fields.composite(TargetTerminus.init)
             try fields.skip(2)
             initialDeliveryCount = try fields.number("initial-delivery-count")
             maximumMessageSize = try fields.number("max-message-size") ?? 0

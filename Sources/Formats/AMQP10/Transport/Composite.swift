@@ -39,7 +39,9 @@ struct FieldReader {
         guard let type else { throw .invalid("a composite has an unknown descriptor") }
         self.type = type
         switch try outer.readFormatCode() {
-        case .list0: (reader, remaining) = (ByteReader(UnsafeRawBufferPointer(start: nil, count: 0)), 0)
+        case .list0:
+            reader = ByteReader(UnsafeRawBufferPointer(start: nil, count: 0))
+            remaining = 0
         case let code where code == .list8 || code == .list32:
             reader = ByteReader(try outer.readSized(code))
             remaining = try reader.readSize(code)
@@ -153,7 +155,8 @@ struct FieldWriter: ~Copyable {
     mutating func field<Value>(_ value: Value?, _ write: (inout ByteWriter, Value) -> Void) {
         guard let value else { return nulls += 1 }
         for _ in 0..<nulls { writer.writeCode(.null) }
-        (count, nulls) = (count + nulls + 1, 0)
+        count = count + nulls + 1
+        nulls = 0
         write(&writer, value)
     }
 

@@ -27,8 +27,10 @@ extension Performative {
         package var properties: [AMQP10Value.Pair] = []
 
         package init(nextIncomingID: UInt32?, incomingWindow: UInt32, nextOutgoingID: UInt32, outgoingWindow: UInt32) {
-            (self.nextIncomingID, self.incomingWindow) = (nextIncomingID, incomingWindow)
-            (self.nextOutgoingID, self.outgoingWindow) = (nextOutgoingID, outgoingWindow)
+            self.nextIncomingID = nextIncomingID
+            self.incomingWindow = incomingWindow
+            self.nextOutgoingID = nextOutgoingID
+            self.outgoingWindow = outgoingWindow
         }
 
         init(_ fields: inout FieldReader) throws(DecodingFailure) {
@@ -38,15 +40,16 @@ extension Performative {
             outgoingWindow = try fields.required(fields.number("outgoing-window"), "outgoing-window")
             if let handle: UInt32 = try fields.number("handle") {
                 var link = Link(handle: handle)
-                (link.deliveryCount, link.credit) = (
-                    try fields.number("delivery-count"), try fields.number("link-credit")
-                )
-                (link.available, link.drains) = (try fields.number("available"), try fields.flag("drain") ?? false)
+                link.deliveryCount = try fields.number("delivery-count")
+                link.credit = try fields.number("link-credit")
+                link.available = try fields.number("available")
+                link.drains = try fields.flag("drain") ?? false
                 self.link = link
             } else {
                 try fields.skip(4)
             }
-            (wantsEcho, properties) = (try fields.flag("echo") ?? false, try fields.map("properties"))
+            wantsEcho = try fields.flag("echo") ?? false
+            properties = try fields.map("properties")
         }
 
         func write(to fields: inout FieldWriter) {
@@ -75,7 +78,10 @@ package struct SendAllowance: Hashable, Sendable {
     package private(set) var remaining: UInt32 = 0
     private let initialCount: UInt32
 
-    package init(count: UInt32 = 0) { (self.count, initialCount) = (count, count) }
+    package init(count: UInt32 = 0) {
+        self.count = count
+        initialCount = count
+    }
 
     /// Takes a receiver's `next-incoming-id` and `incoming-window`, or its `delivery-count` and `link-credit`.
     package mutating func grant(_ allowance: UInt32, after receiverCount: UInt32?) {

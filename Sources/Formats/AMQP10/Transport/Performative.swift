@@ -112,7 +112,8 @@ package enum Performative: Hashable, Sendable {
 
         package init(nextOutgoingID: UInt32, incomingWindow: UInt32, outgoingWindow: UInt32) {
             self.nextOutgoingID = nextOutgoingID
-            (self.incomingWindow, self.outgoingWindow) = (incomingWindow, outgoingWindow)
+            self.incomingWindow = incomingWindow
+            self.outgoingWindow = outgoingWindow
         }
 
         init(_ fields: inout FieldReader) throws(DecodingFailure) {
@@ -140,13 +141,16 @@ package struct AMQP10Error: Error, Hashable, Sendable {
     package var info: [AMQP10Value.Pair]
 
     package init(_ condition: String, _ description: String? = nil, info: [AMQP10Value.Pair] = []) {
-        (self.condition, self.description, self.info) = (condition, description, info)
+        self.condition = condition
+        self.description = description
+        self.info = info
     }
 
     init(_ fields: inout FieldReader) throws(DecodingFailure) {
         guard fields.type == .error else { throw fields.unexpected(as: "an error") }
         condition = try fields.required(fields.text("condition"), "condition")
-        (description, info) = (try fields.text("description"), try fields.map("info"))
+        description = try fields.text("description")
+        info = try fields.map("info")
     }
 }
 

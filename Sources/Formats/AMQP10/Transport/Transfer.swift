@@ -25,12 +25,16 @@ package struct Transfer {
 
     init(_ fields: inout FieldReader) throws(DecodingFailure) {
         handle = try fields.required(fields.number("handle"), "handle")
-        (deliveryID, tag) = (try fields.number("delivery-id"), try fields.binaryInPlace("delivery-tag"))
+        deliveryID = try fields.number("delivery-id")
+        tag = try fields.binaryInPlace("delivery-tag")
         guard tag?.count ?? 0 <= Transfer.maximumTagSize else { throw fields.invalid("delivery-tag") }
         messageFormat = try fields.number("message-format")
-        (isSettled, hasMore) = (try fields.flag("settled") ?? false, try fields.flag("more") ?? false)
-        (receiverSettleMode, state) = (try fields.choice("rcv-settle-mode"), try fields.composite(DeliveryState.init))
-        (isResumed, isAborted) = (try fields.flag("resume") ?? false, try fields.flag("aborted") ?? false)
+        isSettled = try fields.flag("settled") ?? false
+        hasMore = try fields.flag("more") ?? false
+        receiverSettleMode = try fields.choice("rcv-settle-mode")
+        state = try fields.composite(DeliveryState.init)
+        isResumed = try fields.flag("resume") ?? false
+        isAborted = try fields.flag("aborted") ?? false
     }
 
     /// - Returns: the offset of the one byte that encodes `hasMore`.
@@ -138,12 +142,18 @@ extension Performative {
         package var state: DeliveryState?
 
         package init(role: AMQP10Role, first: UInt32, last: UInt32, isSettled: Bool, state: DeliveryState?) {
-            (self.role, self.first, self.last, self.isSettled, self.state) = (role, first, last, isSettled, state)
+            self.role = role
+            self.first = first
+            self.last = last
+            self.isSettled = isSettled
+            self.state = state
         }
 
         init(_ fields: inout FieldReader) throws(DecodingFailure) {
-            (role, first) = (try AMQP10Role(&fields), try fields.required(fields.number("first"), "first"))
-            (last, isSettled) = (try fields.number("last") ?? first, try fields.flag("settled") ?? false)
+            role = try AMQP10Role(&fields)
+            first = try fields.required(fields.number("first"), "first")
+            last = try fields.number("last") ?? first
+            isSettled = try fields.flag("settled") ?? false
             state = try fields.composite(DeliveryState.init)
         }
 
