@@ -4,7 +4,10 @@ package struct Will: Hashable, Sendable {
     /// The will delay interval, in seconds.
     package var delay: UInt32
 
-    package init(_ message: MQTTMessage, delay: UInt32 = 0) { (self.message, self.delay) = (message, delay) }
+    package init(_ message: MQTTMessage, delay: UInt32 = 0) {
+        self.message = message
+        self.delay = delay
+    }
 }
 
 /// A CONNECT packet.
@@ -37,7 +40,10 @@ package struct Connect: Hashable, Sendable {
     package var authenticationMethod: String?
     package var userProperties: [UserProperty] = []
 
-    package init(_ version: MQTTVersion, clientID: String) { (self.version, self.clientID) = (version, clientID) }
+    package init(_ version: MQTTVersion, clientID: String) {
+        self.version = version
+        self.clientID = clientID
+    }
 
     /// Reads the version of a CONNECT packet, which decides how the rest is read and how an error is reported.
     package static func version(of packet: Packet) throws(MQTTError) -> MQTTVersion {

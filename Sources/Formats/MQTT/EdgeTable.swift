@@ -41,7 +41,8 @@ struct EdgeTable: Sendable {
     }
 
     mutating func remove(_ node: Int) {
-        let (bucket, next) = (bucket(links[node].hash), links[node].next)
+        let bucket = bucket(links[node].hash)
+        let next = links[node].next
         links[node] = Link()
         count -= 1
         var previous = Int(buckets[bucket])

@@ -79,7 +79,10 @@ package struct MQTTError: Error, Hashable, Sendable {
     package let code: ReasonCode
     package let text: String
 
-    package init(_ code: ReasonCode, _ text: String) { (self.code, self.text) = (code, text) }
+    package init(_ code: ReasonCode, _ text: String) {
+        self.code = code
+        self.text = text
+    }
 
     package static func malformed(_ text: String) -> MQTTError { MQTTError(.malformedPacket, text) }
     package static func violation(_ text: String) -> MQTTError { MQTTError(.protocolError, text) }
@@ -106,7 +109,10 @@ package struct SubscriptionOptions: Hashable, Sendable {
         guard byte < 0x40, let qos = QoS(rawValue: byte & 3), let handling = RetainHandling(rawValue: byte >> 4) else {
             return nil
         }
-        (self.qos, noLocal, retainAsPublished, retainHandling) = (qos, byte & 4 != 0, byte & 8 != 0, handling)
+        self.qos = qos
+        noLocal = byte & 4 != 0
+        retainAsPublished = byte & 8 != 0
+        retainHandling = handling
     }
 
     package var byte: UInt8 {

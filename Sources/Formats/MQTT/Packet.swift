@@ -22,7 +22,8 @@ package struct Packet {
         var reader = PacketReader(bytes)
         let first = try reader.byte()
         guard let type = PacketType(rawValue: first >> 4) else { throw .violation("the packet type is 0") }
-        (self.type, flags) = (type, first & 0x0F)
+        self.type = type
+        flags = first & 0x0F
         body = try reader.bytes(Int(try reader.varint()))
     }
 
@@ -56,7 +57,9 @@ package struct Publish {
     /// - Parameter isFromServer: whether the packet may have subscription identifiers.
     package init(_ packet: Packet, _ version: MQTTVersion, isFromServer: Bool = false) throws(MQTTError) {
         guard let qos = QoS(rawValue: (packet.flags >> 1) & 3) else { throw .malformed("a message has QoS 3") }
-        (self.qos, retain, isDuplicate) = (qos, packet.flags & 1 != 0, packet.flags & 8 != 0)
+        self.qos = qos
+        retain = packet.flags & 1 != 0
+        isDuplicate = packet.flags & 8 != 0
         guard qos != .atMostOnce || !isDuplicate else { throw .malformed("a message with QoS 0 has the DUP flag") }
         var reader = PacketReader(packet.body)
         topic = try reader.name("topic name")
@@ -118,7 +121,8 @@ package struct Connack {
 
     package init(_ packet: Packet, _ version: MQTTVersion) throws(MQTTError) {
         var reader = try packet.reader()
-        (isSessionPresent, code) = (try reader.byte() == 1, try reader.byte())
+        isSessionPresent = try reader.byte() == 1
+        code = try reader.byte()
         properties = try reader.properties(version, allowing: .connack)
         try reader.expectEnd()
     }

@@ -77,7 +77,8 @@ package enum MQTTText {
     package static func isValid(_ text: UnsafeRawBufferPointer, isName: Bool = false) -> Bool {
         guard text.count <= maxLength else { return false }
         if text.allSatisfy({ $0 >= 0x20 && $0 < 0x7F }) { return true }
-        var (iterator, decoder) = (text.makeIterator(), UTF8())
+        var iterator = text.makeIterator()
+        var decoder = UTF8()
         while true {
             switch decoder.decode(&iterator) {
             case .emptyInput: return true

@@ -113,7 +113,9 @@ package struct PropertyValue {
         case .varint: integer = try reader.varint()
         case .text: bytes = try reader.text()
         case .binary: bytes = try reader.binary()
-        case .pair: (name, bytes) = (try reader.text(), try reader.text())
+        case .pair:
+            name = try reader.text()
+            bytes = try reader.text()
         }
         encoded = reader.slice(from: start)
     }

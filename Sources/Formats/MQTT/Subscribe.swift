@@ -9,7 +9,9 @@ package struct MQTTSubscription: Hashable, Sendable {
     package var identifier: UInt32
 
     package init(_ filter: Bytes, _ options: SubscriptionOptions, identifier: UInt32 = 0) {
-        (self.filter, self.options, self.identifier) = (filter, options, identifier)
+        self.filter = filter
+        self.options = options
+        self.identifier = identifier
     }
 
     package var isShared: Bool { Topic.isShared(filter) }

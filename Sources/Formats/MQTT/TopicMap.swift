@@ -48,7 +48,8 @@ package struct TopicMap<Value> {
 
     /// Returns the slots of the keys that a filter matches. The keys must be topic names.
     package func names(matching filter: Bytes) -> [Int] {
-        var (search, slots) = (TopicTree.Search(), [Int]())
+        var search = TopicTree.Search()
+        var slots: [Int] = []
         _ = names(matching: filter, &search, limit: .max, into: &slots)
         return slots
     }
