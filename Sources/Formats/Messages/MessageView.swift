@@ -36,12 +36,14 @@ public struct MessageView {
     @inlinable @inline(__always)
     init?(reading reader: inout ByteReader) throws(DecodingFailure) {
         var origin = try reader.read(UInt8.self)
-        var (format, hasKeys) = (MessageFormat.amqp091, origin == Envelope.escape)
+        var format = MessageFormat.amqp091
+        var hasKeys = origin == Envelope.escape
         if hasKeys { origin = try reader.read() }
         if origin == Envelope.escape {
             var ahead = reader
             guard !ahead.isAtEnd, try ahead.read(UInt8.self) == MessageFormat.amqp10.rawValue else { return nil }
-            (reader, format) = (ahead, .amqp10)
+            reader = ahead
+            format = .amqp10
             origin = try reader.read()
             hasKeys = origin == Envelope.escape
             if hasKeys { origin = try reader.read() }

@@ -90,7 +90,8 @@ package struct ArrivedMessage {
             return FieldValue(try value.decoded())
         }
         let isAnnotation = section == .messageAnnotations
-        var (header, replaces) = (FieldTable.Field(name, .void), isAnnotation)
+        var header = FieldTable.Field(name, .void)
+        var replaces = isAnnotation
         switch name {
         case _ where ArrivedMessage.directives.contains(name): header.value = try decode()
         case "x-exchange" where isAnnotation: return exchange = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
@@ -104,7 +105,8 @@ package struct ArrivedMessage {
             guard let number = value.integer else { throw .invalid("\(name): not a number") }
             let start = name == "x-opt-delivery-time" ? Int64(clamping: now().milliseconds) : 0
             guard number > start else { return }
-            (header, replaces) = (FieldTable.Field("x-delay", .int64(number - start)), false)
+            header = FieldTable.Field("x-delay", .int64(number - start))
+            replaces = false
         default: return
         }
         if header.name == "x-delay", let earlier = headers?[header.name]?.integer {

@@ -52,7 +52,8 @@ extension MessageView {
         _ scan: PropertyScan?, isFirstDelivery: Bool, failures: UInt32, to writer: inout ByteWriter
     ) {
         var header = MessageHeader()
-        (header.isFirstAcquirer, header.deliveryCount) = (isFirstDelivery, failures)
+        header.isFirstAcquirer = isFirstDelivery
+        header.deliveryCount = failures
         if let scan {
             header.isDurable = scan.deliveryMode == 2
             if scan.flags.contains(.priority) { header.priority = scan.priority }

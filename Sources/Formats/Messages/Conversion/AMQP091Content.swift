@@ -10,7 +10,8 @@ struct AMQP091Content {
     var body: [UnsafeRawBufferPointer]
 
     private init(properties: BasicProperties, body: [UnsafeRawBufferPointer]) {
-        (self.properties, self.body) = (properties, body)
+        self.properties = properties
+        self.body = body
     }
 
     /// Converts the body of an envelope in the format of AMQP 1.0, and applies the broker's properties.
@@ -62,11 +63,15 @@ struct AMQP091Content {
 
         if layout == .encoded { properties.type = BodyLayout.encodedType.description }
         let isMarked = properties.type == BodyLayout.encodedType.description
-        if isMarked, case .encoded(let sections) = message.body { (layout, parts) = (.encoded, [sections]) }
+        if isMarked, case .encoded(let sections) = message.body {
+            layout = .encoded
+            parts = [sections]
+        }
         if let header = layout.header, layout != .data || isMarked && BodyLayout.isEncoded(parts[0]) {
             properties.setHeader(ConversionName.body, .string(header))
         }
-        (self.properties, body) = (properties, parts)
+        self.properties = properties
+        body = parts
     }
 
     /// Appends the sections of the AMQP 1.0 message that is equivalent to an envelope in the format of AMQP 0-9-1.

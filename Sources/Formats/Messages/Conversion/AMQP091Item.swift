@@ -14,10 +14,14 @@ struct AMQP091Item: MessageItem {
     let field: FieldTable.Field
 
     init(_ property: PropertyFlags, _ value: FieldValue) {
-        (self.property, field) = (property, FieldTable.Field("", value))
+        self.property = property
+        field = FieldTable.Field("", value)
     }
 
-    init(header: FieldTable.Field) { (property, field) = (.headers, header) }
+    init(header: FieldTable.Field) {
+        property = .headers
+        field = header
+    }
 
     init(header name: String, _ value: FieldValue) { self.init(header: FieldTable.Field(name, value)) }
 

@@ -16,7 +16,9 @@ struct AMQP10Item: MessageItem {
     let value: AMQP10Value
 
     init(_ location: Location, _ key: AMQP10Value, _ value: AMQP10Value) {
-        (self.location, self.key, self.value) = (location, key, value)
+        self.location = location
+        self.key = key
+        self.value = value
     }
 
     init(header field: HeaderField, _ value: AMQP10Value) { self.init(.header, .ubyte(UInt8(field.rawValue)), value) }

@@ -25,7 +25,8 @@ package enum MQTTConversion {
     package static func properties(of message: MQTTMessage) -> BasicProperties {
         var properties = BasicProperties()
         var headers: [FieldTable.Field] = []
-        var (names, extra) = (Set<Bytes>(), [FieldValue]())
+        var names = Set<Bytes>()
+        var extra: [FieldValue] = []
         func text(_ bytes: UnsafeRawBufferPointer) -> String { String(decoding: bytes, as: UTF8.self) }
         func add(_ name: String, _ value: FieldValue) { headers.append(FieldTable.Field(name, value)) }
         message.properties.withUnsafeBytes { encoded in

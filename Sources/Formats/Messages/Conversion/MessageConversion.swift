@@ -40,7 +40,8 @@ package enum MessageConversion {
         guard envelope.body.count > limit, let message = try? AMQP10Message(envelope.body),
             message.applicationProperties.count > limit / 257
         else { return nil }
-        var (names, size) = (Set<String>(), 0)
+        var names = Set<String>()
+        var size = 0
         for pair in message.applicationProperties {
             // Some names with this prefix are the broker's, and are left out if there is no room.
             guard let name = pair.key.text, name.utf8.count <= 255, !name.utf8.starts(with: "x-".utf8),

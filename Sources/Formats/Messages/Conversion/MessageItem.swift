@@ -22,9 +22,11 @@ struct ItemConversion<Source: MessageItem, Target: MessageItem> {
 
     /// - Parameter attached: the originals that an earlier conversion in the other direction attached to the message.
     func convert(_ items: [Source], restoring attached: [Target]) -> (items: [Target], originals: [Source]) {
-        var (remaining, restored) = (items, [Target]())
+        var remaining = items
+        var restored: [Target] = []
         if !attached.isEmpty { (remaining, restored) = restore(attached, among: items) }
-        var (converted, originals) = ([Target](), [Source]())
+        var converted: [Target] = []
+        var originals: [Source] = []
         for group in ItemGroup.groups(of: remaining, convertedBy: forward) {
             if let image = group.image { converted.append(image) }
             let isReversible =
@@ -40,7 +42,8 @@ struct ItemConversion<Source: MessageItem, Target: MessageItem> {
     private func restore(_ attached: [Target], among items: [Source]) -> (remaining: [Source], restored: [Target]) {
         let slots = items.map(\.slot)
         let indexes = Dictionary(zip(slots, items.indices)) { first, _ in first }
-        var (replaced, restored) = (Set<Int>(), [Target]())
+        var replaced = Set<Int>()
+        var restored: [Target] = []
         for group in ItemGroup.groups(of: attached, convertedBy: backward) {
             if let image = group.image {
                 guard let index = indexes[image.slot], items[index].fieldValue.isEquivalent(to: image.fieldValue)
@@ -61,9 +64,11 @@ private struct ItemGroup<Source: MessageItem, Target: MessageItem> {
 
     static func groups(of items: [Source], convertedBy convert: (Source) -> Target?) -> [ItemGroup] {
         var groups: [ItemGroup] = []
-        var (bySource, byTarget) = ([Bytes: Int](), [Bytes: Int]())
+        var bySource: [Bytes: Int] = [:]
+        var byTarget: [Bytes: Int] = [:]
         for item in items {
-            let (slot, image) = (item.slot, convert(item))
+            let slot = item.slot
+            let image = convert(item)
             let target = image?.slot
             let index = bySource[slot] ?? target.flatMap { byTarget[$0] } ?? groups.count
             if index == groups.count {

@@ -18,7 +18,9 @@ struct PlainMessage {
     init?(_ envelope: MessageView) {
         let raw = envelope.properties
         guard let scan = try? PropertyScan(raw), let fields = try? PropertyFields(raw) else { return nil }
-        (self.envelope, self.scan, self.fields) = (envelope, scan, fields)
+        self.envelope = envelope
+        self.scan = scan
+        self.fields = fields
         ttl = try? scan.expirationMilliseconds(in: raw)
         guard hasPlainProperties, hasPlainHeaders else { return nil }
     }
@@ -45,7 +47,8 @@ struct PlainMessage {
     private var hasPlainHeaders: Bool {
         guard !scan.headers.isEmpty else { return true }
         return withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: Self.maximumHeaders) { names in
-            var (count, isPlain) = (0, true)
+            var count = 0
+            var isPlain = true
             try? scan.forEachHeader(in: envelope.properties) { name, value in
                 guard isPlain else { return }
                 isPlain =
