@@ -104,7 +104,11 @@ package final class STOMPParser {
     private func begin() {
         if text.count > STOMPParser.keptText { text = ByteWriter() } else { text.removeAll() }
         fields.removeAll(keepingCapacity: true)
-        (command, bodyStart, contentLength, lineStart, headerLines) = (nil, nil, nil, 0, 0)
+        command = nil
+        bodyStart = nil
+        contentLength = nil
+        lineStart = 0
+        headerLines = 0
     }
 
     /// Returns false if the next line of the head is incomplete.
@@ -124,7 +128,8 @@ package final class STOMPParser {
         }
         let line = UnsafeRawBufferPointer(
             rebasing: bytes[lineStart..<(end > lineStart && bytes[end - 1] == 13 ? end - 1 : end)])
-        (lineStart, scanned) = (end + 1, end + 1)
+        lineStart = end + 1
+        scanned = end + 1
         if let command {
             if line.isEmpty { try endHead(command) } else { try parseHeader(line, command.escaping(in: version)) }
         } else {

@@ -67,8 +67,12 @@ extension ByteWriter {
 
     package mutating func writeDecimal(_ number: UInt64) {
         append(maximum: 20) { base in
-            var (digits, rest) = (1, number / 10)
-            while rest > 0 { (digits, rest) = (digits + 1, rest / 10) }
+            var digits = 1
+            var rest = number / 10
+            while rest > 0 {
+                digits += 1
+                rest /= 10
+            }
             rest = number
             for index in (0..<digits).reversed() {
                 base.storeBytes(of: UInt8(48 + rest % 10), toByteOffset: index, as: UInt8.self)
