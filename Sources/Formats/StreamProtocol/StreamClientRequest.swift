@@ -64,7 +64,8 @@ package enum StreamClientRequest: Hashable, Sendable {
         case .peerProperties: self = .peerProperties(try reader.readProperties())
         case .saslHandshake: self = .saslHandshake
         case .saslAuthenticate:
-            let (mechanism, length) = (try reader.readText(), try reader.readBigEndian(Int32.self))
+            let mechanism = try reader.readText()
+            let length = try reader.readBigEndian(Int32.self)
             self = .saslAuthenticate(
                 mechanism: mechanism, data: Bytes(copying: try reader.readBytes(length == -1 ? 0 : Int(length))))
         case .open: self = .open(virtualHost: try reader.readText())

@@ -25,10 +25,14 @@ package struct StreamChunkHeader: Hashable, Sendable {
         guard try reader.read(UInt8.self) == StreamChunkHeader.magic, try reader.read(UInt8.self) == 0 else {
             throw .invalid("chunk type")
         }
-        (entryCount, recordCount) = (try reader.readBigEndian(), try reader.readBigEndian())
-        (timestamp, epoch) = (try reader.readBigEndian(), try reader.readBigEndian())
-        (firstOffset, checksum) = (try reader.readBigEndian(), try reader.readBigEndian())
-        (dataLength, trailerLength) = (try reader.readBigEndian(), try reader.readBigEndian())
+        entryCount = try reader.readBigEndian()
+        recordCount = try reader.readBigEndian()
+        timestamp = try reader.readBigEndian()
+        epoch = try reader.readBigEndian()
+        firstOffset = try reader.readBigEndian()
+        checksum = try reader.readBigEndian()
+        dataLength = try reader.readBigEndian()
+        trailerLength = try reader.readBigEndian()
         filterLength = try reader.read()
         try reader.skip(3)
     }

@@ -22,7 +22,9 @@ package struct StreamEntry {
             Int(UInt32(bigEndian: buffer.loadUnaligned(fromByteOffset: offset, as: UInt32.self)))
         }
         if buffer[start] & 0x80 == 0 {
-            (subBatch, recordCount, payload) = (nil, 1, start + 4..<start + 4 + word(at: start))
+            subBatch = nil
+            recordCount = 1
+            payload = start + 4..<start + 4 + word(at: start)
         } else {
             guard buffer.count - start >= 11 else { return nil }
             subBatch = SubBatch(compression: buffer[start] >> 4 & 7, uncompressedSize: word(at: start + 3))

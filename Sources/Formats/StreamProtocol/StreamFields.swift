@@ -5,7 +5,10 @@ package struct StreamProperty: Hashable, Sendable {
     package var key: String
     package var value: String
 
-    package init(_ key: String, _ value: String) { (self.key, self.value) = (key, value) }
+    package init(_ key: String, _ value: String) {
+        self.key = key
+        self.value = value
+    }
 }
 
 extension [StreamProperty] {
@@ -29,7 +32,11 @@ package struct StreamCommandVersions: Hashable, Sendable {
     package var min: UInt16
     package var max: UInt16
 
-    package init(key: UInt16, min: UInt16, max: UInt16) { (self.key, self.min, self.max) = (key, min, max) }
+    package init(key: UInt16, min: UInt16, max: UInt16) {
+        self.key = key
+        self.min = min
+        self.max = max
+    }
 }
 
 extension ByteReader {

@@ -29,11 +29,13 @@ package struct StreamFrame {
         guard size >= StreamFrame.headerSize else { throw .invalid("frame size") }
         guard size <= buffer.count - offset else { return nil }
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: buffer[offset + 4..<offset + size]))
-        let (rawKey, version): (UInt16, UInt16) = (try reader.readBigEndian(), try reader.readBigEndian())
+        let rawKey: UInt16 = try reader.readBigEndian()
+        let version: UInt16 = try reader.readBigEndian()
         key = StreamKey(rawValue: rawKey & ~StreamFrame.responseBit).flatMap {
             version >= 1 && version <= $0.maxVersion ? $0 : nil
         }
-        (isResponse, self.version) = (rawKey & StreamFrame.responseBit != 0, version)
+        isResponse = rawKey & StreamFrame.responseBit != 0
+        self.version = version
         content = try reader.readBytes(reader.remaining)
     }
 }

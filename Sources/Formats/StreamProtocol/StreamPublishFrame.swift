@@ -27,8 +27,11 @@ package struct StreamPublishFrame {
 
     package init(_ frame: StreamFrame) throws(DecodingFailure) {
         var reader = ByteReader(frame.content)
-        (publisher, remaining) = (try reader.read(), try reader.readBigEndian())
-        (content, hasFilterValues, self.reader) = (frame.content, frame.version == 2, reader)
+        publisher = try reader.read()
+        remaining = try reader.readBigEndian()
+        content = frame.content
+        hasFilterValues = frame.version == 2
+        self.reader = reader
     }
 
     /// Returns the next entry, or nil after the last one.

@@ -6,7 +6,10 @@ package struct StreamResponse: Hashable, Sendable {
         package var name: String
         package var value: Int64
 
-        package init(_ name: String, _ value: Int64) { (self.name, self.value) = (name, value) }
+        package init(_ name: String, _ value: Int64) {
+            self.name = name
+            self.value = value
+        }
     }
 
     /// The fields after the code. The command decides which case applies.
@@ -41,7 +44,9 @@ package struct StreamResponse: Hashable, Sendable {
 
     /// - Parameter content: nil for the command's fields without values.
     package init(_ key: StreamKey, correlation: UInt32, code: StreamCode = .ok, content: Content? = nil) {
-        (self.key, self.correlation, self.code) = (key, correlation, code)
+        self.key = key
+        self.correlation = correlation
+        self.code = code
         self.content = content ?? Content(blank: key)
     }
 
@@ -92,7 +97,9 @@ package struct StreamMetadata: Hashable, Sendable {
         package var port: UInt32
 
         package init(reference: UInt16, host: String, port: UInt32) {
-            (self.reference, self.host, self.port) = (reference, host, port)
+            self.reference = reference
+            self.host = host
+            self.port = port
         }
     }
 
@@ -106,14 +113,20 @@ package struct StreamMetadata: Hashable, Sendable {
         package var replicas: [UInt16]
 
         package init(name: String, code: StreamCode, leader: UInt16, replicas: [UInt16]) {
-            (self.name, self.code, self.leader, self.replicas) = (name, code, leader, replicas)
+            self.name = name
+            self.code = code
+            self.leader = leader
+            self.replicas = replicas
         }
     }
 
     package var brokers: [Broker]
     package var streams: [Stream]
 
-    package init(brokers: [Broker], streams: [Stream]) { (self.brokers, self.streams) = (brokers, streams) }
+    package init(brokers: [Broker], streams: [Stream]) {
+        self.brokers = brokers
+        self.streams = streams
+    }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         brokers = try reader.readItems { reader throws(DecodingFailure) in

@@ -8,7 +8,10 @@ package enum StreamServerFrame: Hashable, Sendable {
         package var id: UInt64
         package var code: StreamCode
 
-        package init(id: UInt64, code: StreamCode) { (self.id, self.code) = (id, code) }
+        package init(id: UInt64, code: StreamCode) {
+            self.id = id
+            self.code = code
+        }
     }
 
     package static let errorLimit = 65_536
