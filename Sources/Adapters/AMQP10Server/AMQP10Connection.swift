@@ -267,7 +267,8 @@ package final class AMQP10Connection: ProtocolAdapter {
     private func closeByClient(_ error: AMQP10Error?) {
         gateway.log("connection closed by its client\(error.map { ": " + $0.text.prefix(300) } ?? "")")
         state = .leaving(since: gateway.broker.now)
-        (gateway.deadlines.heartbeatAfter, gateway.deadlines.silenceLimit) = (nil, nil)
+        gateway.deadlines.heartbeatAfter = nil
+        gateway.deadlines.silenceLimit = nil
         hasClosedInOrder = true
         leave()
     }
@@ -315,7 +316,9 @@ package final class AMQP10Connection: ProtocolAdapter {
         input.close()
         transactions.end()
         let ended = sessionsInOrder
-        (sessions, recent, confirming) = ([:], nil, [])
+        sessions = [:]
+        recent = nil
+        confirming = []
         for session in ended { session.end(isOrderly: isOrderly, keepsConnection: false) }
     }
 

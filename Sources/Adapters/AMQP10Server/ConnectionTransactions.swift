@@ -20,7 +20,10 @@ final class ConnectionTransactions {
         var discharge: (commits: Bool, answer: Answer)?
         var isCommitting = false
 
-        init(_ id: Bytes, coordinator: AMQP10Link) { (self.id, self.coordinator) = (id, coordinator) }
+        init(_ id: Bytes, coordinator: AMQP10Link) {
+            self.id = id
+            self.coordinator = coordinator
+        }
     }
 
     static let unknownID = AMQP10Error(.unknownTransaction, "this connection has no such transaction")
@@ -32,7 +35,10 @@ final class ConnectionTransactions {
     private var isResuming = false
 
     /// Forgets all transactions, because the connection ends.
-    func end() { (open, waiting) = ([:], []) }
+    func end() {
+        open = [:]
+        waiting = []
+    }
 
     private func inOrder(where isIncluded: (Open) -> Bool) -> [Open] {
         open.values.filter(isIncluded).sorted { $0.id.precedes($1.id) }
@@ -107,7 +113,8 @@ final class ConnectionTransactions {
     }
 
     private func start(_ transaction: Open) {
-        let (id, sessions) = (transaction.id, transaction.participants)
+        let id = transaction.id
+        let sessions = transaction.participants
         guard transaction.discharge?.commits == true else { return finish(transaction, hasCommitted: false, nil) }
         if sessions.contains(where: { $0.transactions.lacksMessage(of: id) }) {
             fail(id, because: "a message of the transaction was refused or is incomplete")

@@ -45,7 +45,10 @@ struct Handshake {
     /// The highest channel number.
     private(set) var channelLimit: UInt16 = 0
 
-    init(_ gateway: GatewayConnection, _ writer: FrameWriter) { (self.gateway, self.writer) = (gateway, writer) }
+    init(_ gateway: GatewayConnection, _ writer: FrameWriter) {
+        self.gateway = gateway
+        self.writer = writer
+    }
 
     private var configuration: BrokerConfiguration { gateway.broker.configuration }
 
@@ -84,7 +87,8 @@ struct Handshake {
                 writer.send(.sasl)
                 return .close
             }
-            (state, gateway.mechanism) = (.loggingIn(usesSASL: false), Handshake.anonymous)
+            state = .loggingIn(usesSASL: false)
+            gateway.mechanism = Handshake.anonymous
             return .logIn(anonymousCredentials)
         case (.secondHeader, .amqp?):
             writer.send(.amqp)
@@ -115,7 +119,8 @@ struct Handshake {
         guard mechanisms.contains(mechanism) else {
             return refuse("unsupported authentication mechanism '\(mechanism.prefix(40))'")
         }
-        (state, gateway.mechanism) = (.loggingIn(usesSASL: true), mechanism)
+        state = .loggingIn(usesSASL: true)
+        gateway.mechanism = mechanism
         guard let known = AuthenticationMechanism(rawValue: mechanism) else { return .logIn(anonymousCredentials) }
         guard known != .external else { return .logIn(nil) }
         guard let response else {
@@ -179,7 +184,8 @@ struct Handshake {
             gateway.deadlines.heartbeatAfter = .milliseconds(UInt64(request.idleTimeout / 2 - 250))
         }
         var answer = ownOpen
-        (answer.maximumFrameSize, answer.channelMaximum) = (ownLimit, channelLimit)
+        answer.maximumFrameSize = ownLimit
+        answer.channelMaximum = channelLimit
         if configuration.heartbeatSeconds > 0 {
             // The specification has a peer announce half of its real limit.
             answer.idleTimeout = UInt32(configuration.heartbeatSeconds) * 500
@@ -191,7 +197,8 @@ struct Handshake {
     }
 
     private var ownOpen: Performative.Open {
-        let (node, topology) = (gateway.broker.node, gateway.broker.node.topology)
+        let node = gateway.broker.node
+        let topology = gateway.broker.node.topology
         let cluster = topology.announcedName(configured: configuration.clusterName)
         var open = Performative.Open(containerID: cluster)
         open.extensions.offered = ["LINK_PAIR_V1_0", "ANONYMOUS-RELAY", "DELAYED_DELIVERY", "SHARED-SUBS"]

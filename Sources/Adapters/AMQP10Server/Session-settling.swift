@@ -71,7 +71,8 @@ extension Session {
     /// Settles deliveries whose receiver waits for that.
     func confirm(_ disposition: Performative.Disposition) {
         var answer = disposition
-        (answer.role, answer.isSettled) = (.sender, true)
+        answer.role = .sender
+        answer.isSettled = true
         // The receiver knows its own annotations and errors, which might not fit into its frames.
         switch disposition.state {
         case .modified(let hasFailed, let isUndeliverableHere, _)?:

@@ -50,7 +50,9 @@ final class Session: AdapterChannel {
     }
 
     init(_ channel: GatewayChannel, _ begin: Performative.Begin, handleLimit: UInt32, connection: AMQP10Connection) {
-        (self.channel, self.connection, self.handleLimit) = (channel, connection, handleLimit)
+        self.channel = channel
+        self.connection = connection
+        self.handleLimit = handleLimit
         number = channel.number
         nextIncomingID = begin.nextOutgoingID
         outbox = TransferOutbox(connection, channel: channel.number, window: begin.incomingWindow)
@@ -161,7 +163,8 @@ final class Session: AdapterChannel {
             frameAge = next.age
             next.frame.withUnsafeBytes { if let frame = try? AMQP10Frame($0) { execute(frame, size: $0.count) } }
         }
-        (isReplaying, frameAge) = (false, nil)
+        isReplaying = false
+        frameAge = nil
         if deferred.isEmpty { deferred.removeAll() }
         if pausedSince == nil { connection.sessionBecameIdle() }
     }
@@ -194,7 +197,8 @@ final class Session: AdapterChannel {
         var flow = Performative.Flow(
             nextIncomingID: nextIncomingID, incomingWindow: Session.window, nextOutgoingID: outbox.window.count,
             outgoingWindow: Session.window)
-        (flow.link, flow.properties) = (link, properties)
+        flow.link = link
+        flow.properties = properties
         send(.flow(flow))
     }
 
@@ -202,7 +206,8 @@ final class Session: AdapterChannel {
     ///
     /// - Parameter awaitsClient: the client has yet to send its own `detach`.
     func remove(_ link: AMQP10Link, awaitsClient: Bool) {
-        (links[link.handle], recent) = (nil, nil)
+        links[link.handle] = nil
+        recent = nil
         if awaitsClient { detaching.insert(link.handle) }
     }
 
@@ -229,7 +234,10 @@ final class Session: AdapterChannel {
     func end(isOrderly: Bool, keepsConnection: Bool) {
         guard !hasEnded else { return }
         publishing.end()
-        (hasEnded, pausedSince, deferredBytes, recent) = (true, nil, 0, nil)
+        hasEnded = true
+        pausedSince = nil
+        deferredBytes = 0
+        recent = nil
         deferred.removeAll()
         for link in linksInOrder { link.end(deletesOwnQueue: keepsConnection) }
         links = [:]

@@ -33,7 +33,9 @@ final class SessionPublisher {
     private var afterConfirms: (() -> Void)?
 
     init(_ session: Session) {
-        (self.session, publisher, writer) = (session, session.channel.publisher, session.connection.writer)
+        self.session = session
+        publisher = session.channel.publisher
+        writer = session.connection.writer
     }
 
     /// Publishes a message, or adds it to its transaction. The link hears of a refusal.
@@ -50,7 +52,8 @@ final class SessionPublisher {
             return try session.channel.namedTransactions.add(
                 step, receipt: nil, to: transaction, hadQueue: link.hadReplicatedQueue)
         }
-        let (number, congested) = (publisher.nextNumber, publisher.congestion.messageCount)
+        let number = publisher.nextNumber
+        let congested = publisher.congestion.messageCount
         link.creditWindow.note(messageSize: message.count)
         if link.unconfirmed == 0 { link.creditWindow.isCongested = false }
         // A direct reply to this connection uses the scratch buffer too, so the properties are moved out of it.
@@ -95,7 +98,8 @@ final class SessionPublisher {
         // One queue without a leader must not keep the runs of all the others.
         var open = Ring<Run>()
         while let run = runs.popFirst() { if run.confirmedCount < run.count { open.append(run) } }
-        (runs, nextCompaction) = (open, max(SessionPublisher.minCompaction, 2 * open.count))
+        runs = open
+        nextCompaction = max(SessionPublisher.minCompaction, 2 * open.count)
     }
 
     private func untrackLast() {

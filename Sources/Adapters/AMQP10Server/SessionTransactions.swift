@@ -22,11 +22,17 @@ final class SessionTransactions {
     /// The subscriptions of detached links that may have deliveries in open transactions.
     private var detached: [Subscription] = []
 
-    init(_ session: Session) { (self.session, channel) = (session, session.channel) }
+    init(_ session: Session) {
+        self.session = session
+        channel = session.channel
+    }
 
     private var all: ConnectionTransactions { session.connection.transactions }
 
-    func end() { (parts, detached) = ([:], []) }
+    func end() {
+        parts = [:]
+        detached = []
+    }
 
     func check(_ id: Bytes) throws(AMQP10Error) {
         guard all.acceptsSteps(id) else { throw ConnectionTransactions.unknownID }

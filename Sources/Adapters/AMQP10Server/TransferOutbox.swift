@@ -30,7 +30,9 @@ final class TransferOutbox {
     private var waiting = Ring<OutgoingLink>()
 
     init(_ connection: AMQP10Connection, channel: UInt16, window: UInt32) {
-        (self.connection, writer, self.channel) = (connection, connection.writer, channel)
+        self.connection = connection
+        writer = connection.writer
+        self.channel = channel
         grant(window, after: nil)
     }
 
@@ -39,7 +41,8 @@ final class TransferOutbox {
 
     private func noteInterrupted(_ change: Int) {
         guard change != 0 else { return }
-        let (connection, wasCrowded) = (connection, isCrowded)
+        let connection = connection
+        let wasCrowded = isCrowded
         writer.output.interruptedBytes += change
         if isCrowded && !wasCrowded { connection.updateOutboxes() }
         // Other sessions must not begin to send in the middle of this one's work.
@@ -69,8 +72,10 @@ final class TransferOutbox {
         var body = OutgoingBody(message)
         var offset = withUnsafeBytes(of: tag.bigEndian) { tagBytes in
             var transfer = Transfer(handle: link.handle)
-            (transfer.deliveryID, transfer.tag) = (UInt32(truncatingIfNeeded: tag - 1), tagBytes)
-            (transfer.messageFormat, transfer.isSettled) = (0, isSettled)
+            transfer.deliveryID = UInt32(truncatingIfNeeded: tag - 1)
+            transfer.tag = tagBytes
+            transfer.messageFormat = 0
+            transfer.isSettled = isSettled
             _ = window.consume()
             return write(transfer, &body, from: 0)
         }
@@ -86,7 +91,8 @@ final class TransferOutbox {
     /// Writes one frame, and returns the offset at which the next one continues.
     @inline(__always)
     private func write(_ transfer: Transfer, _ body: inout OutgoingBody, from offset: Int) -> Int {
-        let (output, left) = (writer.output, body.bytes.count - offset)
+        let output = writer.output
+        let left = body.bytes.count - offset
         let end =
             offset
             + output.bytes.writeHead(of: transfer, payloadSize: left, channel: channel, maximumSize: writer.frameLimit)

@@ -25,7 +25,9 @@ class AMQP10Link {
     private var ownQueue: String?
 
     required init(_ request: Performative.Attach, in session: Session) {
-        (self.request, self.session, handle) = (request, session, request.handle)
+        self.request = request
+        self.session = session
+        handle = request.handle
     }
 
     /// Creates the kind of link that the client's terminus asks for.
@@ -108,7 +110,8 @@ class AMQP10Link {
 
     func tick(now: Instant) {
         guard let since = pendingSince, now - since > session.broker.configuration.operationTimeout else { return }
-        (pendingSince, operationCount) = (nil, operationCount + 1)
+        pendingSince = nil
+        operationCount += 1
         operationTimedOut(
             .unavailable("the queue or the metadata has no leader, or the leader did not respond in time"))
     }
@@ -173,11 +176,13 @@ class AMQP10Link {
     var refusal: Performative.Attach {
         var answer = Performative.Attach(
             name: request.name, handle: handle, role: request.role == .sender ? .receiver : .sender)
-        (answer.senderSettleMode, answer.receiverSettleMode) = (request.senderSettleMode, request.receiverSettleMode)
+        answer.senderSettleMode = request.senderSettleMode
+        answer.receiverSettleMode = request.receiverSettleMode
         if request.role == .sender {
             answer.source = request.source
         } else {
-            (answer.target, answer.initialDeliveryCount) = (request.target, 0)
+            answer.target = request.target
+            answer.initialDeliveryCount = 0
         }
         return answer
     }
@@ -187,7 +192,10 @@ class AMQP10Link {
     /// - Returns: false if the answer is too large for the client, which ends the connection.
     @discardableResult
     func answer(_ attach: Performative.Attach) -> Bool {
-        (isAttached, request.source, request.target, request.extensions) = (true, nil, nil, .init())
+        isAttached = true
+        request.source = nil
+        request.target = nil
+        request.extensions = .init()
         guard session.connection.writer.fits(.attach(attach)) else {
             session.connection.fail(AMQP10Error(.frameSizeTooSmall, "an attach frame exceeds the max-frame-size"))
             return false

@@ -7,7 +7,8 @@ import QuorumQueue
 /// A link with the distribution mode `copy`, which shows the ready messages of a queue and leaves them there.
 final class BrowsingLink: BufferedLink {
     /// The most messages of one request to the queue, and the bytes that they should not exceed.
-    private static let pageLimit = (count: 32, bytes: 1 << 20)
+    private static let pageMessages = 32
+    private static let pageBytes = 1 << 20
 
     private var queue = ""
     private var selector: MessageSelector?
@@ -24,7 +25,8 @@ final class BrowsingLink: BufferedLink {
         selector = filters.selector
         guard let source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }
         var inForce = SourceTerminus(source.terminus)
-        (inForce.distributionMode, inForce.filters) = ("copy", filters.jmsFilters)
+        inForce.distributionMode = "copy"
+        inForce.filters = filters.jmsFilters
         let check = { [self, inForce] in
             require({ $0.browse(queue, skipping: 0, count: 0, $1) }) { [self] _ in accept(inForce, isSettled: true) }
         }
@@ -42,15 +44,15 @@ final class BrowsingLink: BufferedLink {
     override func wantsMore() {
         guard !isPending, !isThrottled else { return }
         let output: ConnectionOutput = session.connection.gateway.output
-        guard output.waitingBytes + output.waitingForCredit < BrowsingLink.pageLimit.bytes else {
+        guard output.waitingBytes + output.waitingForCredit < BrowsingLink.pageBytes else {
             isThrottled = true
             return session.broker.node.schedule(after: .milliseconds(50)) { [self] in
                 isThrottled = false
                 if !hasEnded { resume() }
             }
         }
-        let fitting = largest.map { max(1, BrowsingLink.pageLimit.bytes / $0) } ?? 1
-        let count = min(Int(allowance.remaining), fitting, BrowsingLink.pageLimit.count)
+        let fitting = largest.map { max(1, BrowsingLink.pageBytes / $0) } ?? 1
+        let count = min(Int(allowance.remaining), fitting, BrowsingLink.pageMessages)
         require({ $0.browse(queue, skipping: shownCount, count: count, $1) }) { [self] page in
             guard !page.isEmpty else { return drains ? finishDrain(available: 0) : () }
             for seen in page {

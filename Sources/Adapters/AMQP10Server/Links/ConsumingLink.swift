@@ -51,10 +51,12 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         let isUsable = request.name.utf8.count <= 255 && table[request.name] == nil
         var options = SubscriptionOptions(
             tag: isUsable ? request.name : "", acknowledgement: isSettled ? .automatic : .individual)
-        (options.usesCredit, options.readsAMQP10, options.supportsCancellation) = (true, true, true)
-        (options.arguments, options.filter, options.isExclusive) = (
-            filters.arguments, filters.messageFilter, isExclusive
-        )
+        options.usesCredit = true
+        options.readsAMQP10 = true
+        options.supportsCancellation = true
+        options.arguments = filters.arguments
+        options.filter = filters.messageFilter
+        options.isExclusive = isExclusive
         for (property, argument) in [
             ("rabbitmq:priority", "x-priority"), ("rabbitmq:consumer-timeout", "x-consumer-timeout"),
         ] {
@@ -91,7 +93,8 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     final func accept(_ terminus: Terminus, _ filters: SourceFilters, keepsMessages: Bool) {
         let readsLog = subscription?.readsLog == true
         var inForce = SourceTerminus(terminus)
-        (inForce.defaultOutcome, inForce.outcomes) = (.released, ConsumingLink.outcomes)
+        inForce.defaultOutcome = .released
+        inForce.outcomes = ConsumingLink.outcomes
         inForce.distributionMode = readsLog || keepsMessages ? "copy" : "move"
         inForce.filters = filters.jmsFilters + (readsLog ? filters.streamFilters : [])
         accept(inForce, isSettled: isSettled, properties: subscription?.streamStart?.linkProperties ?? [])
@@ -129,7 +132,9 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
 
     final func deliver(_ run: inout DeliveryRun) {
         let writer = session.connection.writer
-        let (isFirst, failures, isSettled) = (!run.history.redelivered, run.history.unsuccessfulCount, isSettled)
+        let isFirst = !run.history.redelivered
+        let failures = run.history.unsuccessfulCount
+        let isSettled = isSettled
         let sizeLimit = request.maximumMessageSize == 0 ? Int.max : Int(clamping: request.maximumMessageSize)
         while true {
             let tag = run.nextStored(sizeLimit: sizeLimit) { message in

@@ -35,7 +35,8 @@ class IncomingLink: AMQP10Link {
     /// Attaches the link with the target that is in force, and grants the first credit.
     func accept(_ target: TargetTerminus?, properties: [AMQP10Value.Pair] = []) {
         var attach = refusal
-        (attach.target, attach.extensions.properties) = (target, properties)
+        attach.target = target
+        attach.extensions.properties = properties
         // Microsoft's clients ask for the mode `second`, but take only a settled outcome as the end of a send.
         attach.receiverSettleMode = .first
         attach.maximumMessageSize = UInt64(session.broker.configuration.maxMessageSize)
@@ -53,7 +54,8 @@ class IncomingLink: AMQP10Link {
         guard wanted > credit ? 4 * (wanted - credit) >= window || credit == 0 : window == 0 && credit > 0 else {
             return
         }
-        (credit, hasWithdrawn) = (wanted, hasWithdrawn || wanted == 0)
+        credit = wanted
+        hasWithdrawn = hasWithdrawn || wanted == 0
         sendFlow()
     }
 

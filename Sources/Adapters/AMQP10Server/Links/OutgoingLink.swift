@@ -21,7 +21,8 @@ class OutgoingLink: AMQP10Link {
     /// Attaches the link with the source that is in force, and acts on the credit that the client has granted so far.
     final func accept(_ source: SourceTerminus?, isSettled: Bool, properties: [AMQP10Value.Pair] = []) {
         var attach = refusal
-        (attach.source, attach.extensions.properties) = (source, properties)
+        attach.source = source
+        attach.extensions.properties = properties
         attach.senderSettleMode = isSettled ? .settled : .unsettled
         guard answer(attach) else { return }
         creditChanged()
@@ -56,7 +57,8 @@ class OutgoingLink: AMQP10Link {
         }
         var flow = Performative.Flow.Link(handle: handle)
         (flow.deliveryCount, flow.credit) = (allowance.count, allowance.remaining)
-        (flow.available, flow.drains) = (available, isDrained || drains)
+        flow.available = available
+        flow.drains = isDrained || drains
         session.sendFlow(flow, properties: flowProperties)
     }
 

@@ -34,7 +34,8 @@ final class PublishingLink: IncomingLink {
         }
         guard !target.isDynamic else {
             return declareOwnQueue { [self] name in
-                (route, target.address) = (("", name), AMQP10Address.text(ofQueue: name))
+                route = ("", name)
+                target.address = AMQP10Address.text(ofQueue: name)
                 accept(.node(target))
             }
         }

@@ -10,7 +10,8 @@ import Topology
 /// a durable subscription deletes it.
 final class TopicLink: ConsumingLink {
     /// A queue learns of a consumer's end after its client does, so a conflict is retried for a moment.
-    private static let retries = (count: 5, pause: Interval.milliseconds(100))
+    private static let retryLimit = 5
+    private static let retryPause = Interval.milliseconds(100)
 
     private var durableQueue: String?
 
@@ -47,7 +48,7 @@ final class TopicLink: ConsumingLink {
         }
         let isGlobal = wanted.isShared && source.capabilities.contains("global")
         let queue = try queueName(isDurable: wanted.isDurable, isShared: wanted.isShared, isGlobal: isGlobal)
-        join(queue, wanted, source, filters, retries: TopicLink.retries.count)
+        join(queue, wanted, source, filters, retries: TopicLink.retryLimit)
     }
 
     /// - Parameter isGlobal: the subscription belongs to no client ID.
@@ -84,10 +85,11 @@ final class TopicLink: ConsumingLink {
     }
 
     /// Becomes a consumer of an existing durable subscription, whatever its topic is.
-    private func resume(_ queue: String, _ filters: SourceFilters, retries: Int = TopicLink.retries.count) {
+    private func resume(_ queue: String, _ filters: SourceFilters, retries: Int = TopicLink.retryLimit) {
         require({ NamedSubscription(queue: queue, $0).find($1) }) { [self] found in
             var source = Terminus(address: AMQP10Address.text(ofExchange: found.exchange, key: found.key))
-            (source.durability, source.expiryPolicy) = (1, "never")
+            source.durability = 1
+            source.expiryPolicy = "never"
             source.capabilities = found.isShared ? ["topic", "shared"] : ["topic"]
             consume(queue, found, source, filters) { [self] refusal in
                 retry(after: refusal, retries, giveUp: { [self] in fail($0) }) { [self] in
@@ -134,7 +136,7 @@ final class TopicLink: ConsumingLink {
     ) {
         switch refusal {
         case .locked where retries > 0, .notFound where retries > 0, .conflict where retries > 0:
-            session.broker.node.schedule(after: TopicLink.retries.pause, again)
+            session.broker.node.schedule(after: TopicLink.retryPause, again)
         default: giveUp(AMQP10Error(refusal))
         }
     }
@@ -149,7 +151,7 @@ final class TopicLink: ConsumingLink {
         session.broker.node.schedule(after: session.broker.configuration.operationTimeout) {
             answer.take()?(AMQP10Error(.internalError, "the subscription's queue or the metadata did not respond"))
         }
-        delete(NamedSubscription(queue: queue, operations), retries: TopicLink.retries.count) { answer.take()?($0) }
+        delete(NamedSubscription(queue: queue, operations), retries: TopicLink.retryLimit) { answer.take()?($0) }
     }
 
     private func delete(_ subscription: NamedSubscription, retries: Int, _ done: @escaping (AMQP10Error?) -> Void) {

@@ -16,7 +16,9 @@ struct ManagementRequest {
 
     init(_ bytes: UnsafeRawBufferPointer) throws(DecodingFailure) {
         let message = try AMQP10Message(bytes)
-        (id, method, target) = (message[.messageID], message[.subject].text ?? "", message[.to].text ?? "")
+        id = message[.messageID]
+        method = message[.subject].text ?? ""
+        target = message[.to].text ?? ""
         var body = AMQP10Value.null
         try MessageSection.forEach(in: bytes) { section, value, _ throws(DecodingFailure) in
             if section == .value || section == .data { body = try value.decoded() }
@@ -57,7 +59,10 @@ struct ManagementResponse {
     let status: Int
     var body = AMQP10Value.null
 
-    init(_ status: Int, _ body: AMQP10Value = .null) { (self.status, self.body) = (status, body) }
+    init(_ status: Int, _ body: AMQP10Value = .null) {
+        self.status = status
+        self.body = body
+    }
 
     init(_ refusal: Refusal) {
         status =

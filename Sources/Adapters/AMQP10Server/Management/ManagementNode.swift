@@ -95,7 +95,8 @@ struct ManagementNode {
     }
 
     private func describe(_ queue: DeclaredQueue) -> AMQP10Value {
-        let (record, node) = (queue.record, gateway.broker.node)
+        let record = queue.record
+        let node = gateway.broker.node
         func name(_ id: NodeID) -> AMQP10Value? { node.topology.node(id).map { .string($0.name) } }
         // A new queue has no leader yet, and will have the one that it prefers.
         let expected: NodeID =
@@ -118,7 +119,8 @@ struct ManagementNode {
     // MARK: Bindings
 
     private func bind(_ request: ManagementRequest) throws(Refusal) {
-        let (queue, exchange) = (try request.text("destination_queue"), try request.text("destination_exchange"))
+        let queue = try request.text("destination_queue")
+        let exchange = try request.text("destination_exchange")
         let destination = queue.map(BindingDestination.queue) ?? exchange.map(BindingDestination.exchange)
         guard let source = try request.text("source"), let destination else {
             throw .invalid("a binding needs 'source', and 'destination_queue' or 'destination_exchange'")
@@ -138,7 +140,8 @@ struct ManagementNode {
 
     /// A binding that does not exist counts as removed.
     private func unbind(_ parameters: [String: String]) throws(Refusal) {
-        let (wanted, digest) = (try binding(parameters), parameters["args"] ?? "")
+        let wanted = try binding(parameters)
+        let digest = parameters["args"] ?? ""
         guard !digest.isEmpty else { return operations.unbind(wanted, noContent) }
         operations.findBindings(from: wanted.source, to: wanted.destination, key: wanted.routingKey) { result in
             guard let found = try? result.get().first(where: { $0.argumentsDigest == digest }) else {
@@ -179,7 +182,8 @@ extension Binding {
 
     fileprivate var described: AMQP10Value {
         let isQueue = if case .queue = destination { true } else { false }
-        let (key, name) = (String(decoding: routingKey), AMQP10Value.string(destination.name))
+        let key = String(decoding: routingKey)
+        let name = AMQP10Value.string(destination.name)
         let location =
             "/bindings/src=\(source.percentEncoded);\(isQueue ? "dstq" : "dste")=\(destination.name.percentEncoded)"
             + ";key=\(key.percentEncoded);args=\(argumentsDigest)"
