@@ -32,7 +32,8 @@ extension ClientChannel: Subscriber {
             options.arguments[LinkFrame.consumerArgument] = nil
         }
         if connection.capabilities.links, let known = consume.arguments[LinkFrame.streamArgument]?.integer {
-            (options.knownStream, options.arguments[LinkFrame.streamArgument]) = (UInt64(bitPattern: known), nil)
+            options.knownStream = UInt64(bitPattern: known)
+            options.arguments[LinkFrame.streamArgument] = nil
         }
         ask(BasicConsume.id) {
             $0.subscribe(to: name, options, for: self, $1)
@@ -45,8 +46,11 @@ extension ClientChannel: Subscriber {
     }
 
     func deliver(_ run: inout DeliveryRun) {
-        let (output, frameMax, isRedelivered) = (output, connection.tuning.frameMax, run.isRedelivered)
-        let (tag, isLink) = (run.subscription.tagBytes, connection.capabilities.links)
+        let output = output
+        let frameMax = connection.tuning.frameMax
+        let isRedelivered = run.isRedelivered
+        let tag = run.subscription.tagBytes
+        let isLink = connection.capabilities.links
         tag.withUnsafeBytes { consumerTag in
             while let delivery = run.next() {
                 if isLink, let identity = run.identity {
@@ -104,7 +108,8 @@ extension ClientChannel: Subscriber {
             if !cancel.noWait { send(.basicCancelOk(BasicCancelOk(consumerTag: cancel.consumerTag))) }
         }
         if replyTag == Bytes(cancel.consumerTag) {
-            (replyTag, gateway.replyNames) = (nil, [])
+            replyTag = nil
+            gateway.replyNames = []
         } else if let subscription = subscriptions[cancel.consumerTag] {
             let token = begin(BasicCancel.id)
             return subscriptions.cancel(subscription) { [self] in finish(token) { () throws(AMQPError) in reply() } }

@@ -22,7 +22,8 @@ extension ClientConnection {
     /// is done, it may declare its exclusive queues again.
     func leave() {
         if openChannels.contains(where: \.isBusy) {
-            (gateway.deadlines.heartbeatAfter, gateway.deadlines.silenceLimit) = (nil, nil)
+            gateway.deadlines.heartbeatAfter = nil
+            gateway.deadlines.silenceLimit = nil
             guard let leavingSince else { return leavingSince = broker.now }
             // Publishes that are held back get more time: while the client is there, or while they make progress.
             if hasWaitingPublisher && !output.hasLostSocket { return self.leavingSince = broker.now }

@@ -234,9 +234,9 @@ package final class ClientConnection: ProtocolAdapter {
 
     package func describe(_ snapshot: inout ConnectionSnapshot) {
         snapshot.channels = channels.count
-        (snapshot.frameMax, snapshot.channelMax, snapshot.heartbeat) = (
-            tuning.frameMax, tuning.channelMax, tuning.heartbeat
-        )
+        snapshot.frameMax = tuning.frameMax
+        snapshot.channelMax = tuning.channelMax
+        snapshot.heartbeat = tuning.heartbeat
     }
 
     // MARK: Ending
