@@ -19,9 +19,12 @@ final class Handshake {
     private var ownsStoredSession = false
 
     init(_ request: Connect, _ connection: MQTTConnection) {
-        (self.request, self.connection, gateway) = (request, connection, connection.gateway)
+        self.request = request
+        self.connection = connection
+        gateway = connection.gateway
         options = gateway.broker.configuration.mqtt
-        (isIDAssigned, askedExpiry) = (request.clientID.isEmpty, request.sessionExpiry)
+        isIDAssigned = request.clientID.isEmpty
+        askedExpiry = request.sessionExpiry
     }
 
     private var topology: Topology { gateway.broker.node.topology }
@@ -57,7 +60,9 @@ final class Handshake {
             connection.begin(limit: options.loginTimeout)
             return gateway.logInByCertificate { [self] in loggedIn($0, vhost: vhost) }
         }
-        var (user, password, vhost) = (options.anonymousUser ?? "", Array(options.anonymousPassword.utf8), byPort)
+        var user = options.anonymousUser ?? ""
+        var password = Array(options.anonymousPassword.utf8)
+        var vhost = byPort
         if let name = request.user, !name.isEmpty || request.password?.isEmpty == false {
             (user, password) = (name, request.password ?? [])
             if let colon = name.utf8.lastIndex(of: UInt8(ascii: ":")) {
@@ -138,7 +143,8 @@ final class Handshake {
     private func checkOwner(for session: MQTTSession) {
         guard !isIDAssigned && !session.mayReadEverything else { return claim(session) }
         var selection = SessionSelection()
-        (selection.prefix, selection.isExact) = (session.clientID, true)
+        selection.prefix = session.clientID
+        selection.isExact = true
         session.host.store.ask(.sessions(selection)) { [self] answer in
             guard !connection.isClosed else { return }
             guard case .sessions(let found, _) = answer, let stored = found.first else { return claim(session) }
@@ -236,7 +242,8 @@ final class Handshake {
         }
         let packet = connack.take()
         connection.reply { $0.write(packet) }
-        (connection.packetLimit, connection.keepAlive) = (packetLimit, keepAlive)
+        connection.packetLimit = packetLimit
+        connection.keepAlive = keepAlive
         connection.userProperties = request.userProperties
         connection.accepted()
         session.resumeDeliveries()

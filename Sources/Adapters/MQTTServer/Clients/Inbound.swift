@@ -38,9 +38,12 @@ final class Inbound {
     private var isClosingSoon = false
 
     init(_ session: MQTTSession) {
-        (self.session, connection, host) = (session, session.connection, session.host)
+        self.session = session
+        connection = session.connection
+        host = session.host
         let options = host.broker.configuration.mqtt
-        (receiveMaximum, retainsMessages) = (Int(options.receiveMaximum), options.retainsMessages)
+        receiveMaximum = Int(options.receiveMaximum)
+        retainsMessages = options.retainsMessages
     }
 
     // MARK: PUBLISH
@@ -50,7 +53,8 @@ final class Inbound {
         guard !connection.waitsForAlarm(), !waitsForWill(), hasCapacityOrWaits() else { return false }
         if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
             let serial = expect(.pubrec, packet.packetID)
-            (answers[serial - answered].isRepetition, hasRepetitions) = (true, true)
+            answers[serial - answered].isRepetition = true
+            hasRepetitions = true
             complete(serial, .success)
             return true
         }
@@ -197,8 +201,10 @@ final class Inbound {
     }
 
     private func waitIfCongested(_ targets: MessageTargets, _ route: PooledPublisher.Route) {
-        let (router, store) = (host.router, host.store)
-        let (usesStore, usesMesh) = (targets.needsStore || !unreleased.isEmpty, !targets.peers.isEmpty)
+        let router = host.router
+        let store = host.store
+        let usesStore = targets.needsStore || !unreleased.isEmpty
+        let usesMesh = !targets.peers.isEmpty
         func isCongested() -> Bool {
             (usesStore && store.isCongested) || (usesMesh && router.mesh.isCongested) || router.queues.isBlocked(route)
         }

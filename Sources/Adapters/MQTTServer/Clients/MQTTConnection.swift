@@ -229,7 +229,9 @@ package final class MQTTConnection: ProtocolAdapter {
     package func alarmChanged(to reason: String?) {}
 
     package func describe(_ snapshot: inout ConnectionSnapshot) {
-        (snapshot.heartbeat, snapshot.channelMax, snapshot.channels) = (keepAlive, 0, 0)
+        snapshot.heartbeat = keepAlive
+        snapshot.channelMax = 0
+        snapshot.channels = 0
         guard let clientID = gateway.clientID?.text else { return }
         snapshot.clientProperties = ["client_id": .string(clientID)]
         if !userProperties.isEmpty {

@@ -56,8 +56,12 @@ final class MQTTSession {
     var isBehindWill = false
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
-        (id, clientID, stamp) = (connection.gateway.id, Bytes(request.clientID), host.router.nextStamp())
-        (self.connection, self.host, version) = (connection, host, request.version)
+        id = connection.gateway.id
+        clientID = Bytes(request.clientID)
+        stamp = host.router.nextStamp()
+        self.connection = connection
+        self.host = host
+        version = request.version
         let options = host.broker.configuration.mqtt
         receiver = Receiver(
             receiveMaximum: request.receiveMaximum == .max ? options.prefetch : request.receiveMaximum,
@@ -66,7 +70,8 @@ final class MQTTSession {
         will = request.will?.message.withTopic {
             MQTTMessage(topic: $0, qos: .atMostOnce, payload: UnsafeRawBufferPointer(start: nil, count: 0))
         }
-        (isPersistent, mayOutliveConnection) = (request.sessionExpiry > 0, request.sessionExpiry > 0)
+        isPersistent = request.sessionExpiry > 0
+        mayOutliveConnection = request.sessionExpiry > 0
     }
 
     var outbox: Outbox {
@@ -87,7 +92,8 @@ final class MQTTSession {
 
     var snapshot: MQTTClientSnapshot {
         var snapshot = MQTTClientSnapshot()
-        (snapshot.clientID, snapshot.isPersistent) = (String(decoding: clientID), isPersistent)
+        snapshot.clientID = String(decoding: clientID)
+        snapshot.isPersistent = isPersistent
         snapshot.subscriptions = subscriptions.count
         deliveries?.describe(&snapshot)
         return snapshot

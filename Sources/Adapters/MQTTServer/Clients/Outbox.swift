@@ -68,17 +68,23 @@ final class Outbox: VolatileBacklog {
     private var dropped: UInt64 = 0
 
     init(_ session: MQTTSession) {
-        (self.session, host, output) = (session, session.host, session.connection.output)
+        self.session = session
+        host = session.host
+        output = session.connection.output
     }
 
     func describe(_ snapshot: inout MQTTClientSnapshot) {
-        (snapshot.unacknowledged, snapshot.waiting) = (inFlight.count, waiting.count + held.count + unfetched.count)
+        snapshot.unacknowledged = inFlight.count
+        snapshot.waiting = waiting.count + held.count + unfetched.count
         snapshot.dropped = dropped
     }
 
     func end() {
         while let delivery = waiting.popFirst() ?? held.popFirst() { count(delivery, -1) }
-        (waiting, held, unfetched, output.backlog) = (Ring(), Ring(), UnfetchedRetained(), nil)
+        waiting = Ring()
+        held = Ring()
+        unfetched = UnfetchedRetained()
+        output.backlog = nil
     }
 
     // MARK: Arriving messages
@@ -90,7 +96,8 @@ final class Outbox: VolatileBacklog {
         let delivery = Delivery(message: message, header: header, arrival: host.broker.now)
         if waiting.isEmpty && held.isEmpty && !holdsLiveMessages && canSend(delivery) { return send(delivery) }
         guard !session.connection.isClosed else { return }
-        let (options, count) = (host.broker.configuration.mqtt, waiting.count + held.count)
+        let options = host.broker.configuration.mqtt
+        let count = waiting.count + held.count
         let isFull = count >= options.maxQueuedMessages || (count > 0 && bytes + delivery.size > Outbox.byteLimit)
         if isFull && header.qos != .atMostOnce && !options.dropsOverflow {
             return session.connection.fail(
@@ -109,7 +116,8 @@ final class Outbox: VolatileBacklog {
         guard stored.number > receivedThrough else { return }
         receivedThrough = stored.number
         var header = PublishHeader(qos: stored.item.qos)
-        (header.retain, header.isDuplicate) = (stored.item.retain, stored.isDuplicate && stored.item.qos != .atMostOnce)
+        header.retain = stored.item.retain
+        header.isDuplicate = stored.isDuplicate && stored.item.qos != .atMostOnce
         if stored.item.subscriptionID != QueuedMessage.severalIDs {
             header.add(subscriptionID: stored.item.subscriptionID)
         } else if let message {
@@ -139,7 +147,8 @@ final class Outbox: VolatileBacklog {
         var delivery = delivery
         if let message = delivery.message, message.bytes.count >= Outbox.sharedSize {
             let shared = host.broker.clientBudget.share(message.bytes)
-            (delivery.shared, delivery.message) = (shared, try? MQTTMessage(decoding: shared.bytes))
+            delivery.shared = shared
+            delivery.message = try? MQTTMessage(decoding: shared.bytes)
         }
         if bytes == 0 { output.backlog = self }
         count(delivery, 1)
@@ -242,7 +251,10 @@ final class Outbox: VolatileBacklog {
         }
         guard waiting.isEmpty else { return }
         if !unfetched.isEmpty && !isFetching { fetchRetained() }
-        if bytes == 0 && held.capacity + waiting.capacity > 16 { (waiting, held) = (Ring(), Ring()) }
+        if bytes == 0 && held.capacity + waiting.capacity > 16 {
+            waiting = Ring()
+            held = Ring()
+        }
     }
 
     /// Checks a message that may have been queued under a subscription that was revoked, or was another user's.
@@ -338,10 +350,12 @@ final class Outbox: VolatileBacklog {
 
     /// The first topics of a connection get its aliases.
     private func useAlias(_ header: inout PublishHeader, for message: MQTTMessage) {
-        let (topic, known) = (message.topic, aliases[message.topic])
+        let topic = message.topic
+        let known = aliases[message.topic]
         guard known != nil || aliases.count < session.receiver.topicAliasMaximum else { return }
         var aliased = header
-        (aliased.topicAlias, aliased.omitsTopic) = (known ?? UInt16(aliases.count + 1), known != nil)
+        aliased.topicAlias = known ?? UInt16(aliases.count + 1)
+        aliased.omitsTopic = known != nil
         guard fits(message, aliased) else { return }
         if known == nil { aliases[topic.compacted()] = aliased.topicAlias }
         header = aliased

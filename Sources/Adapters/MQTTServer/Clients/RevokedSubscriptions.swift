@@ -12,7 +12,10 @@ struct RevokedSubscriptions {
     private let session: MQTTSession
     private let connection: MQTTConnection
 
-    init(_ session: MQTTSession) { (self.session, connection) = (session, session.connection) }
+    init(_ session: MQTTSession) {
+        self.session = session
+        connection = session.connection
+    }
 
     /// - Parameter next: called once all remaining subscriptions are allowed, unless the connection closes instead.
     func remove(then next: @escaping () -> Void) {
@@ -51,7 +54,8 @@ struct RevokedSubscriptions {
 
     private func remove(_ filters: [Bytes], then next: @escaping () -> Void) {
         let names = "'\(String(decoding: filters[0]))'" + (filters.count > 1 ? " and \(filters.count - 1) more" : "")
-        let (gateway, client) = (connection.gateway, String(decoding: session.clientID))
+        let gateway = connection.gateway
+        let client = String(decoding: session.clientID)
         gateway.log(
             "subscription removed: user '\(gateway.user)' may no longer read \(names) (client '\(client)')",
             level: .warning)

@@ -27,7 +27,10 @@ final class SubscriptionChange {
     private var accepted: [Accepted] = []
 
     init(_ packet: Subscribe, _ session: MQTTSession) {
-        (self.packet, self.session, connection, host) = (packet, session, session.connection, session.host)
+        self.packet = packet
+        self.session = session
+        connection = session.connection
+        host = session.host
     }
 
     private func isStored(_ subscription: MQTTSubscription) -> Bool { session.isPersistent || subscription.isShared }
@@ -40,7 +43,8 @@ final class SubscriptionChange {
 
     func subscribe() {
         let options = host.broker.configuration.mqtt
-        var (refusal, hasLogged): (Refusal?, Bool) = (nil, false)
+        var refusal: Refusal?
+        var hasLogged: Bool = false
         for (position, subscription) in packet.subscriptions.enumerated() {
             do {
                 try session.checkPermissions(for: subscription)

@@ -49,7 +49,8 @@ struct FilterFreshness {
     mutating func invalidate() { invalidations += 1 }
 
     mutating func storeWasDeleted(_ store: GroupID) {
-        (known, deleted) = (0, store)
+        known = 0
+        deleted = store
         if required.map({ $0.store <= store }) == true { required = nil }
     }
 }

@@ -55,8 +55,10 @@ package final class MQTTRouter: TopicBridge {
 
     package init(_ broker: GatewayLoop) {
         self.broker = broker
-        (turns, lastAwake) = (TurnScheduler(broker), broker.node.wallTime)
-        (queues, isolation) = (PooledPublisher(broker), IsolationGate(broker))
+        turns = TurnScheduler(broker)
+        lastAwake = broker.node.wallTime
+        queues = PooledPublisher(broker)
+        isolation = IsolationGate(broker)
         discoveryEnd = broker.node.instant + MQTTRouter.discoveryTime
     }
 
@@ -82,7 +84,8 @@ package final class MQTTRouter: TopicBridge {
 
     /// Whether the last tick is so long ago that other gateways may have gone on without this one.
     var hasPaused: Bool {
-        let (now, before) = (broker.node.wallTime.milliseconds, lastAwake.milliseconds)
+        let now = broker.node.wallTime.milliseconds
+        let before = lastAwake.milliseconds
         return max(now, before) - min(now, before) > FilterFreshness.pauseLimit
     }
 
@@ -301,7 +304,8 @@ package final class MQTTRouter: TopicBridge {
         if isIsolated { mesh.processes.noteIsolation() }
         isolation.tick(hasPaused: hasPaused)
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
-        (lastTick, lastAwake) = (now, broker.node.wallTime)
+        lastTick = now
+        lastAwake = broker.node.wallTime
         if isIsolated || expectsClients && (!hasMajority || isolation.isClosed) { lastIsolation = broker.metadataAge }
         // An empty waiter makes the gate check the metadata, which clears `mayLackStores`.
         if expectsClients && mayLackStores && isolation.isIdle { isolation.wait(size: 0) {} }
@@ -323,7 +327,8 @@ package final class MQTTRouter: TopicBridge {
                     MQTTError(.useAnotherServer, "this node cannot reach a majority of the cluster"))
             }
             guard host.isUnused && broker.node.topology.virtualHost(host.name) == nil else { continue }
-            (hosts[Bytes(host.name)], lastHost) = (nil, nil)
+            hosts[Bytes(host.name)] = nil
+            lastHost = nil
         }
     }
 

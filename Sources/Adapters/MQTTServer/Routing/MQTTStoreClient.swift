@@ -29,6 +29,26 @@ final class MQTTStoreClient {
         let done: (MQTTStoreAnswer) -> Void
     }
 
+    /// The epoch, and the number of its last frame in each direction.
+    private struct FrameNumbers {
+        var epoch: UInt64 = 0
+        var sent: UInt64 = 0
+        var received: UInt64 = 0
+    }
+
+    /// The last command that was submitted, the last in a closed batch, and the last that was answered.
+    private struct CommandNumbers {
+        var last: UInt64 = 0
+        var closed: UInt64 = 0
+        var answered: UInt64 = 0
+    }
+
+    private struct UnansweredBytes {
+        var open = 0
+        var closed = 0
+        var queries = 0
+    }
+
     /// The unanswered bytes at which publishers wait.
     private static let window = 8 << 20
     private static let batchSize = 256 << 10
@@ -44,15 +64,14 @@ final class MQTTStoreClient {
     private var stateChangedAt = Instant.zero
     /// The redirections since the last tick. Two nodes may name each other as the leader for a moment.
     private var redirections = 0
-    /// The epoch, and the number of the last frame in each direction.
-    private var frames = (epoch: UInt64(0), sent: UInt64(0), received: UInt64(0))
+    private var frames = FrameNumbers()
 
     private var open = ByteWriter()
     /// The closed batches that have not been answered, of which the first `transmitted` have been sent in this epoch.
     private var batches = Ring<(sequences: ClosedRange<UInt64>, commands: Bytes, weight: Int)>()
     private var transmitted = 0
-    private var sequence = (last: UInt64(0), closed: UInt64(0), answered: UInt64(0))
-    private var weight = (open: 0, closed: 0, queries: 0)
+    private var sequence = CommandNumbers()
+    private var weight = UnansweredBytes()
     private var completions = Ring<(sequence: UInt64, done: (MQTTStoreOutcome) -> Void)>()
     private var queries: [UInt64: Query] = [:]
     private var unsentQueries = Ring<UInt64>()
@@ -64,7 +83,10 @@ final class MQTTStoreClient {
 
     var freshness = FilterFreshness()
 
-    init(_ host: VirtualHostRouter, _ broker: GatewayLoop) { (self.host, self.broker) = (host, broker) }
+    init(_ host: VirtualHostRouter, _ broker: GatewayLoop) {
+        self.host = host
+        self.broker = broker
+    }
 
     /// Whether the store exists or is being created.
     var isInUse: Bool { group != nil || sequence.last > 0 }
@@ -123,7 +145,9 @@ final class MQTTStoreClient {
     private func closeBatch() {
         guard sequence.closed < sequence.last else { return }
         batches.append((sequence.closed + 1...sequence.last, open.take(), weight.open))
-        (sequence.closed, weight) = (sequence.last, (0, weight.closed + weight.open, weight.queries))
+        sequence.closed = sequence.last
+        weight.closed += weight.open
+        weight.open = 0
     }
 
     /// Reads the store after this gateway's earlier commands. `done` is called at once if there is no store.
@@ -141,7 +165,8 @@ final class MQTTStoreClient {
         guard case .attached(let leader) = attachState else { return }
         closeBatch()
         guard hasUnsent, broker.lease.admitsCommands() else { return }
-        var (requests, size) = ([MQTTStoreRequest](), 0)
+        var requests: [MQTTStoreRequest] = []
+        var size = 0
         while let id = unsentQueries.first, queries[id]?.after ?? 0 <= sequence.answered {
             unsentQueries.popFirst()
             guard let query = queries[id]?.query else { continue }
@@ -149,7 +174,8 @@ final class MQTTStoreClient {
             size += MQTTStoreClient.overhead + query.size
             guard size >= MQTTStoreClient.batchSize else { continue }
             send(requests, to: leader, size: size)
-            (requests, size) = ([], 0)
+            requests = []
+            size = 0
         }
         while transmitted < batches.count {
             let batch = batches[transmitted]
@@ -261,7 +287,8 @@ final class MQTTStoreClient {
     // MARK: The leader
 
     private func setAttachState(_ new: AttachState) {
-        (attachState, stateChangedAt) = (new, broker.now)
+        attachState = new
+        stateChangedAt = broker.now
         guard !isAttached else { return }
         kept = [:]
         host.wills.detached()
@@ -270,7 +297,8 @@ final class MQTTStoreClient {
     private func attach(to node: NodeID) {
         guard group != nil, broker.node.isUp(node) else { return setAttachState(.detached) }
         setAttachState(.attaching(node))
-        (frames, transmitted) = ((host.router.nextEpoch(), 0, 0), 0)
+        frames = FrameNumbers(epoch: host.router.nextEpoch())
+        transmitted = 0
         unsentQueries = Ring()
         for id in queries.keys.sorted() { unsentQueries.append(id) }
         send([.attach(answeredThrough: sequence.answered, filterVersion: freshness.known)], to: node, size: 0)
@@ -344,10 +372,18 @@ final class MQTTStoreClient {
 
     /// Answers everything that waits for a store that does not exist, and numbers the next commands from 1 again.
     private func fail(_ outcome: MQTTStoreOutcome) {
-        let (commands, reads) = (completions, queries.sorted { $0.key < $1.key })
+        let commands = completions
+        let reads = queries.sorted { $0.key < $1.key }
         open = ByteWriter()
-        (batches, completions, queries, unsentQueries) = (Ring(), Ring(), [:], Ring())
-        (sequence, weight, transmitted, lastRetained, lastDisconnect) = ((0, 0, 0), (0, 0, 0), 0, 0, 0)
+        batches = Ring()
+        completions = Ring()
+        queries = [:]
+        unsentQueries = Ring()
+        sequence = CommandNumbers()
+        weight = UnansweredBytes()
+        transmitted = 0
+        lastRetained = 0
+        lastDisconnect = 0
         for command in commands { command.done(outcome) }
         for read in reads { read.value.done(.noStore) }
     }
@@ -356,8 +392,10 @@ final class MQTTStoreClient {
 extension MQTTStoreLimits {
     fileprivate init(_ options: MQTTOptions) {
         self.init()
-        (queuedMessages, totalQueuedMessages) = (options.maxQueuedMessages, options.maxTotalQueuedMessages)
-        (retainedMessages, retainedBytes) = (options.maxRetainedMessages, options.maxRetainedBytes)
+        queuedMessages = options.maxQueuedMessages
+        totalQueuedMessages = options.maxTotalQueuedMessages
+        retainedMessages = options.maxRetainedMessages
+        retainedBytes = options.maxRetainedBytes
         dropsOverflow = options.dropsOverflow
     }
 }

@@ -41,8 +41,10 @@ final class Mesh {
     private var lastLoss: Instant?
 
     init(_ router: MQTTRouter, _ broker: GatewayLoop) {
-        (self.router, self.broker) = (router, broker)
-        (processes, relay) = (MeshProcesses(router, broker), MeshRelay(broker))
+        self.router = router
+        self.broker = broker
+        processes = MeshProcesses(router, broker)
+        relay = MeshRelay(broker)
     }
 
     var isCongested: Bool { peers.contains { $0.isReachable && $0.unacknowledgedBytes > Mesh.window } }
@@ -74,7 +76,10 @@ final class Mesh {
     /// knows their state. The call is never made at once.
     func whenKnown(_ done: @escaping () -> Void) {
         activate()
-        if !isBarrierOpen { (lastBarrier, isBarrierOpen) = (lastBarrier + 1, true) }
+        if !isBarrierOpen {
+            lastBarrier += 1
+            isBarrierOpen = true
+        }
         waiters.append((lastBarrier, done))
         markDirty()
     }
@@ -107,7 +112,8 @@ final class Mesh {
 
     func flush() {
         guard isDirty else { return }
-        (isDirty, isBarrierOpen) = (false, false)
+        isDirty = false
+        isBarrierOpen = false
         renewLeases()
         var confirmed = lastBarrier
         for peer in peers {
@@ -187,7 +193,8 @@ final class Mesh {
     /// - Parameter payload: a payload without its first byte.
     func receive(_ payload: Bytes, from neighbour: NodeID) throws(DecodingFailure) {
         guard let arrival = try relay.receive(payload, from: neighbour) else { return }
-        let (frame, node) = (arrival.frame, arrival.sender)
+        let frame = arrival.frame
+        let node = arrival.sender
         let (header, start) = try frame.decode { reader throws(DecodingFailure) in
             (try MeshHeader(decoding: &reader), reader.offset)
         }
@@ -417,7 +424,8 @@ final class Mesh {
     }
 
     private func probe(_ peer: MeshPeer) {
-        (peer.lastProbe, peer.dueFrame) = (broker.now, peer.dueFrame == .resend ? .resend : .probe)
+        peer.lastProbe = broker.now
+        peer.dueFrame = peer.dueFrame == .resend ? .resend : .probe
         markDirty()
     }
 }

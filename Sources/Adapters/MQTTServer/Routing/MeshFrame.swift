@@ -8,7 +8,10 @@ package struct MessageOrigin: Hashable, Sendable {
     let publisher: UInt64
     let number: UInt64
 
-    package init(publisher: UInt64, number: UInt64) { (self.publisher, self.number) = (publisher, number) }
+    package init(publisher: UInt64, number: UInt64) {
+        self.publisher = publisher
+        self.number = number
+    }
 
     /// A QoS 2 message or a will that a store has recorded.
     init(store: GroupID, session: UInt64, number: UInt64) {
@@ -140,8 +143,11 @@ extension MeshHeader {
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         guard let kind = Kind(rawValue: try reader.read()) else { throw .invalid("MQTT mesh frame") }
         self.kind = kind
-        (senderLoop, loops, receiverLoop) = (try reader.number(), try reader.number(), try reader.number())
-        (senderProcess, receiverProcess) = (Incarnation(try reader.number()), Incarnation(try reader.number()))
+        senderLoop = try reader.number()
+        loops = try reader.number()
+        receiverLoop = try reader.number()
+        senderProcess = Incarnation(try reader.number())
+        receiverProcess = Incarnation(try reader.number())
         acknowledged = Position(epoch: try reader.number(), number: try reader.number())
         position = Position(epoch: try reader.number(), number: try reader.number())
         guard senderLoop < loops, loops <= 1_024 else { throw .invalid("number of event loops") }

@@ -71,7 +71,9 @@ final class MeshPeer {
     var dueFrame: MeshHeader.Kind?
 
     init(_ gateway: GatewayID, now: Instant) {
-        (self.gateway, lastProgress, lease) = (gateway, now, MeshLease(now: now))
+        self.gateway = gateway
+        lastProgress = now
+        lease = MeshLease(now: now)
     }
 
     var unacknowledgedBytes: Int { closedBytes + open.count }
@@ -88,7 +90,10 @@ final class MeshPeer {
 
     /// Starts a stream. The caller adds its state next.
     func beginStream(epoch: UInt64, now: Instant) {
-        (sent, isSuspended, lastProgress, lastReport) = (MeshHeader.Position(epoch: epoch), false, now, 0)
+        sent = MeshHeader.Position(epoch: epoch)
+        isSuspended = false
+        lastProgress = now
+        lastReport = 0
     }
 
     /// Appends `MeshRecord.stateBegins`. The caller adds its state, and `MeshRecord.stateEnds`.
@@ -142,6 +147,9 @@ final class MeshPeer {
         hasMissed = hasMissed || hasReliableMessages
         open = ByteWriter()
         unacknowledged = Ring()
-        (closedBytes, transmitted, openHasReliableMessages, isSuspended) = (0, 0, false, true)
+        closedBytes = 0
+        transmitted = 0
+        openHasReliableMessages = false
+        isSuspended = true
     }
 }

@@ -44,7 +44,10 @@ final class MeshProcesses {
     private unowned let broker: GatewayLoop
     private var processes: [NodeID: Process] = [:]
 
-    init(_ router: MQTTRouter, _ broker: GatewayLoop) { (self.router, self.broker) = (router, broker) }
+    init(_ router: MQTTRouter, _ broker: GatewayLoop) {
+        self.router = router
+        self.broker = broker
+    }
 
     func incarnation(of node: NodeID) -> Incarnation? { processes[node]?.incarnation }
 
@@ -128,7 +131,8 @@ final class MeshProcesses {
     }
 
     private func end(_ node: NodeID) {
-        let (process, now) = (processes[node] ?? Process(), broker.node.instant)
+        let process = processes[node] ?? Process()
+        let now = broker.node.instant
         processes[node] = Process(
             incarnation: process.incarnation ?? broker.node.topology.incarnation(of: node), hasEnded: true)
         let mayHaveSkipped = router.mesh.peers.contains { $0.gateway.node == node && !$0.lease.isHeld(at: now) }

@@ -94,7 +94,10 @@ final class MeshRelay {
         }
         // Keeping to one relay keeps the batches in order.
         var route = routes[other.node] ?? Route(relay: node, heardAt: broker.now)
-        if relay(to: other.node) ?? node == node { (route.relay, route.heardAt) = (node, broker.now) }
+        if relay(to: other.node) ?? node == node {
+            route.relay = node
+            route.heardAt = broker.now
+        }
         if asksForRelay { route.askedAt = broker.now }
         routes[other.node] = route
         return Arrival(frame: frame, sender: other.node)

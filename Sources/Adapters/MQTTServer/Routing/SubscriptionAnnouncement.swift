@@ -21,7 +21,9 @@ final class SubscriptionAnnouncement {
     ///   - retainedFilter: any of the filters whose retained messages are read next; nil if there is none.
     ///   - done: never called at once, and not after the connection has closed.
     init(for session: MQTTSession, retainedFilter: Bytes?, done: @escaping () -> Void) {
-        (self.session, host, self.done) = (session, session.host, done)
+        self.session = session
+        host = session.host
+        self.done = done
         self.retainedFilter = host.router.planted(.readsRetainedEarly) ? nil : retainedFilter
     }
 

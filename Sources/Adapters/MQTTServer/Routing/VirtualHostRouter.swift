@@ -23,8 +23,10 @@ final class VirtualHostRouter {
     private var isDirty = false
 
     init(_ name: Bytes, _ router: MQTTRouter) {
-        (self.router, broker) = (router, router.broker)
-        (self.name, nameBytes) = (String(decoding: name), name)
+        self.router = router
+        broker = router.broker
+        self.name = String(decoding: name)
+        nameBytes = name
     }
 
     var isUnused: Bool { sessions.isEmpty && interests.isEmpty && !store.isInUse }
@@ -235,7 +237,8 @@ final class VirtualHostRouter {
     ) {
         guard !filters.isEmpty, origin.map({ router.forwarded.admit($0) }) ?? true else { return }
         let matches = filters.count == 1 ? filters[0] : filters.joined().sorted { $0.session.id < $1.session.id }
-        var (header, granted) = (PublishHeader(qos: .atMostOnce), QoS?.none)
+        var header = PublishHeader(qos: .atMostOnce)
+        var granted: QoS?
         for index in matches.indices {
             let match = matches[index]
             if !match.options.noLocal || match.session.clientID != publisher?.clientID {

@@ -28,7 +28,8 @@ final class WillForwarder {
             return accept()
         }
         session.host.store.ask(.hasPendingWill(clientID: session.clientID)) { [self] answer in
-            let (isPending, wasAccepted) = (answer == .hasPendingWill(true), session.isBehindWill)
+            let isPending = answer == .hasPendingWill(true)
+            let wasAccepted = session.isBehindWill
             session.isBehindWill = isPending && waited >= WillForwarder.connackDelay
             if !wasAccepted && (!isPending || session.isBehindWill) { accept() }
             guard isPending else { return }
@@ -44,14 +45,18 @@ final class WillForwarder {
     }
 
     /// The next leader forwards the waiting wills. Their clients may be back before this node could do so.
-    func detached() { (waiting, detachments) = ([], detachments + 1) }
+    func detached() {
+        waiting = []
+        detachments += 1
+    }
 
     /// A node that has just started may lead the store before it knows all bindings and subscribers. The read at the
     /// end shows that it has not been deposed in the meantime.
     private func prepare() {
         guard !isPreparing, !waiting.isEmpty else { return }
         isPreparing = true
-        let (count, before) = (waiting.count, detachments)
+        let count = waiting.count
+        let before = detachments
         host.broker.confirmMetadata { [self, host] isCurrent in
             guard isCurrent else {
                 return host.broker.node.schedule(after: .milliseconds(100)) { [self, host] in
