@@ -66,7 +66,8 @@ enum Destination {
     func queueRequest(_ frame: STOMPFrame, _ broker: GatewayLoop) throws(STOMPFailure) -> QueueRequest? {
         if case .existingQueue = self { return nil }
         let arguments = try Destination.queueArguments(frame)
-        let (autoDelete, exclusive) = (try frame.flag("auto-delete"), try frame.flag("exclusive"))
+        let autoDelete = try frame.flag("auto-delete")
+        let exclusive = try frame.flag("exclusive")
         guard case .exchange = self else {
             // On SEND, `persistent` is about the message.
             return QueueRequest(

@@ -116,7 +116,8 @@ package final class STOMPConnection: ProtocolAdapter {
     func suspend(_ frame: STOMPFrame, of session: STOMPSession) {
         begin(frame)
         let scout = STOMPParser()
-        (scout.version, scout.limits) = (parser.version, parser.limits)
+        scout.version = parser.version
+        scout.limits = parser.limits
         input.allowOvertaking { [self] bytes in
             var size = 0
             let next: STOMPFrame?
@@ -158,9 +159,8 @@ package final class STOMPConnection: ProtocolAdapter {
             throw .invalid("heart-beat", "two numbers of milliseconds, such as 10000,10000")
         }
         // As in RabbitMQ, intervals are whole seconds and at least one.
-        let (sends, expects) = (
-            wants == 0 ? 0 : max(1, wants / 1_000) * 1_000, canSend == 0 ? 0 : max(1, canSend / 1_000) * 1_000
-        )
+        let sends = wants == 0 ? 0 : max(1, wants / 1_000) * 1_000
+        let expects = canSend == 0 ? 0 : max(1, canSend / 1_000) * 1_000
         let sendsReceiptsBeforeCommit = try frame.flag("receipts-before-commit") ?? false
         let (user, password) = (frame.string("login"), frame["passcode"].map { Array($0) })
         logIn(frame, user: user, password: password, vhost: frame.string("host") ?? options.defaultVirtualHost) {
@@ -196,7 +196,9 @@ package final class STOMPConnection: ProtocolAdapter {
             do throws(Refusal) {
                 try gateway.open(vhost)
                 let session = STOMPSession(try gateway.openChannel(), connection: self)
-                (state, input.channel, parser.limits) = (.open(session), session.channel, openLimits)
+                state = .open(session)
+                input.channel = session.channel
+                parser.limits = openLimits
                 opened(session)
                 finish(sendsReceipt: false)
             } catch {

@@ -101,7 +101,8 @@ final class STOMPSession: AdapterChannel {
 
     /// Returns where a SEND is published, or nil if its queue is being declared first.
     private func target(of frame: STOMPFrame) throws(STOMPFailure) -> (exchange: String, key: String)? {
-        let (header, generation) = (frame["destination"], connection.gateway.broker.topologyGeneration)
+        let header = frame["destination"]
+        let generation = connection.gateway.broker.topologyGeneration
         if let lastTarget, lastTarget.generation == generation, let header,
             lastTarget.header.withUnsafeBytes({ $0.elementsEqual(header) })
         {
@@ -227,7 +228,8 @@ final class STOMPSession: AdapterChannel {
 
     func end(isOrderly: Bool) {
         if channel.transaction == nil { _ = writeReceipts() }
-        (hasEnded, afterConfirms) = (true, nil)
+        hasEnded = true
+        afterConfirms = nil
         consumers.end()
         channel.end(isOrderly: isOrderly)
     }

@@ -24,7 +24,10 @@ final class STOMPSubscriptions {
         sessionMark = Array("@@\(session.id)@@".utf8)
     }
 
-    func end() { (destinations, replyQueues) = ([:], [:]) }
+    func end() {
+        destinations = [:]
+        replyQueues = [:]
+    }
 
     /// Returns RabbitMQ's consumer tag for a frame. Version 1.0 may name a subscription by its destination.
     private func consumerTag(_ frame: STOMPFrame) throws(STOMPFailure) -> String {
@@ -66,7 +69,8 @@ final class STOMPSubscriptions {
         options.arguments["x-priority"] = try frame.number("x-priority").map { .int32($0) }
         STOMPSubscriptions.addStreamArguments(of: frame, to: &options.arguments)
         let request = try destination.queueRequest(frame, connection.gateway.broker)
-        let (operations, writer) = (session.operations, messageWriter(options, id: frame.string("id")))
+        let operations = session.operations
+        let writer = messageWriter(options, id: frame.string("id"))
         let consume = { [self, options] (queue: String) in
             operations.subscribe(
                 to: queue, options, for: writer,
@@ -118,7 +122,8 @@ final class STOMPSubscriptions {
     /// Returns the queue behind a `/temp-queue/…` address, or nil if it is being created and subscribed to first.
     func replyQueue(_ address: String, for frame: STOMPFrame) -> String? {
         if let known = replyQueues[address] { return known }
-        let (operations, options) = (session.operations, SubscriptionOptions(tag: address, acknowledgement: .automatic))
+        let operations = session.operations
+        let options = SubscriptionOptions(tag: address, acknowledgement: .automatic)
         connection.begin(frame)
         guard address.utf8.count <= 255 else {
             connection.fail(.invalid("reply-to", "at most 255 bytes long"))
@@ -202,7 +207,9 @@ private final class MessageWriter: Subscriber {
     }
 
     func deliver(_ run: inout DeliveryRun) {
-        let (output, version, topics) = (connection.output, connection.version, connection.options.topicExchange)
+        let output = connection.output
+        let version = connection.version
+        let topics = connection.options.topicExchange
         let redelivered = UnsafeRawBufferPointer(run.isRedelivered ? "redelivered:true\n" : "redelivered:false\n")
         while let delivery = run.next() {
             output.bytes.write(head)
