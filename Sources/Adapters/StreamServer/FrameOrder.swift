@@ -23,7 +23,9 @@ final class FrameOrder {
         fileprivate var action: ((Turn) -> Void)?
 
         fileprivate init(_ subjects: [Subject], size: Int, _ action: @escaping (Turn) -> Void) {
-            (self.subjects, self.size, self.action) = (subjects, size, action)
+            self.subjects = subjects
+            self.size = size
+            self.action = action
         }
 
         var stream: String? {
@@ -43,7 +45,10 @@ final class FrameOrder {
     private let byteLimit: Int
     private let now: () -> Instant
 
-    init(byteLimit: Int, now: @escaping () -> Instant) { (self.byteLimit, self.now) = (byteLimit, now) }
+    init(byteLimit: Int, now: @escaping () -> Instant) {
+        self.byteLimit = byteLimit
+        self.now = now
+    }
 
     var isIdle: Bool { turns.isEmpty }
     /// Whether the connection must not be read.
@@ -61,7 +66,8 @@ final class FrameOrder {
 
     /// Runs `action` when all earlier frames with one of the subjects are finished, which may be at once.
     func add(_ subjects: [Subject], size: Int, _ action: @escaping (Turn) -> Void) {
-        let (turn, mustWait) = (Turn(subjects, size: size, action), isBusy(subjects))
+        let turn = Turn(subjects, size: size, action)
+        let mustWait = isBusy(subjects)
         turns.append(turn)
         bytes += size
         for subject in subjects { uses[subject, default: 0] += 1 }
@@ -79,8 +85,14 @@ final class FrameOrder {
 
     /// Drops all frames, because the connection has ended.
     func close() {
-        for turn in turns { (turn.isOver, turn.action, turn.giveUp) = (true, nil, nil) }
-        (turns, uses, bytes) = ([], [:], 0)
+        for turn in turns {
+            turn.isOver = true
+            turn.action = nil
+            turn.giveUp = nil
+        }
+        turns = []
+        uses = [:]
+        bytes = 0
     }
 
     private func run(_ turn: Turn) {
@@ -100,7 +112,8 @@ final class FrameOrder {
 
     private func remove(_ turn: Turn) {
         guard !turn.isOver, let index = turns.firstIndex(where: { $0 === turn }) else { return }
-        (turn.isOver, turn.giveUp) = (true, nil)
+        turn.isOver = true
+        turn.giveUp = nil
         turns.remove(at: index)
         bytes -= turn.size
         for subject in turn.subjects { uses[subject] = uses[subject].flatMap { $0 > 1 ? $0 - 1 : nil } }

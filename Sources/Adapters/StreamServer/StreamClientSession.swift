@@ -25,7 +25,8 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     private var lastCorrelation: UInt32 = 0
 
     init(_ channel: GatewayChannel, connection: StreamConnection) {
-        (self.channel, self.connection) = (channel, connection)
+        self.channel = channel
+        self.connection = connection
         let broker = connection.gateway.broker
         order = FrameOrder(byteLimit: broker.configuration.deferredLimit) { broker.now }
         streams = StreamChannel(channel, adapter: self)

@@ -37,7 +37,8 @@ package final class StreamConnection: ProtocolAdapter {
 
     /// The address under which this node serves the client's streams.
     var advertised: (host: String, port: Int) {
-        let (options, ends) = (gateway.broker.configuration.stream, gateway.endpoints)
+        let options = gateway.broker.configuration.stream
+        let ends = gateway.endpoints
         let address = ends.isEncrypted ? options.advertisedTLS : options.advertised
         // Local clients dial this name, and certificates contain it.
         let dialled = ends.host == "127.0.0.1" ? "localhost" : ends.host
@@ -45,7 +46,8 @@ package final class StreamConnection: ProtocolAdapter {
     }
 
     func opened(_ channel: GatewayChannel, frameLimit: Int) {
-        (input.channel, self.frameLimit) = (channel, frameLimit)
+        input.channel = channel
+        self.frameLimit = frameLimit
         session = StreamClientSession(channel, connection: self)
     }
 

@@ -19,7 +19,10 @@ final class StreamHandshake {
     private var frameLimit = 0
     private(set) var heartbeatSeconds: UInt32 = 0
 
-    init(_ connection: StreamConnection) { (self.connection, gateway) = (connection, connection.gateway) }
+    init(_ connection: StreamConnection) {
+        self.connection = connection
+        gateway = connection.gateway
+    }
 
     private var configuration: BrokerConfiguration { gateway.broker.configuration }
 
@@ -129,7 +132,8 @@ final class StreamHandshake {
         let offered = Int(configuration.stream.frameMax)
         frameLimit = offered > 0 ? offered : configuration.maxMessageSize + StreamHandshake.frameOverhead
         if frameMax > 0 { frameLimit = min(frameLimit, Int(frameMax)) }
-        (step, heartbeatSeconds) = (.open, heartbeat)
+        step = .open
+        heartbeatSeconds = heartbeat
         guard heartbeat > 0 else { return }
         gateway.deadlines.heartbeatAfter = .milliseconds(500 * UInt64(heartbeat))
         gateway.deadlines.silenceLimit = .milliseconds(2_000 * UInt64(heartbeat))

@@ -33,9 +33,13 @@ extension StreamPosition {
 extension StreamChunkHeader {
     init(_ chunk: StreamChunk) {
         self.init()
-        (entryCount, recordCount) = (UInt16(clamping: chunk.entryCount), UInt32(clamping: chunk.recordCount))
-        (timestamp, epoch, firstOffset) = (Int64(clamping: chunk.time.milliseconds), chunk.epoch, chunk.firstOffset)
-        (checksum, dataLength) = (chunk.checksum, UInt32(chunk.data.count))
+        entryCount = UInt16(clamping: chunk.entryCount)
+        recordCount = UInt32(clamping: chunk.recordCount)
+        timestamp = Int64(clamping: chunk.time.milliseconds)
+        epoch = chunk.epoch
+        firstOffset = chunk.firstOffset
+        checksum = chunk.checksum
+        dataLength = UInt32(chunk.data.count)
         // RabbitMQ's trailer holds a type byte, a length byte, the publisher's reference and its sequence.
         trailerLength = chunk.referenceLength == 0 ? 0 : 10 + UInt32(chunk.referenceLength)
     }
@@ -61,7 +65,8 @@ extension ChunkSubscription.Request {
             filter = StreamFilter(values: values, matchesUnfiltered: given["match-unfiltered"]?.lowercased() == "true")
         }
         guard given["single-active-consumer"]?.lowercased() == "true" else { return }
-        (group, superStream) = (given["name"] ?? "", given["super-stream"])
+        group = given["name"] ?? ""
+        superStream = given["super-stream"]
     }
 }
 
