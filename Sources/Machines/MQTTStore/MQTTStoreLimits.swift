@@ -19,8 +19,10 @@ package struct MQTTStoreLimits: Hashable, Sendable {
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        (queuedMessages, totalQueuedMessages) = (try reader.number(), try reader.number())
-        (retainedMessages, retainedBytes) = (try reader.number(), try reader.number())
+        queuedMessages = try reader.number()
+        totalQueuedMessages = try reader.number()
+        retainedMessages = try reader.number()
+        retainedBytes = try reader.number()
         dropsOverflow = try reader.flag()
     }
 }

@@ -8,7 +8,8 @@ package struct MQTTStoreBatch: Hashable, Sendable {
         package let incarnation: Incarnation
 
         package init(_ gateway: GatewayID, _ incarnation: Incarnation) {
-            (self.gateway, self.incarnation) = (gateway, incarnation)
+            self.gateway = gateway
+            self.incarnation = incarnation
         }
     }
 
@@ -20,7 +21,9 @@ package struct MQTTStoreBatch: Hashable, Sendable {
     package var commands: Bytes
 
     package init(from sender: Sender, firstSequence: UInt64, answeredThrough: UInt64, _ commands: Bytes) {
-        (self.sender, self.firstSequence, self.answeredThrough) = (sender, firstSequence, answeredThrough)
+        self.sender = sender
+        self.firstSequence = firstSequence
+        self.answeredThrough = answeredThrough
         self.commands = commands
     }
 
@@ -50,7 +53,8 @@ package struct MQTTStoreBatch: Hashable, Sendable {
         switch try reader.read(UInt8.self) {
         case 1:
             sender = Sender(try reader.gateway(), Incarnation(try reader.number()))
-            (firstSequence, answeredThrough) = (try reader.number(), try reader.number())
+            firstSequence = try reader.number()
+            answeredThrough = try reader.number()
         case 2: break
         default: throw .invalid("MQTT store batch")
         }

@@ -14,9 +14,13 @@ package struct SessionRequest: Hashable, Sendable {
     package var will: Will?
 
     package init(_ connect: Connect, user: String, stamp: UInt64) {
-        (clientID, self.user, self.stamp) = (Bytes(connect.clientID), Bytes(user), stamp)
-        (cleanStart, expiry) = (connect.cleanStart, connect.sessionExpiry)
-        (receiveMaximum, will) = (connect.receiveMaximum, connect.will)
+        clientID = Bytes(connect.clientID)
+        self.user = Bytes(user)
+        self.stamp = stamp
+        cleanStart = connect.cleanStart
+        expiry = connect.sessionExpiry
+        receiveMaximum = connect.receiveMaximum
+        will = connect.will
     }
 
     fileprivate func encode(into writer: inout ByteWriter) {
@@ -31,8 +35,12 @@ package struct SessionRequest: Hashable, Sendable {
     }
 
     fileprivate init(decoding reader: inout ByteReader, in source: Bytes) throws(DecodingFailure) {
-        (clientID, user, stamp) = (try reader.name(), try reader.name(), try reader.number())
-        (cleanStart, expiry, receiveMaximum) = (try reader.flag(), try reader.number(), try reader.number())
+        clientID = try reader.name()
+        user = try reader.name()
+        stamp = try reader.number()
+        cleanStart = try reader.flag()
+        expiry = try reader.number()
+        receiveMaximum = try reader.number()
         if let delay = try reader.optionalNumber() { will = Will(try reader.message(in: source), delay: delay) }
     }
 }

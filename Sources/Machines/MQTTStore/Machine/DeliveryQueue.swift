@@ -42,7 +42,8 @@ extension QueuedMessage {
         }
         self.init(message: 0, qos: qos, retain: flags & 4 != 0, state: state, isReplay: flags & 32 != 0)
         guard state == .waiting else { return }
-        (message, subscriptionID) = (try reader.number(), try reader.number())
+        message = try reader.number()
+        subscriptionID = try reader.number()
         guard subscriptionID <= Packet.maxRemainingLength || subscriptionID == QueuedMessage.severalIDs else {
             throw .invalid("subscription identifier")
         }
@@ -110,7 +111,8 @@ package struct DeliveryQueue: Sendable {
 
 extension DeliveryQueue {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        (first, sentThrough) = (try reader.number(), try reader.number())
+        first = try reader.number()
+        sentThrough = try reader.number()
         for _ in 0..<(try reader.count()) { append(try QueuedMessage(decoding: &reader)) }
         guard first > 0, sentThrough < next, items.first?.state != .done else { throw .invalid("delivery queue") }
     }

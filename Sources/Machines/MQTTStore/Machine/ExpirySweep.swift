@@ -27,7 +27,9 @@ struct ExpirySweep: Sendable {
     /// Starts a sweep that is due, and sweeps until the work of the entry reaches `limit`.
     mutating func run(_ queues: inout SessionQueues, _ retained: inout RetainedMessages, until limit: Int) {
         if position == nil, let due = nextStart, due <= queues.time {
-            (lastStart, nextStart, position) = (queues.time, nil, .sessions(from: 0))
+            lastStart = queues.time
+            nextStart = nil
+            position = .sessions(from: 0)
         }
         while let current = position, queues.work < limit {
             guard queues.messages.expiringCount > 0 else { return position = nil }

@@ -53,7 +53,8 @@ package struct MQTTStoreMachine: Sendable {
     package mutating func apply(_ entry: Entry, into effects: inout [MQTTStoreEffect]) {
         swap(&effects, &queues.effects)
         defer { swap(&effects, &queues.effects) }
-        (appliedIndex, queues.work) = (entry.index, 0)
+        appliedIndex = entry.index
+        queues.work = 0
         queues.time = max(time, WallTime(milliseconds: min(entry.header.timestamp.milliseconds, 1 << 60)))
         if entry.header.kind == .commands {
             do { try applyBatches(of: entry) } catch { faults += 1 }
@@ -193,10 +194,15 @@ package struct MQTTStoreMachine: Sendable {
                 message: queues.messages.add(will.message, at: position, time: time).id,
                 topic: will.message.topic.compacted(), delay: will.delay, isEmpty: will.message.payload.isEmpty)
         }
-        let (now, forgets) = (time, planted(.forgetsPacketIDs))
+        let now = time
+        let forgets = planted(.forgetsPacketIDs)
         queues.sessions.update(number) { session in
-            (session.user, session.expiry, session.stamp) = (request.user, request.expiry, request.stamp)
-            (session.connection, session.since, session.will) = (connection, now, will)
+            session.user = request.user
+            session.expiry = request.expiry
+            session.stamp = request.stamp
+            session.connection = connection
+            session.since = now
+            session.will = will
             session.receiveMaximum = request.receiveMaximum
             if forgets { session.incoming = [:] }
         }
@@ -232,7 +238,8 @@ package struct MQTTStoreMachine: Sendable {
         queues.sessions.update(number) { session in
             let sent = min(sentThrough ?? session.queue.first + DeliveryQueue.window - 1, session.queue.next - 1)
             session.queue.sentThrough = max(session.queue.sentThrough, sent)
-            (session.connection, session.since) = (nil, now)
+            session.connection = nil
+            session.since = now
         }
         if !publishesWill { cancelWill(of: number) }
         gateways.records[connection.gateway]?.sessions[connection.number] = nil
@@ -311,7 +318,8 @@ package struct MQTTStoreMachine: Sendable {
 
     /// Adds all subscriptions or none, and queues their retained messages.
     private mutating func subscribe(_ subscriptions: [MQTTSubscription], for number: UInt64) -> MQTTStoreOutcome {
-        var (replay, size) = (RetainedReplay(), 0)
+        var replay = RetainedReplay()
+        var size = 0
         let (queued, replayed) = queues.sessions.read(number) { ($0.queue.count, $0.queue.replayed) } ?? (0, 0)
         let allowed = min(
             limits.queuedMessages + limits.retainedMessages - queued, limits.totalQueuedMessages - queues.rows,

@@ -56,10 +56,14 @@ extension MQTTStoreMachine {
 
     private mutating func decode(_ reader: inout ByteReader) throws(DecodingFailure) {
         queues.rules = try MQTTStoreRules(decoding: &reader)
-        (appliedIndex, queues.time) = (LogIndex(try reader.number()), try reader.time())
-        (lastStamp, faults) = (try reader.number(), try reader.number())
-        (queues.losses.expired, queues.losses.overflowed) = (try reader.number(), try reader.number())
-        (queues.losses.abandoned, sweep.lastStart) = (try reader.number(), try reader.time())
+        appliedIndex = LogIndex(try reader.number())
+        queues.time = try reader.time()
+        lastStamp = try reader.number()
+        faults = try reader.number()
+        queues.losses.expired = try reader.number()
+        queues.losses.overflowed = try reader.number()
+        queues.losses.abandoned = try reader.number()
+        sweep.lastStart = try reader.time()
         let nextSweep = try reader.time()
         sweep.nextStart = nextSweep == .zero ? nil : nextSweep
         let filterVersion: UInt64 = try reader.number()
@@ -88,7 +92,8 @@ extension MQTTStoreMachine {
         }
         try queues.messages.finishDecoding()
         guard reader.isAtEnd else { throw .invalid("bytes after the snapshot") }
-        (queues.index.version, queues.effects) = (filterVersion, [])
+        queues.index.version = filterVersion
+        queues.effects = []
     }
 
     private mutating func decodeSessions(_ reader: inout ByteReader) throws(DecodingFailure) {

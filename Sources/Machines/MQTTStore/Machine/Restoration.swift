@@ -82,7 +82,8 @@ extension MQTTStoreMachine {
     private mutating func restore(_ item: QueuedMessage, for owner: RestoreCommand.QueueOwner) {
         guard let id = restoration.messages[item.message] else { return }
         var item = item
-        (item.message, item.isReplay) = (id, false)
+        item.message = id
+        item.isReplay = false
         switch owner {
         case .session(let clientID):
             guard let number = queues.sessions.clients[clientID] else { return }

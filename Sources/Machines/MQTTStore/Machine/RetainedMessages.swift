@@ -34,7 +34,8 @@ package struct RetainedMessages: Sendable {
 
     /// The cost of finding and queuing the messages for a filter, or at least `MQTTStoreWork.limit`.
     func work(ofReplaying filter: Bytes) -> Int {
-        var (search, work) = (TopicTree.Search(), 0)
+        var search = TopicTree.Search()
+        var work = 0
         let found = messages(matching: filter, &search, limit: MQTTStoreWork.limit, work: &work)
         return work + MQTTStoreWork.delivery * found.count
     }
@@ -90,7 +91,8 @@ package struct RetainedMessages: Sendable {
 
     /// Removes all messages that a filter matches, unless that takes more work than `limit`.
     mutating func remove(matching filter: Bytes, _ messages: inout StoredMessages, limit: Int) -> Part {
-        var (search, part) = (TopicTree.Search(), Part())
+        var search = TopicTree.Search()
+        var part = Part()
         let found = self.messages(matching: filter, &search, limit: limit, work: &part.work)
         guard search.isFinished, found.count <= limit / MQTTStoreWork.topic else {
             part.rest = messages.lastID + 1
@@ -110,7 +112,8 @@ package struct RetainedMessages: Sendable {
         below bound: UInt64, matching filter: Bytes? = nil, _ messages: inout StoredMessages, limit: Int,
         where isSelected: (StoredMessage) -> Bool = { _ in true }
     ) -> Part {
-        var (part, selected) = (Part(), [UInt64]())
+        var part = Part()
+        var selected: [UInt64] = []
         for message in messages.messages(below: bound) {
             guard part.work < limit else {
                 part.rest = message.id + 1

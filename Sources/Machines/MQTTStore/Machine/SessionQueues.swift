@@ -163,7 +163,8 @@ package struct SessionQueues: Sendable {
     ///
     /// - Returns: when the first remaining one expires.
     mutating func expire(inSession number: UInt64, until limit: Int) -> WallTime? {
-        var (removed, allowed) = (0, (limit - work) / MQTTStoreWork.lookup + 1)
+        var removed = 0
+        var allowed = (limit - work) / MQTTStoreWork.lookup + 1
         let expiry = sessions.update(number) { session -> WallTime? in
             guard session.connection == nil else { return nil }
             for delivery in session.queue.unsent {
@@ -172,7 +173,8 @@ package struct SessionQueues: Sendable {
                 guard let expiry, expiry < time, allowed > 0 else { return expiry }
                 _ = session.queue.advance(delivery, to: .done)
                 session.queuedBytes -= messages.release(item.message)
-                (removed, allowed) = (removed + 1, allowed - 1)
+                removed += 1
+                allowed -= 1
             }
             return nil
         }

@@ -21,7 +21,8 @@ package struct SessionTable: Sendable {
     /// The sum of `StoredSession.connectionSize`.
     private(set) var connectionSize = StoredSession(clientID: Bytes()).connectionSize
     /// The rows of all queues, and those of them that are marked as `isReplay`.
-    private(set) var (rows, replayed) = (0, 0)
+    private(set) var rows = 0
+    private(set) var replayed = 0
     package private(set) var unfinished = 0
 
     package var count: Int { numbers.count }
@@ -92,14 +93,22 @@ package struct SessionTable: Sendable {
     }
 
     private struct Footprint {
-        var (size, connectionSize, rows, replayed, unfinished) = (0, 0, 0, 0, 0)
+        var size = 0
+        var connectionSize = 0
+        var rows = 0
+        var replayed = 0
+        var unfinished = 0
         var deadline: WallTime?
 
         init() {}
 
         init(_ session: borrowing StoredSession) {
-            (size, rows, unfinished) = (session.baseSize, session.queue.count, session.queue.unfinished)
-            (connectionSize, replayed, deadline) = (session.connectionSize, session.queue.replayed, session.deadline)
+            size = session.baseSize
+            rows = session.queue.count
+            unfinished = session.queue.unfinished
+            connectionSize = session.connectionSize
+            replayed = session.queue.replayed
+            deadline = session.deadline
         }
     }
 

@@ -49,12 +49,17 @@ package struct StoredMessage: Hashable, Sendable {
 
 extension StoredMessage {
     fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        (id, index, storedAt) = (try reader.number(), LogIndex(try reader.number()), try reader.time())
-        (offset, size, expiry) = (try reader.number(), try reader.number(), try reader.optionalNumber())
+        id = try reader.number()
+        index = LogIndex(try reader.number())
+        storedAt = try reader.time()
+        offset = try reader.number()
+        size = try reader.number()
+        expiry = try reader.optionalNumber()
         qos = try reader.qos()
         let flags = try reader.read(UInt8.self)
         guard flags < 4, size > 0 else { throw .invalid("stored message") }
-        (retain, isKeptForSessions) = (flags & 1 != 0, flags & 2 != 0)
+        retain = flags & 1 != 0
+        isKeptForSessions = flags & 2 != 0
     }
 }
 
@@ -247,7 +252,8 @@ extension StoredMessages {
             rows.append(row)
         }
         guard entries.allSatisfy({ $0.liveBytes > 0 }) else { throw .invalid("entry without messages") }
-        (count, liveEntries) = (rows.count, entries.count)
+        count = rows.count
+        liveEntries = entries.count
     }
 
     /// Counts a reference that a snapshot holds, and returns the length of its message.

@@ -97,7 +97,8 @@ extension StoredSession {
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         self.init(clientID: try reader.name(), user: try reader.name(), expiry: try reader.number())
-        (stamp, receiveMaximum) = (try reader.number(), try reader.number())
+        stamp = try reader.number()
+        receiveMaximum = try reader.number()
         if try reader.flag() {
             connection = ConnectionID(
                 gateway: try reader.gateway(), incarnation: Incarnation(try reader.number()),

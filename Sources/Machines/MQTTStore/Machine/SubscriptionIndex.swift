@@ -86,7 +86,8 @@ package struct SubscriptionIndex: Sendable {
     ) -> (sessions: [Recipient], shared: [Bytes]) {
         var slots: [Int] = []
         topic.withUnsafeBytes { filters.filters(matching: $0, into: &slots) }
-        var (matches, shared) = ([Recipient](), [Bytes]())
+        var matches: [Recipient] = []
+        var shared: [Bytes] = []
         for slot in slots {
             guard let subscribers = filters[slot: slot] else { continue }
             if isKept { matches += subscribers.sessions }

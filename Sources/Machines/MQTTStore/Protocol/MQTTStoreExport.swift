@@ -27,7 +27,11 @@ package struct ExportCursor: Hashable, Sendable {
         guard fields.count == 5, let part = Part(rawValue: fields[0]), fields.allSatisfy({ $0 < 1 << 62 }) else {
             return nil
         }
-        (self.part, lastMessage, key, last, written) = (part, fields[1], fields[2], fields[3], fields[4])
+        self.part = part
+        lastMessage = fields[1]
+        key = fields[2]
+        last = fields[3]
+        written = fields[4]
     }
 
     /// A form for URLs.
@@ -43,7 +47,10 @@ package struct ExportCursor: Hashable, Sendable {
     }
 
     fileprivate mutating func move(to part: Part, key: UInt64) {
-        (self.part, self.key, last, written) = (part, key, 0, 0)
+        self.part = part
+        self.key = key
+        last = 0
+        written = 0
     }
 }
 
@@ -53,7 +60,10 @@ extension MQTTStoreReader {
     mutating func export(from start: ExportCursor) -> MQTTStoreAnswer? {
         var cursor = start
         var page = ByteWriter()
-        if cursor.part == .start { (cursor.part, cursor.lastMessage) = (.messages, machine.queues.messages.lastID) }
+        if cursor.part == .start {
+            cursor.part = .messages
+            cursor.lastMessage = machine.queues.messages.lastID
+        }
         if cursor.part == .messages { exportMessages(&cursor, into: &page) }
         if cursor.part == .messages && page.isEmpty && !missing.isEmpty { return nil }
         if cursor.part == .sessions { exportSessions(&cursor, into: &page) }
@@ -127,7 +137,8 @@ extension MQTTStoreReader {
         var deliveries = items.map(\.1)
         for index in deliveries.indices { deliveries[index].isReplay = false }
         RestoreCommand.deliveries(owner, position: Int(cursor.written), deliveries).encode(into: &page)
-        (cursor.last, cursor.written) = (last.0, cursor.written + UInt64(items.count))
+        cursor.last = last.0
+        cursor.written = cursor.written + UInt64(items.count)
         return items.count < MQTTStoreReader.deliveriesPerRecord
     }
 }

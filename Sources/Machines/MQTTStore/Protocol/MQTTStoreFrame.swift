@@ -11,7 +11,9 @@ package struct MQTTStoreFrameHeader: Hashable, Sendable {
     package var number: UInt64
 
     package init(_ gateway: MQTTStoreBatch.Sender, epoch: UInt64, number: UInt64) {
-        (self.gateway, self.epoch, self.number) = (gateway, epoch, number)
+        self.gateway = gateway
+        self.epoch = epoch
+        self.number = number
     }
 
     package func encode(into writer: inout ByteWriter) {
@@ -80,8 +82,12 @@ package struct MQTTStoreDelivery: Hashable, Sendable {
     package init(
         to connection: UInt64, number: UInt64, _ item: QueuedMessage, position: Int, isDuplicate: Bool, age: UInt64
     ) {
-        (self.connection, self.number, self.item) = (connection, number, item)
-        (self.item.message, self.isDuplicate, self.age) = (UInt64(position), isDuplicate, age)
+        self.connection = connection
+        self.number = number
+        self.item = item
+        self.item.message = UInt64(position)
+        self.isDuplicate = isDuplicate
+        self.age = age
         self.item.isReplay = false
     }
 }
@@ -180,7 +186,8 @@ package enum MQTTStoreEvent: Hashable, Sendable {
             self = .closed(connection: connection, reason)
         case 9: self = .message(try reader.message(in: source))
         case 10:
-            let (connection, number): (UInt64, UInt64) = (try reader.number(), try reader.number())
+            let connection: UInt64 = try reader.number()
+            let number: UInt64 = try reader.number()
             let item = try QueuedMessage(decoding: &reader)
             self = .delivery(
                 MQTTStoreDelivery(

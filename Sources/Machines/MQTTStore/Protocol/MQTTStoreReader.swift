@@ -22,7 +22,10 @@ package struct MQTTStoreReader {
         _ machine: MQTTStoreMachine, time: WallTime, content: @escaping (StoredMessage) -> MQTTMessage?,
         share: @escaping (StoredMessage) -> Bool = { _ in false }
     ) {
-        (self.machine, self.time, self.content, self.share) = (machine, time, content, share)
+        self.machine = machine
+        self.time = time
+        self.content = content
+        self.share = share
     }
 
     /// Returns nil if entries have to be read first.
@@ -65,7 +68,8 @@ package struct MQTTStoreReader {
     /// Returns the first messages, up to one that is not in memory, and notes the entries that the rest of the page
     /// needs.
     private mutating func page(of ids: some Sequence<UInt64>) -> MessagePage {
-        var (page, size) = (MessagePage(), 0)
+        var page = MessagePage()
+        var size = 0
         missing = []
         for id in ids {
             guard size < MQTTStoreReader.pageSize else { break }
@@ -88,7 +92,8 @@ package struct MQTTStoreReader {
     }
 
     private mutating func sessions(_ selection: SessionSelection) -> MQTTStoreAnswer {
-        let (table, hasSize) = (machine.queues.sessions, machine.rules.isSecond)
+        let table = machine.queues.sessions
+        let hasSize = machine.rules.isSecond
         guard !selection.isExact else {
             let found = table.clients[selection.prefix].flatMap { table[$0] }
             let page = found.map { [SessionSummary($0, isDetailed: true, hasSize: hasSize)] } ?? []

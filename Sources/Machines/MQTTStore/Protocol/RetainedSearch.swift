@@ -16,7 +16,8 @@ package struct RetainedSearch {
     package private(set) var isFinished = false
 
     package init(_ filters: [Bytes], in machine: borrowing MQTTStoreMachine) {
-        (retained, self.filters) = (machine.retained, filters)
+        retained = machine.retained
+        self.filters = filters
         maxMatches = 2 * max(machine.limits.retainedMessages, machine.retained.count)
     }
 
@@ -29,7 +30,8 @@ package struct RetainedSearch {
             let found = retained.messages(matching: filters[position], &search, limit: rest, work: &visited)
             for id in found { matches?.append(RetainedMatch(message: id, filter: position)) }
             guard search.isFinished else { continue }
-            (position, search) = (position + 1, TopicTree.Search())
+            position += 1
+            search = TopicTree.Search()
             let isTooLong = position < filters.count && visited > RetainedMessages.searchLimit
             if isTooLong || matches?.count ?? 0 > maxMatches { matches = nil }
         }

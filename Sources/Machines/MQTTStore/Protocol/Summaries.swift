@@ -15,12 +15,17 @@ package struct MQTTStoreSummary: Hashable, Sendable {
     /// The most shared subscriptions that a summary lists.
     static let sharedLimit = 1_000
 
-    package var (sessions, connected, subscriptions, sharedSubscriptions) = (0, 0, 0, 0)
+    package var sessions = 0
+    package var connected = 0
+    package var subscriptions = 0
+    package var sharedSubscriptions = 0
     /// The unfinished deliveries of all sessions and shared subscriptions.
     package var queued = 0
-    package var (retained, retainedBytes) = (0, 0)
+    package var retained = 0
+    package var retainedBytes = 0
     /// The size of all stored messages, and of the log entries that hold them.
-    package var (messageBytes, logBytes) = (0, 0)
+    package var messageBytes = 0
+    package var logBytes = 0
     /// See `MQTTStoreMachine.freeBytes`. It is not negative. It is nil for a store of version 1, whose answers lack it.
     package var freeBytes: Int?
     package var losses = MQTTStoreLosses()
@@ -32,11 +37,16 @@ package struct MQTTStoreSummary: Hashable, Sendable {
     /// - Parameter listsShared: whether to fill `shared`.
     package init(_ machine: MQTTStoreMachine, listsShared: Bool) {
         let queues = machine.queues
-        (sessions, subscriptions) = (queues.sessions.count, queues.subscriptionCount)
+        sessions = queues.sessions.count
+        subscriptions = queues.subscriptionCount
         connected = machine.gateways.records.values.reduce(0) { $0 + $1.sessions.count }
-        (sharedSubscriptions, queued) = (queues.shared.count, queues.sessions.unfinished + queues.sharedBacklog)
-        (retained, retainedBytes) = (machine.retained.count, machine.retained.bytes)
-        (messageBytes, logBytes, losses) = (queues.messages.bytes, queues.messages.pinnedBytes, queues.losses)
+        sharedSubscriptions = queues.shared.count
+        queued = queues.sessions.unfinished + queues.sharedBacklog
+        retained = machine.retained.count
+        retainedBytes = machine.retained.bytes
+        messageBytes = queues.messages.bytes
+        logBytes = queues.messages.pinnedBytes
+        losses = queues.losses
         let hasSizes = machine.rules.isSecond
         freeBytes = hasSizes ? max(0, machine.freeBytes) : nil
         guard listsShared else { return }
@@ -70,7 +80,8 @@ package struct MQTTStoreSummary: Hashable, Sendable {
 
     init(decoding reader: inout ByteReader, hasSizes: Bool) throws(DecodingFailure) {
         for count in MQTTStoreSummary.counts { self[keyPath: count] = try reader.number() }
-        (losses.expired, losses.overflowed) = (try reader.number(), try reader.number())
+        losses.expired = try reader.number()
+        losses.overflowed = try reader.number()
         losses.abandoned = try reader.number()
         shared = try reader.list { reader throws(DecodingFailure) in
             Shared(
@@ -112,9 +123,12 @@ package struct SessionSelection: Hashable, Sendable {
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        (prefix, isExact, after) = (try reader.name(), try reader.flag(), try reader.name())
+        prefix = try reader.name()
+        isExact = try reader.flag()
+        after = try reader.name()
         guard let order = Order(rawValue: try reader.read()) else { throw .invalid("order of sessions") }
-        (self.order, limit) = (order, min(try reader.number(), SessionSelection.maxLimit))
+        self.order = order
+        limit = min(try reader.number(), SessionSelection.maxLimit)
     }
 }
 
@@ -140,9 +154,14 @@ package struct SessionSummary: Hashable, Sendable {
 
     init(_ session: StoredSession, isDetailed: Bool, hasSize: Bool) {
         queuedBytes = hasSize ? session.queuedBytes : nil
-        (clientID, user, node) = (session.clientID, session.user, session.connection?.gateway.node)
-        (since, expiry, queued) = (session.since, session.expiry, session.queue.unfinished)
-        (willTopic, subscriptionCount) = (session.will?.topic ?? Bytes(), session.subscriptions.count)
+        clientID = session.clientID
+        user = session.user
+        node = session.connection?.gateway.node
+        since = session.since
+        expiry = session.expiry
+        queued = session.queue.unfinished
+        willTopic = session.will?.topic ?? Bytes()
+        subscriptionCount = session.subscriptions.count
         subscriptions = isDetailed ? session.sortedSubscriptions : []
     }
 
@@ -160,10 +179,14 @@ package struct SessionSummary: Hashable, Sendable {
     }
 
     init(decoding reader: inout ByteReader, hasSize: Bool) throws(DecodingFailure) {
-        (clientID, user) = (try reader.name(), try reader.name())
+        clientID = try reader.name()
+        user = try reader.name()
         node = try reader.optionalNumber().map { NodeID(UInt16(truncatingIfNeeded: $0)) }
-        (since, expiry, queued) = (try reader.time(), try reader.number(), try reader.number())
-        (willTopic, subscriptionCount) = (try reader.name(), try reader.number())
+        since = try reader.time()
+        expiry = try reader.number()
+        queued = try reader.number()
+        willTopic = try reader.name()
+        subscriptionCount = try reader.number()
         subscriptions = try reader.subscriptions()
         queuedBytes = hasSize ? try reader.number() as Int : nil
     }
