@@ -11,7 +11,8 @@ package import Primitives
 package struct StreamBatch: ~Copyable {
     /// The size at which a batch is complete. A single entry may be larger.
     package static let targetSize = 256 << 10
-    fileprivate static let formats: (plain: UInt8, compressed: UInt8) = (1, 3)
+    fileprivate static let plainFormat: UInt8 = 1
+    fileprivate static let compressedFormat: UInt8 = 3
     /// The sizes of data that are compressed. The upper bound also limits what a replica has to expand at once.
     fileprivate static let compressedSizes = (1 << 10)...(4 << 20)
 
@@ -60,7 +61,10 @@ package struct StreamBatch: ~Copyable {
         }
         ids.removeAll()
         data.removeAll()
-        (entryCount, recordCount, filter, compressed) = (0, 0, Bytes(), nil)
+        entryCount = 0
+        recordCount = 0
+        filter = Bytes()
+        compressed = nil
     }
 
     /// Compresses a complete batch if that pays, because every replica has to sync the batch to its log.
@@ -78,7 +82,7 @@ package struct StreamBatch: ~Copyable {
     package func encode(into body: UnsafeMutableRawBufferPointer) {
         var head = ByteWriter(capacity: headLength)
         head.write(UInt16(0))
-        head.write(compressed == nil ? StreamBatch.formats.plain : StreamBatch.formats.compressed)
+        head.write(compressed == nil ? StreamBatch.plainFormat : StreamBatch.compressedFormat)
         head.write(UInt8(reference.count))
         head.write(reference)
         head.write(UInt8(filter.count))
@@ -96,7 +100,7 @@ package struct StreamBatch: ~Copyable {
 
     /// Whether an enqueued body is a batch rather than an envelope.
     static func isBatch(_ body: UnsafeRawBufferPointer) -> Bool {
-        body.count >= 3 && body[0] == 0 && body[1] == 0 && (body[2] == formats.plain || body[2] == formats.compressed)
+        body.count >= 3 && body[0] == 0 && body[1] == 0 && (body[2] == plainFormat || body[2] == compressedFormat)
     }
 }
 
@@ -122,13 +126,14 @@ struct DecodedBatch {
             let (entries, records) = (Int(try reader.read(UInt16.self)), Int(try reader.read(UInt32.self)))
             let checksum = try reader.read(UInt32.self)
             let ids = try slice(reference.isEmpty ? 0 : 8 * entries)
-            let size = buffer[2] == StreamBatch.formats.compressed ? Int(try reader.read(UInt32.self)) : nil
+            let size = buffer[2] == StreamBatch.compressedFormat ? Int(try reader.read(UInt32.self)) : nil
             guard entries >= 1, records >= entries, size ?? reader.remaining >= 4 * entries,
                 size.map({ StreamBatch.compressedSizes.contains($0) }) ?? true
             else { throw .invalid("batch") }
             var chunk = StreamChunk(
                 entries: try slice(reader.remaining), entryCount: entries, recordCount: records, checksum: checksum)
-            (chunk.filter, chunk.referenceLength) = (filter.compacted(), UInt8(reference.count))
+            chunk.filter = filter.compacted()
+            chunk.referenceLength = UInt8(reference.count)
             return (reference, chunk, ids, size)
         }
     }

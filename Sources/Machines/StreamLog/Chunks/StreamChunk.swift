@@ -38,19 +38,27 @@ package struct StreamChunk: Hashable, Sendable {
 
     /// Creates a chunk of envelopes. `lengths` adds up to the length of `data`.
     package init(envelopes data: Bytes, lengths: [UInt32]) {
-        (format, self.data, self.lengths) = (.envelopes, data, lengths)
+        format = .envelopes
+        self.data = data
+        self.lengths = lengths
         (recordCount, entryCount) = (lengths.count, lengths.count)
     }
 
     /// Creates a chunk of stream protocol entries.
     package init(entries data: Bytes, entryCount: Int, recordCount: Int, checksum: UInt32) {
-        (format, self.data, self.checksum) = (.amqp10, data, checksum)
-        (self.recordCount, self.entryCount) = (recordCount, entryCount)
+        format = .amqp10
+        self.data = data
+        self.checksum = checksum
+        self.recordCount = recordCount
+        self.entryCount = entryCount
     }
 
     /// Creates a gap of at least one offset.
     package init(gap offsets: Range<UInt64>, time: WallTime) {
-        (format, data, firstOffset, self.time) = (.gap, Bytes(), offsets.lowerBound, time)
+        format = .gap
+        data = Bytes()
+        firstOffset = offsets.lowerBound
+        self.time = time
         (recordCount, entryCount) = (offsets.count, 0)
     }
 
@@ -73,7 +81,8 @@ package struct StreamChunk: Hashable, Sendable {
         guard offset > firstOffset else { return self }
         if format == .gap {
             var rest = self
-            (rest.firstOffset, rest.recordCount) = (offset, Int(endOffset - offset))
+            rest.firstOffset = offset
+            rest.recordCount = Int(endOffset - offset)
             return rest
         }
         let unwanted = Int(offset - firstOffset)
@@ -84,18 +93,24 @@ package struct StreamChunk: Hashable, Sendable {
     ///
     /// - Parameter isDropped: gets the index of an entry and the number of records up to and including it.
     func dropping(while isDropped: (_ entry: Int, _ records: Int) -> Bool) -> StreamChunk {
-        var (entries, records, start) = (0, 0, 0)
+        var entries = 0
+        var records = 0
+        var start = 0
         data.withUnsafeBytes { buffer in
             while entries < entryCount - 1 {
-                var (count, end) = (1, start)
+                var count = 1
+                var end = start
                 if format == .envelopes {
                     end += Int(lengths[entries])
                 } else {
                     guard let entry = StreamEntry(in: buffer, at: start) else { return }
-                    (count, end) = (entry.recordCount, entry.payload.upperBound)
+                    count = entry.recordCount
+                    end = entry.payload.upperBound
                 }
                 guard records + count < recordCount, isDropped(entries, records + count) else { return }
-                (entries, records, start) = (entries + 1, records + count, end)
+                entries += 1
+                records += count
+                start = end
             }
         }
         guard entries > 0 else { return self }
@@ -133,7 +148,9 @@ extension StreamChunk {
     /// Decodes a chunk that shares the memory of `bytes`, which is what `reader` reads.
     package init(decoding reader: inout ByteReader, of bytes: Bytes) throws(DecodingFailure) {
         guard let format = Format(rawValue: try reader.read()) else { throw .invalid("chunk format") }
-        let (offset, time, epoch) = (try reader.readVarint(), try reader.readVarint(), try reader.readVarint())
+        let offset = try reader.readVarint()
+        let time = try reader.readVarint()
+        let epoch = try reader.readVarint()
         let entries = try reader.readVarint()
         let entryCounts = format == .gap ? 0...0 : 1...UInt64(min(Int(UInt16.max), reader.remaining + 1))
         guard entryCounts.contains(entries) else { throw .invalid("number of entries") }
@@ -162,6 +179,8 @@ extension StreamChunk {
             self.init(gap: 0..<count, time: .zero)
         }
         guard offset <= StreamChunk.offsetLimit - UInt64(recordCount) else { throw .invalid("chunk offset") }
-        (firstOffset, self.time, self.epoch) = (offset, WallTime(milliseconds: time), epoch)
+        firstOffset = offset
+        self.time = WallTime(milliseconds: time)
+        self.epoch = epoch
     }
 }

@@ -50,7 +50,8 @@ package struct StreamFilter: Sendable {
 
     package init(values: [Bytes], matchesUnfiltered: Bool) {
         // Stored filters have the bits of an empty value like those of any other.
-        (self.values, self.matchesUnfiltered) = (matchesUnfiltered ? values + [Bytes()] : values, matchesUnfiltered)
+        self.values = matchesUnfiltered ? values + [Bytes()] : values
+        self.matchesUnfiltered = matchesUnfiltered
         hashes = self.values.map { $0.withUnsafeBytes(StreamFilter.hash) }
     }
 

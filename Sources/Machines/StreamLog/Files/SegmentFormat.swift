@@ -34,7 +34,9 @@ struct BlockHeader {
     let checksum: UInt32
 
     init(payload: Bytes, expandedSize: Int, offsets: Range<UInt64>) {
-        (storedSize, self.expandedSize, self.offsets) = (payload.count, expandedSize, offsets)
+        storedSize = payload.count
+        self.expandedSize = expandedSize
+        self.offsets = offsets
         checksum = CRC32C.checksum(payload)
     }
 
@@ -43,13 +45,15 @@ struct BlockHeader {
         guard bytes.count >= Self.size, bytes.integer(at: 28) == CRC32C.checksum(bytes[0..<28], seed: seed) else {
             return nil
         }
-        (storedSize, expandedSize) = (Int(bytes.integer(at: 0) as UInt32), Int(bytes.integer(at: 4) as UInt32))
+        storedSize = Int(bytes.integer(at: 0) as UInt32)
+        expandedSize = Int(bytes.integer(at: 4) as UInt32)
         let (first, end): (UInt64, UInt64) = (bytes.integer(at: 8), bytes.integer(at: 16))
         // One byte of LZ4 expands to at most 255 bytes.
         guard first < end, end <= StreamChunk.offsetLimit, storedSize <= Self.payloadLimit,
             expandedSize <= min(Self.payloadLimit, storedSize * 255)
         else { return nil }
-        (offsets, checksum) = (first..<end, bytes.integer(at: 24))
+        offsets = first..<end
+        checksum = bytes.integer(at: 24)
     }
 
     func encoded(seed: UInt32) -> Bytes {

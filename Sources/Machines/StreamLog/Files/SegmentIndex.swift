@@ -18,7 +18,8 @@ struct BlockSpan: Hashable {
     func isFollowed(by next: BlockSpan) -> Bool { endOffset == next.firstOffset && endPosition == next.position }
 
     mutating func extend(by next: BlockSpan) {
-        (endOffset, lastTime) = (next.endOffset, next.lastTime)
+        endOffset = next.endOffset
+        lastTime = next.lastTime
         dataBytes += next.dataBytes
         size += next.size
     }

@@ -49,9 +49,13 @@ final class SegmentReader<D: ReadableDisk> {
             if error.isNotFound { markMissing(segment) }
             isIncomplete = !error.isNotFound
         }
-        (segment.spans, segment.length, segment.endOffset) = (index.spans, index.length, index.endOffset)
-        (segment.indexedLength, segment.syncedLength) = (indexedLength, indexedLength)
-        (segment.needsRewrite, segment.isIncomplete) = (index.length > indexedLength, isIncomplete)
+        segment.spans = index.spans
+        segment.length = index.length
+        segment.endOffset = index.endOffset
+        segment.indexedLength = indexedLength
+        segment.syncedLength = indexedLength
+        segment.needsRewrite = index.length > indexedLength
+        segment.isIncomplete = isIncomplete
         segment.damaged = Set(index.spans.lazy.filter { $0.endPosition > segment.fileSize }.map(\.position))
         segment.stream.upperBound = max(segment.stream.upperBound, segment.upperBound)
         try applyLimit(to: segment)
@@ -95,7 +99,8 @@ final class SegmentReader<D: ReadableDisk> {
                 found.add(span, mergingUpTo: BlockSpan.mergeLimit)
             }
             position += size
-            (index.length, index.endOffset) = (position, header.offsets.upperBound)
+            index.length = position
+            index.endOffset = header.offsets.upperBound
         }
     }
 
@@ -175,13 +180,15 @@ final class SegmentReader<D: ReadableDisk> {
         _ bytes: Bytes, as span: BlockSpan, of name: StreamFileName, from offset: UInt64
     ) -> [StreamChunk]? {
         var chunks: [StreamChunk] = []
-        var (start, next) = (0, span.firstOffset)
+        var start = 0
+        var next = span.firstOffset
         while next < span.endOffset {
             guard let header = BlockHeader(bytes[start..<bytes.count], seed: name.seed(at: span.position + start)),
                 header.offsets.lowerBound == next, header.storedSize <= bytes.count - start - BlockHeader.size
             else { return nil }
             let payload = bytes[start + BlockHeader.size..<start + BlockHeader.size + header.storedSize]
-            (start, next) = (start + BlockHeader.size + header.storedSize, header.offsets.upperBound)
+            start = start + BlockHeader.size + header.storedSize
+            next = header.offsets.upperBound
             guard next > offset else { continue }
             guard let decoded = header.chunks(in: payload) else { return nil }
             for chunk in decoded where chunk.endOffset > offset && chunk.endOffset <= span.endOffset {
@@ -227,7 +234,8 @@ final class SegmentReader<D: ReadableDisk> {
 
     private func markMissing(_ segment: StoredSegment) {
         files.close(segment.name)
-        (segment.isMissing, segment.fileSize) = (true, 0)
+        segment.isMissing = true
+        segment.fileSize = 0
         segment.stream.close(segment)
         segment.summarize([])
     }

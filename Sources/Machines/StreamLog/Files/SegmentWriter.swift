@@ -10,7 +10,10 @@ final class SegmentWriter<D: Disk> {
     /// An earlier process may have left changes that are not durable.
     private var isDirectoryDirty = true
 
-    init(disk: D, reader: SegmentReader<D>) { (self.disk, self.reader) = (disk, reader) }
+    init(disk: D, reader: SegmentReader<D>) {
+        self.disk = disk
+        self.reader = reader
+    }
 
     // MARK: Writing
 
@@ -27,7 +30,8 @@ final class SegmentWriter<D: Disk> {
         let target = min(BlockEncoder.targetSize, limits.bytes - SegmentFileHeader.size - BlockHeader.size)
         var start = 0
         while start < chunks.count {
-            var (end, size) = (start + 1, chunks[start].footprint)
+            var end = start + 1
+            var size = chunks[start].footprint
             while end < chunks.count, size + chunks[end].footprint <= target,
                 chunks[end].firstOffset == chunks[end - 1].endOffset,
                 isWithinDuration(chunks[start].time, chunks[end].time)
@@ -65,7 +69,8 @@ final class SegmentWriter<D: Disk> {
     private func write(
         _ header: BlockHeader, _ payload: Bytes, holding chunks: ArraySlice<StreamChunk>, to segment: StoredSegment
     ) throws(DiskFailure) {
-        let (stream, position) = (segment.stream, max(segment.length, SegmentFileHeader.size))
+        let stream = segment.stream
+        let position = max(segment.length, SegmentFileHeader.size)
         guard let span = BlockSpan(chunks, position: position, size: BlockHeader.size + payload.count) else { return }
         var parts = [header.encoded(seed: segment.name.seed(at: position)), payload]
         if segment.length == 0 { parts.insert(SegmentFileHeader.encoded(), at: 0) }
@@ -80,7 +85,8 @@ final class SegmentWriter<D: Disk> {
             throw error
         }
         stream.recordGrowth(by: span.endPosition - segment.fileSize)
-        (segment.length, segment.fileSize) = (span.endPosition, span.endPosition)
+        segment.length = span.endPosition
+        segment.fileSize = span.endPosition
         segment.spans?.add(span, mergingUpTo: BlockSpan.mergeLimit)
         segment.runs.add(span, mergingUpTo: .max)
         stream.recordBlock(span, in: segment)
@@ -118,7 +124,8 @@ final class SegmentWriter<D: Disk> {
                 segment.needsRewrite = true
                 throw error
             }
-            (segment.syncedLength, segment.needsRewrite) = (segment.length, false)
+            segment.syncedLength = segment.length
+            segment.needsRewrite = false
         }
         let isOpen = segment.stream.isOpen(segment)
         if segment.length - segment.indexedLength >= (isOpen ? Self.checkpointInterval : 1), !segment.isIncomplete {
@@ -168,7 +175,8 @@ final class SegmentWriter<D: Disk> {
             try disk.syncDirectory()
         }
         segment.stream.recordGrowth(by: max(0, bytes.count - segment.indexFileSize))
-        (segment.indexedLength, segment.indexFileSize) = (segment.length, max(bytes.count, segment.indexFileSize))
+        segment.indexedLength = segment.length
+        segment.indexFileSize = max(bytes.count, segment.indexFileSize)
     }
 
     // MARK: Discarding
@@ -183,7 +191,8 @@ final class SegmentWriter<D: Disk> {
         isDirectoryDirty = true
         do {
             try move(stream.trimMark, to: name)
-            (stream.trimMark, stream.isStale) = (name, true)
+            stream.trimMark = name
+            stream.isStale = true
             try syncDirectory()
         } catch {
             // A mark that stays too high would hide the loss of records that are written next.

@@ -29,7 +29,9 @@ final class StoredSegment {
     var isCached = false
 
     init(_ name: StreamFileName, of stream: StoredStream) {
-        (self.name, self.stream, endOffset) = (name, stream, name.firstOffset)
+        self.name = name
+        self.stream = stream
+        endOffset = name.firstOffset
     }
 
     /// No record from this offset on can ever be read from the file.
@@ -133,7 +135,9 @@ final class StoredStream {
     /// Rebuilds the extents and the inventory if they are stale. Finding damage on the way makes them stale again.
     func refresh<D: ReadableDisk>(using reader: SegmentReader<D>) throws(DiskFailure) {
         while isStale {
-            (isStale, extents, inventory) = (false, [], StreamInventory())
+            isStale = false
+            extents = []
+            inventory = StreamInventory()
             var runs = segments.flatMap { segment in segment.runs.map { Extent(segment: segment, span: $0) } }
             runs.sort { $0.span.firstOffset < $1.span.firstOffset }
             for run in runs where !isStale {

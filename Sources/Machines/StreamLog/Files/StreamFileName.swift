@@ -12,7 +12,9 @@ package struct StreamFileName: Hashable, Sendable {
     var limit: UInt64?
 
     init(group: GroupID, sequence: UInt64, firstOffset: UInt64) {
-        (self.group, self.sequence, self.firstOffset) = (group, sequence, firstOffset)
+        self.group = group
+        self.sequence = sequence
+        self.firstOffset = firstOffset
     }
 
     /// The name of an empty segment that records a trim. No segment with records has its sequence.

@@ -33,7 +33,10 @@ package struct SegmentLimits: Hashable, Sendable {
     /// The most milliseconds between the first and the last chunk of a file.
     package var duration: UInt64?
 
-    package init(bytes: Int, duration: UInt64? = nil) { (self.bytes, self.duration) = (bytes, duration) }
+    package init(bytes: Int, duration: UInt64? = nil) {
+        self.bytes = bytes
+        self.duration = duration
+    }
 }
 
 /// The files of all streams of a node. Calls block, and are made one at a time from a thread that is not an event loop.

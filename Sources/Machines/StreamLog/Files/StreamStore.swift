@@ -11,7 +11,12 @@ package final class StreamStore<D: Disk>: StreamStorage {
     private var isListed = false
     /// The streams that remain in this round of scrubbing, the current one last, and how far that one has been read.
     private var scrubQueue: [GroupID] = []
-    private var scrubbed: (sequence: UInt64, position: Int) = (0, 0)
+    private var scrubbed = ScrubProgress()
+
+    private struct ScrubProgress {
+        var sequence: UInt64 = 0
+        var position = 0
+    }
 
     package init(disk: D) {
         self.disk = disk
@@ -35,7 +40,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     private func recover(_ group: GroupID) throws(DiskFailure) -> StoredStream {
         let stream = try reader.open(group, segments: unopened[group] ?? [])
-        (streams[group], unopened[group]) = (stream, nil)
+        streams[group] = stream
+        unopened[group] = nil
         return stream
     }
 
@@ -75,7 +81,10 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     package func trim(_ group: GroupID, before offset: UInt64) throws(DiskFailure) {
         let stream = try open(group)
-        if stream.trimOffset != offset { (stream.trimOffset, stream.isStale) = (offset, true) }
+        if stream.trimOffset != offset {
+            stream.trimOffset = offset
+            stream.isStale = true
+        }
         guard stream.isStale || stream.segments.first?.upperBound ?? .max <= offset else { return }
         guard stream.segments.contains(where: { $0.upperBound <= offset }) else { return }
         let marked = max(offset, stream.storedTrimOffset)
@@ -90,7 +99,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
         if let stream = streams[group] { try writer.delete(from: stream) { _ in true } }
         if let mark = streams[group]?.trimMark { try writer.delete(mark) }
         for name in unopened[group] ?? [] { try writer.delete(name) }
-        (streams[group], unopened[group]) = (nil, nil)
+        streams[group] = nil
+        unopened[group] = nil
         // The names are used again if the node gets another replica of the stream.
         try writer.syncDirectory()
     }
@@ -100,7 +110,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
     package func read(_ group: GroupID, from offset: UInt64, byteLimit: Int) throws(DiskFailure) -> [StreamChunk] {
         let stream = try open(group)
         var result: [StreamChunk] = []
-        var (next, size) = (offset, 0)
+        var next = offset
+        var size = 0
         while result.isEmpty || size < byteLimit, let extent = stream.extent(holding: next) {
             guard let span = try reader.spans(of: extent, from: next, limit: 1).first, span.firstOffset <= next,
                 span.endOffset > next, let chunks = try reader.chunks(in: span, of: extent.segment, from: next)
@@ -115,7 +126,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
                 let isFull = size >= byteLimit && byteLimit < BlockEncoder.targetSize
                 guard result.isEmpty || chunk.firstOffset == next && !isFull else { return result }
                 result.append(chunk)
-                (next, size) = (chunk.endOffset, size + chunk.footprint)
+                next = chunk.endOffset
+                size += chunk.footprint
             }
         }
         return result
@@ -124,7 +136,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
     package func offset(in group: GroupID, atOrAfter time: WallTime) throws(DiskFailure) -> UInt64? {
         try search(group) { stream throws(DiskFailure) in
             guard let index = stream.extents.firstIndex(where: { $0.span.lastTime >= time }) else { return nil }
-            let (extent, start) = (stream.extents[index], stream.extents[index].span.firstOffset)
+            let extent = stream.extents[index]
+            let start = stream.extents[index].span.firstOffset
             if extent.span.firstTime >= time {
                 return index == 0 ? stream.trimOffset : stream.extents[index - 1].span.endOffset
             }
@@ -141,7 +154,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
             var lowest: UInt64?
             func keep(_ bytes: UInt64, from offset: UInt64) -> Bool {
                 guard bytes <= budget else { return false }
-                (budget, lowest) = (budget - bytes, offset)
+                budget -= bytes
+                lowest = offset
                 return true
             }
             for extent in stream.extents.reversed() where !keep(extent.span.dataBytes, from: extent.span.firstOffset) {
@@ -172,7 +186,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
     // MARK: Scrubbing
 
     package func verify(_ group: GroupID, from offset: UInt64, byteLimit: Int) throws(DiskFailure) -> UInt64? {
-        var (next, budget) = (offset, byteLimit)
+        var next = offset
+        var budget = byteLimit
         while budget > 0 {
             let stream = try open(group)
             let extentIndex = stream.extents.partitioningIndex { $0.span.endOffset > next }
@@ -205,7 +220,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
         while budget > 0, let group = scrubQueue.popLast() {
             // A stream that fails stays out of the queue, so that it cannot keep the others from being scrubbed.
             var progress = scrubbed
-            scrubbed = (0, 0)
+            scrubbed = ScrubProgress()
             guard streams[group] != nil || unopened[group] != nil else { continue }
             do {
                 let before = try inventory(of: group).ranges
@@ -225,10 +240,12 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     /// - Returns: whether the end of the stream was reached.
     private func scrub(
-        _ stream: StoredStream, from progress: inout (sequence: UInt64, position: Int), budget: inout Int
+        _ stream: StoredStream, from progress: inout ScrubProgress, budget: inout Int
     ) throws(DiskFailure) -> Bool {
         for segment in stream.segments where segment.name.sequence >= progress.sequence {
-            if segment.name.sequence > progress.sequence { progress = (segment.name.sequence, 0) }
+            if segment.name.sequence > progress.sequence {
+                progress = ScrubProgress(sequence: segment.name.sequence, position: 0)
+            }
             guard budget > 0 else { return false }
             try reader.checkPresence(of: segment)
             for whole in try reader.spans(of: segment) where whole.position >= progress.position {

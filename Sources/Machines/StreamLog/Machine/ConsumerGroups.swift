@@ -8,7 +8,10 @@ package struct StreamSessionID: Hashable, Sendable {
     package let number: UInt64
 
     package init(node: NodeID, loop: UInt16, incarnation: Incarnation, number: UInt64) {
-        (self.node, self.loop, self.incarnation, self.number) = (node, loop, incarnation, number)
+        self.node = node
+        self.loop = loop
+        self.incarnation = incarnation
+        self.number = number
     }
 }
 
@@ -18,7 +21,10 @@ package struct StreamMember: Hashable, Sendable {
     /// Chosen by the gateway, and unique within the session.
     package let consumer: UInt64
 
-    package init(session: StreamSessionID, consumer: UInt64) { (self.session, self.consumer) = (session, consumer) }
+    package init(session: StreamSessionID, consumer: UInt64) {
+        self.session = session
+        self.consumer = consumer
+    }
 
     func encode(into writer: inout ByteWriter) {
         writer.write(session.node.rawValue)

@@ -5,7 +5,10 @@ package struct NamedNumber: Hashable, Sendable {
     package let name: String
     package let value: UInt64
 
-    package init(name: String, value: UInt64) { (self.name, self.value) = (name, value) }
+    package init(name: String, value: UInt64) {
+        self.name = name
+        self.value = value
+    }
 }
 
 /// A bounded table of numbers by name. When it is full, up to a quarter is forgotten: the obsolete numbers first, and

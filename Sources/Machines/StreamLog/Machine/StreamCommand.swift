@@ -7,7 +7,10 @@ package struct StreamRetention: Hashable, Sendable {
     /// The most bytes of messages, before compression. The newest chunk is kept even if it is larger.
     package var maxBytes: UInt64?
 
-    package init(maxAge: UInt64? = nil, maxBytes: UInt64? = nil) { (self.maxAge, self.maxBytes) = (maxAge, maxBytes) }
+    package init(maxAge: UInt64? = nil, maxBytes: UInt64? = nil) {
+        self.maxAge = maxAge
+        self.maxBytes = maxBytes
+    }
 
     package var isUnlimited: Bool { maxAge == nil && maxBytes == nil }
 }

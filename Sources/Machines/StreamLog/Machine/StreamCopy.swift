@@ -27,7 +27,8 @@ package struct StreamCopy: Sendable {
     init() {}
 
     mutating func close() {
-        (isOpen, takesSequences) = (false, false)
+        isOpen = false
+        takesSequences = false
         storedOffsets = NamedNumbers(limit: StreamState.storedOffsetLimit)
     }
 
@@ -39,9 +40,12 @@ package struct StreamCopy: Sendable {
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        (nextOffset, time) = (try reader.readOffset(), WallTime(milliseconds: try reader.readVarint()))
-        (isMixed, isOpen) = (try reader.readBool(), try reader.readBool())
-        (hasReserved, takesSequences) = (try reader.readBool(), try reader.readBool())
+        nextOffset = try reader.readOffset()
+        time = WallTime(milliseconds: try reader.readVarint())
+        isMixed = try reader.readBool()
+        isOpen = try reader.readBool()
+        hasReserved = try reader.readBool()
+        takesSequences = try reader.readBool()
         try storedOffsets.restore(from: &reader)
     }
 }

@@ -96,7 +96,9 @@ package struct StreamState: Sendable {
 
     package init(role: Role, initialOffset: UInt64 = 0) {
         self.role = role
-        (firstOffset, nextOffset, lastChunkOffset) = (initialOffset, initialOffset, initialOffset)
+        firstOffset = initialOffset
+        nextOffset = initialOffset
+        lastChunkOffset = initialOffset
     }
 
     package var status: StreamStatus {
@@ -121,14 +123,16 @@ package struct StreamState: Sendable {
     package mutating func begin(time: WallTime, term: Term, version: UInt32 = 1) {
         evictsObsoleteOffsetsFirst = version >= 6
         appended.removeAll(keepingCapacity: appended.capacity <= 16)
-        (self.time, epoch) = (time, term.rawValue)
+        self.time = time
+        epoch = term.rawValue
     }
 
     /// Appends `count` published bodies of equal length, which start at `start` in the entry's bodies.
     ///
     /// - Returns: the number of new records.
     package mutating func publish(count: Int, length: Int, at start: Int, of entry: Entry) -> UInt64 {
-        let (before, bodies) = (nextOffset, entry.bodies)
+        let before = nextOffset
+        let bodies = entry.bodies
         skippedCount = 0
         bodies.withUnsafeBytes { buffer in
             for ordinal in 0..<count {
@@ -139,7 +143,9 @@ package struct StreamState: Sendable {
                     guard var chunk = RestoredChunk.chunk(in: bodies[range]) else { continue }
                     let source = StreamAppend.Source.bodies(range.upperBound - chunk.data.count..<range.upperBound)
                     // A time in the future would be later than that of the next published message.
-                    (chunk.data, chunk.filter, chunk.time) = (Bytes(), chunk.filter.compacted(), min(chunk.time, time))
+                    chunk.data = Bytes()
+                    chunk.filter = chunk.filter.compacted()
+                    chunk.time = min(chunk.time, time)
                     switch origin {
                     case .backup: appendRestored(chunk, entry.index, source)
                     case .copy: appendCopied(chunk, entry.index, source)
@@ -217,7 +223,9 @@ package struct StreamState: Sendable {
     ) {
         guard UInt64(chunk.recordCount) <= StreamChunk.offsetLimit - nextOffset else { return }
         var chunk = chunk
-        (chunk.firstOffset, chunk.time, chunk.epoch) = (nextOffset, time, epoch)
+        chunk.firstOffset = nextOffset
+        chunk.time = time
+        chunk.epoch = epoch
         if chunk.format == .gap {
             if chunk.recordCount >= widestGap.count { widestGap = nextOffset..<chunk.endOffset }
             skippedCount += UInt64(chunk.recordCount)
@@ -249,7 +257,10 @@ package struct StreamState: Sendable {
         case (.deleteOffset(let name), _): storedOffsets.remove(Bytes(name))
         case (.restore(let offset), _):
             if role == .stream, firstOffset == nextOffset, offset >= nextOffset {
-                (firstOffset, nextOffset, lastChunkOffset, restoredOffset) = (offset, offset, offset, offset)
+                firstOffset = offset
+                nextOffset = offset
+                lastChunkOffset = offset
+                restoredOffset = offset
                 copying = nil
             }
             return restoredOffset.map { $0 >= offset } ?? false
@@ -306,13 +317,18 @@ package struct StreamState: Sendable {
             return appendChunk(StreamChunk(gap: nextOffset..<offset, time: time), at: time, index, .bodies(0..<0))
         }
         skippedCount += offset - nextOffset
-        (firstOffset, nextOffset, lastChunkOffset) = (offset, offset, offset)
+        firstOffset = offset
+        nextOffset = offset
+        lastChunkOffset = offset
     }
 
     private mutating func apply(_ step: StreamCopyCommand) -> Bool {
         switch step {
         case .begin(let isOpen):
-            if copying == nil, firstOffset == nextOffset { (copying, restoredOffset) = (StreamCopy(), nil) }
+            if copying == nil, firstOffset == nextOffset {
+                copying = StreamCopy()
+                restoredOffset = nil
+            }
             if !isOpen { copying?.close() } else if copying?.isMixed == false { copying?.isOpen = true }
         case .check(let offset): return copying.map { $0.nextOffset >= offset } ?? false
         case .storeOffset(let text, let offset):

@@ -74,7 +74,8 @@ package struct StreamBackupPart: Sendable {
             else { throw .invalid("offsets of the chunks") }
             guard chunks.allSatisfy(\.hasValidEntries) else { throw .invalid("entries of a chunk") }
             var part = StreamBackupPart(chunks, orAt: first)
-            (part.storedOffsets, part.sequences) = (try reader.readList(named), try reader.readList(named))
+            part.storedOffsets = try reader.readList(named)
+            part.sequences = try reader.readList(named)
             if !reader.isAtEnd {
                 part.loss = Loss(rawValue: try reader.read())
                 guard part.loss != nil, chunks.map(\.format) == [.gap] else { throw .invalid("bytes after the part") }
@@ -90,9 +91,13 @@ extension StreamChunk {
     fileprivate var hasValidEntries: Bool {
         guard format == .amqp10 else { return true }
         return data.withUnsafeBytes { buffer in
-            var (entries, records, start) = (0, 0, 0)
+            var entries = 0
+            var records = 0
+            var start = 0
             while let entry = StreamEntry(in: buffer, at: start) {
-                (entries, records, start) = (entries + 1, records + entry.recordCount, entry.payload.upperBound)
+                entries += 1
+                records += entry.recordCount
+                start = entry.payload.upperBound
             }
             return (entries, records, start) == (entryCount, recordCount, buffer.count)
                 && CRC32.checksum(buffer) == checksum

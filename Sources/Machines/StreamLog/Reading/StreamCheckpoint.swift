@@ -13,7 +13,8 @@ package struct StreamCheckpoint: Sendable {
     /// - Parameter withNames: false leaves the stored offsets and the sequences out.
     package init(_ state: borrowing StreamState, withNames: Bool) {
         offsets = state.firstOffset..<state.nextOffset
-        (copiedOffset, copiedTime) = (state.copying?.nextOffset, state.copying?.time ?? .zero)
+        copiedOffset = state.copying?.nextOffset
+        copiedTime = state.copying?.time ?? .zero
         (storedOffsets, sequences) = withNames ? (state.storedOffsets.all, state.sequences.all) : ([], [])
     }
 
@@ -40,6 +41,7 @@ package struct StreamCheckpoint: Sendable {
         offsets = first..<next
         copiedOffset = try reader.readOptionalVarint()
         copiedTime = WallTime(milliseconds: try reader.readVarint())
-        (storedOffsets, sequences) = (try reader.readList(named), try reader.readList(named))
+        storedOffsets = try reader.readList(named)
+        sequences = try reader.readList(named)
     }
 }

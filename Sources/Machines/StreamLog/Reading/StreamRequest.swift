@@ -23,7 +23,9 @@ package struct StreamStatus: Hashable, Sendable {
     package let lastChunkOffset: UInt64
 
     package init(firstOffset: UInt64, nextOffset: UInt64, lastChunkOffset: UInt64) {
-        (self.firstOffset, self.nextOffset, self.lastChunkOffset) = (firstOffset, nextOffset, lastChunkOffset)
+        self.firstOffset = firstOffset
+        self.nextOffset = nextOffset
+        self.lastChunkOffset = lastChunkOffset
     }
 
     package var recordCount: UInt64 { nextOffset - firstOffset }
