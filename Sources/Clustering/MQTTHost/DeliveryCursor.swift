@@ -23,16 +23,19 @@ final class DeliveryCursor {
     /// The IDs of the messages that the gateway keeps, by delivery number.
     private var kept: [UInt64: UInt64] = [:]
     /// The bytes that have been finished lately.
-    private var progress = (bytes: 0, since: Instant.zero)
+    private var progressBytes = 0
+    private var progressSince = Instant.zero
 
     init(session: UInt64, connection: UInt64, _ attachment: GatewayAttachment) {
-        (self.session, self.connection, self.attachment) = (session, connection, attachment)
+        self.session = session
+        self.connection = connection
+        self.attachment = attachment
     }
 
     /// Sessions that do not read can fill a gateway, but must not slow down those that do.
     var hasCapacity: Bool {
         bytes < DeliveryCursor.fullWindow
-            && (!attachment.isFull || bytes < max(DeliveryCursor.leastWindow, progress.bytes))
+            && (!attachment.isFull || bytes < max(DeliveryCursor.leastWindow, progressBytes))
     }
 
     /// - Parameter message: nil for a delivery that needs none.
@@ -51,9 +54,10 @@ final class DeliveryCursor {
 
     /// Frees the window of all deliveries that are finished, also of those behind an unfinished one.
     func noteFinished(in queue: DeliveryQueue, now: Instant) {
-        if now > progress.since + DeliveryCursor.halfLife {
-            let isIdle = now - progress.since > DeliveryCursor.halfLife + DeliveryCursor.halfLife
-            progress = (isIdle ? 0 : progress.bytes / 2, now)
+        if now > progressSince + DeliveryCursor.halfLife {
+            let isIdle = now - progressSince > DeliveryCursor.halfLife + DeliveryCursor.halfLife
+            progressBytes = isIdle ? 0 : progressBytes / 2
+            progressSince = now
         }
         forget(below: queue.first)
         guard queue.hasGaps else { return }
@@ -73,7 +77,7 @@ final class DeliveryCursor {
 
     private func release(_ number: UInt64, size: Int) {
         bytes -= size
-        progress.bytes += size
+        progressBytes += size
         if !kept.isEmpty, let id = kept.removeValue(forKey: number) {
             attachment.release(id)
         } else {

@@ -16,7 +16,10 @@ final class DeliverySender {
     /// The work that the leader has not taken into account yet.
     var work = 0
 
-    init(_ store: HostedMQTTStore, _ entries: MQTTStoreEntryCache) { (self.store, self.entries) = (store, entries) }
+    init(_ store: HostedMQTTStore, _ entries: MQTTStoreEntryCache) {
+        self.store = store
+        self.entries = entries
+    }
 
     /// Whether `closeBlocked` will have something to do.
     var needsTimer: Bool { !blocked.isEmpty }
@@ -50,13 +53,15 @@ final class DeliverySender {
         guard !cursor.hasEnded, let queue = store.machine.queues.sessions.read(cursor.session, { $0.queue }) else {
             return
         }
-        let (attachment, time) = (cursor.attachment, store.replica.time)
+        let attachment = cursor.attachment
+        let time = store.replica.time
         cursor.noteFinished(in: queue, now: store.service.host.now)
         var hasSkipped = cursor.next < queue.first && cursor.next > 0
         cursor.next = max(cursor.next, queue.first)
         // Wills need no packet identifiers, and one for an unavailable queue must not hold up those behind it.
         let isWills = cursor.session == StoredSession.wills
-        let (start, end) = (cursor.next, isWills ? queue.next : min(queue.next, queue.first + DeliveryQueue.window))
+        let start = cursor.next
+        let end = isWills ? queue.next : min(queue.next, queue.first + DeliveryQueue.window)
         if isWills && queue.hasGaps { work += Int(start - queue.first) / 16 }
         while cursor.next < end {
             guard let item = queue[cursor.next] else {

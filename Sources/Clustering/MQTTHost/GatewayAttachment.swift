@@ -37,7 +37,9 @@ final class GatewayAttachment {
     private var positions: [UInt64: Int] = [:]
 
     init(_ header: MQTTStoreFrameHeader, of group: GroupID, _ service: MQTTStoreService) {
-        (self.header, self.group, self.service) = (header, group, service)
+        self.header = header
+        self.group = group
+        self.service = service
     }
 
     var gateway: GatewayID { header.gateway.gateway }

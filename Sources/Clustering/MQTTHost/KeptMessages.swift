@@ -14,7 +14,8 @@ struct KeptMessages {
     /// The size from which a message is kept.
     static let threshold = 64 << 10
     /// How long retained messages are kept, and their size from which the least recently fetched ones are given up.
-    private static let (fetchedLifetime, fetchedLimit) = (Interval.seconds(30), 32 << 20)
+    private static let fetchedLifetime = Interval.seconds(30)
+    private static let fetchedLimit = 32 << 20
 
     private var uses: [UInt64: Use] = [:]
     /// The messages that have a `lastFetch`, in its order.

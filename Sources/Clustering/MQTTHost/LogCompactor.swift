@@ -11,7 +11,8 @@ struct LogCompactor {
     /// An entry is sparse if its messages take less than this fraction of it.
     private static let sparseness = 4
     /// The bytes of entries that one step reads, and the messages that it examines.
-    private static let (readLimit, scanLimit) = (4 << 20, 65_536)
+    private static let readLimit = 4 << 20
+    private static let scanLimit = 65_536
 
     /// The last message that has been examined.
     private var position: UInt64 = 0
@@ -30,12 +31,15 @@ struct LogCompactor {
     /// Starts to read the next sparse entries.
     mutating func start(_ messages: StoredMessages, _ replica: ReplicaHandle) {
         guard reading == nil else { return }
-        var (locations, ids) = ([LogIndex: EntryLocation](), [UInt64]())
-        var (size, examined) = (0, 0)
+        var locations: [LogIndex: EntryLocation] = [:]
+        var ids: [UInt64] = []
+        var size = 0
+        var examined = 0
         for message in messages.messages(after: position) {
             guard examined < LogCompactor.scanLimit, size < LogCompactor.readLimit || locations[message.index] != nil
             else { break }
-            (position, examined) = (message.id, examined + 1)
+            position = message.id
+            examined += 1
             guard let use = messages.use(of: message.index),
                 use.size > LogCompactor.weight(of: use.liveBytes, messages: 1),
                 let location = replica.location(of: message.index)

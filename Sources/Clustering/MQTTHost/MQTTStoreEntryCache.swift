@@ -51,7 +51,8 @@ final class MQTTStoreEntryCache {
     /// Starts the next read, unless one is under way.
     func start() {
         guard reading == nil else { return }
-        var (locations, size) = ([EntryLocation](), 0)
+        var locations: [EntryLocation] = []
+        var size = 0
         while size < MQTTStoreEntryCache.limit, let index = wanted.popFirst() {
             guard let location = replica.location(of: index) else {
                 failed.append(index)
@@ -89,7 +90,9 @@ final class MQTTStoreEntryCache {
 
     /// Releases the kept entries, and lets the readers of failed ones try again.
     func timerFired() {
-        (cache, cached, cachedBytes) = ([:], Ring(), 0)
+        cache = [:]
+        cached = Ring()
+        cachedBytes = 0
         let indices = failed
         failed = []
         resume(indices)

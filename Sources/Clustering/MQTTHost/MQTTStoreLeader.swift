@@ -130,7 +130,10 @@ final class MQTTStoreLeader {
     }
 
     private func close(_ attachment: GatewayAttachment) {
-        (attachment.isBroken, attachment.ready, attachment.queries, attachment.search) = (true, Ring(), Ring(), nil)
+        attachment.isBroken = true
+        attachment.ready = Ring()
+        attachment.queries = Ring()
+        attachment.search = nil
         sender.unfollowSessions(of: attachment)
         pacer.removeBatches(of: attachment.gateway)
     }
@@ -269,10 +272,12 @@ final class MQTTStoreLeader {
         proposeWaiting()
         if !newQueries.isEmpty {
             let id = host.nextRequestID()
-            (reads[id], newQueries) = (newQueries, [])
+            reads[id] = newQueries
+            newQueries = []
             replica.beginRead(id: id)
         }
-        var (isWorkLeft, needsTimer) = (false, false)
+        var isWorkLeft = false
+        var needsTimer = false
         // Each gateway gets its share, however much work the others have.
         let share = max(1, store.service.workLimit / max(1, attachments.count { $0.hasWork }))
         for attachment in attachments where attachment.isOpen {
@@ -291,7 +296,8 @@ final class MQTTStoreLeader {
         if let timer = pause.charge(queryWork + sender.work, limit: store.service.workLimit, now: host.now) {
             store.service.timers.insert(replica.group, at: timer)
         }
-        (queryWork, sender.work) = (0, 0)
+        queryWork = 0
+        sender.work = 0
         entries.start()
         if needsTimer || sender.needsTimer || entries.needsTimer || needsCompaction {
             setTimer(host.now + MQTTStoreEntryCache.pause)

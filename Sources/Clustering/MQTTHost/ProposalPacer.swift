@@ -27,12 +27,14 @@ struct ProposalPacer {
     mutating func next(for machine: borrowing MQTTStoreMachine, limit: Int) -> MQTTStoreBatch? {
         guard unapplied < limit, var batch = waiting.first, let gateway = batch.sender?.gateway else { return nil }
         let commands = batch.commands
-        var (count, end): (UInt64, Int) = (0, 0)
+        var count: UInt64 = 0
+        var end: Int = 0
         do throws(DecodingFailure) {
             try commands.decode { reader throws(DecodingFailure) in
                 while !reader.isAtEnd && unapplied < limit {
                     unapplied += machine.work(of: try MQTTStoreCommand(decoding: &reader, in: commands), from: gateway)
-                    (count, end) = (count + 1, reader.offset)
+                    count += 1
+                    end = reader.offset
                 }
             }
         } catch {

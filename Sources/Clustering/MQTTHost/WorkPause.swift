@@ -24,11 +24,15 @@ struct WorkPause {
     /// Returns the time for a timer if a pause begins.
     mutating func charge(_ added: Int, limit: Int, now: Instant) -> Instant? {
         guard added > 0, !isPaused else { return nil }
-        if now > since + WorkPause.horizon { (work, since) = (0, now) }
+        if now > since + WorkPause.horizon {
+            work = 0
+            since = now
+        }
         work += added
         guard work >= limit else { return nil }
         let nextTick = now + .microseconds(1)
-        (state, work) = (.beginning(nextTick), 0)
+        state = .beginning(nextTick)
+        work = 0
         return nextTick
     }
 
