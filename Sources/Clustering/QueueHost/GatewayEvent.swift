@@ -27,7 +27,7 @@ package enum GatewayEvent: Sendable {
     case deadLettersWait(GroupID)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
-    /// The peer link to a node is gone, with the data in flight. Nothing of the next one comes before this, but what the
+    /// The peer link to a node is gone, with its data. Nothing of the next one comes before this, but what the
     /// lost one brought in the same tick comes behind it.
     case peerLinkReset(NodeID)
     /// The peer link to a node can take more again.

@@ -51,7 +51,8 @@ struct QueueLease {
     /// A change of policies is no use of the queue. Only a new expiry starts from now.
     mutating func continueUse(of former: QueueLease) {
         if expiry == former.expiry { lastUse = former.lastUse }
-        (hadConsumers, deadLettersSince) = (former.hadConsumers, former.deadLettersSince)
+        hadConsumers = former.hadConsumers
+        deadLettersSince = former.deadLettersSince
     }
 
     /// Whoever declares an auto-delete queue again waits for its end, and takes it for there after two seconds: dead

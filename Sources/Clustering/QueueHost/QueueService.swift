@@ -22,7 +22,13 @@ package final class QueueService: MachineService {
     private var rules = RulePass()
     package private(set) lazy var streams = StreamService(self)
     /// Messages that left the queues led by this node other than by an acknowledgement.
-    package private(set) var departures = (quorum: RemovalCounts(), classic: RemovalCounts())
+    package private(set) var departures = Departures()
+
+    package struct Departures: Sendable {
+        package var quorum = RemovalCounts()
+        package var classic = RemovalCounts()
+    }
+
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     var planted = BugSwitch<QueueHostBug>()
 

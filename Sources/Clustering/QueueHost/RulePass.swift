@@ -44,7 +44,10 @@ struct RulePass {
 
     /// Returns whether the present slice has work left, beginning a new slice if one is due.
     mutating func hasWorkLeft(at now: Instant) -> Bool {
-        if now >= nextSlice { (workLeft, nextSlice) = (RulePass.sliceWork, now + RulePass.slicePause) }
+        if now >= nextSlice {
+            workLeft = RulePass.sliceWork
+            nextSlice = now + RulePass.slicePause
+        }
         return workLeft > 0
     }
 
@@ -60,6 +63,9 @@ struct RulePass {
         cursor = needsAnotherRound ? .topology : nil
         needsAnotherRound = false
         guard !isUnderWay else { return }
-        (lastChange, lastChangeEverywhere, lastChangeByHost, refreshed) = (0, 0, [:], [:])
+        lastChange = 0
+        lastChangeEverywhere = 0
+        lastChangeByHost = [:]
+        refreshed = [:]
     }
 }

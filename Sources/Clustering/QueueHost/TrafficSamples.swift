@@ -10,7 +10,9 @@ package struct QueueRates: Hashable, Sendable {
     package init() {}
 
     init(from earlier: QueueSample, to later: QueueSample, within time: Interval) {
-        (self.earlier, self.later, self.time) = (earlier, later, time)
+        self.earlier = earlier
+        self.later = later
+        self.time = time
     }
 
     /// The rate of one of the counts.
@@ -43,8 +45,13 @@ package struct QueueSample: Hashable, Sendable {
 package struct TrafficSamples {
     private static let interval = Interval.seconds(5)
 
-    private var older = (queue: QueueSample(), at: Instant.zero)
-    private var newer = (queue: QueueSample(), at: Instant.zero)
+    private struct TimedSample {
+        var queue = QueueSample()
+        var at = Instant.zero
+    }
+
+    private var older = TimedSample()
+    private var newer = TimedSample()
     private(set) var lastActivity = Instant.zero
 
     /// As of the last activity; see `capacity(at:isBacklogged:)`.
@@ -68,7 +75,7 @@ package struct TrafficSamples {
         let wasAtRest = isAtRest(at: now)
         lastActivity = now
         guard wasAtRest || now - newer.at >= TrafficSamples.interval else { return }
-        let sample = (queue(), now)
+        let sample = TimedSample(queue: queue(), at: now)
         older = wasAtRest ? sample : newer
         newer = sample
     }

@@ -53,7 +53,8 @@ final class StreamLagCheck {
 
     func receive(_ answer: StreamAnswer) {
         guard answer.id == requestID, case .chunks(_, let status) = answer.reply else { return }
-        (requestID, leaderEnd) = (nil, status.nextOffset)
+        requestID = nil
+        leaderEnd = status.nextOffset
         if isBehind { stream.server.refuseWaiting() }
     }
 }

@@ -51,7 +51,9 @@ final class StreamRepair {
     private var isDirty = false
     /// How many reads of the log have failed in a row.
     private var logFailures = 0
-    private var reported = (damage: false, lossEnd: UInt64(0), waitEnd: UInt64(0))
+    private var hasReportedDamage = false
+    private var reportedLossEnd: UInt64 = 0
+    private var reportedWaitEnd: UInt64 = 0
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
@@ -86,7 +88,10 @@ final class StreamRepair {
 
     /// Asks all replicas again about all gaps.
     func restartSearch() {
-        (cursor, lostEverywhere, retryAt, refusals) = (0, OffsetRanges(), .zero, [:])
+        cursor = 0
+        lostEverywhere = OffsetRanges()
+        retryAt = .zero
+        refusals = [:]
     }
 
     func cancel() { enter(.idle) }
@@ -125,8 +130,8 @@ final class StreamRepair {
             installation?.deadline = host.now + StreamRepair.installTimeout
             return pause(for: StreamRepair.retryDelay)
         }
-        if !reported.damage && !isReplaying && gap.lowerBound < stream.writer.writtenEnd {
-            reported.damage = true
+        if !hasReportedDamage && !isReplaying && gap.lowerBound < stream.writer.writtenEnd {
+            hasReportedDamage = true
             host.report(
                 "the stream's files lack offsets \(gap.lowerBound) to \(gap.upperBound - 1); "
                     + "fetching them from other replicas or the log",
@@ -189,7 +194,10 @@ final class StreamRepair {
 
     private func ask(for gap: Range<UInt64>) {
         // New damage or a trim may have made this another gap than the one that the peers have refused.
-        if gap.lowerBound != askedOffset { (askedOffset, refusals) = (gap.lowerBound, [:]) }
+        if gap.lowerBound != askedOffset {
+            askedOffset = gap.lowerBound
+            refusals = [:]
+        }
         // A new replica knows only the group's first members until it has a snapshot.
         let leader = host.leaderHint(for: stream.group).node
         let known = installation == nil ? host.peers(in: stream.group) : []
@@ -216,8 +224,8 @@ final class StreamRepair {
         let isLost = knowsAllPeers && peers.allSatisfy { answers[$0] != nil }
         if !isLost && installation != nil {
             let leader = host.leaderHint(for: stream.group).node
-            if knowsAllPeers, leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reported.waitEnd {
-                reported.waitEnd = gap.upperBound
+            if knowsAllPeers, leader.flatMap({ answers[$0] }) != nil, gap.lowerBound >= reportedWaitEnd {
+                reportedWaitEnd = gap.upperBound
                 host.report(
                     "the leader has lost offset \(gap.lowerBound) of \(subject); this replica catches up only "
                         + "after \(peers.filter { answers[$0] == nil }) have answered or were removed with --force",
@@ -227,8 +235,8 @@ final class StreamRepair {
         }
         cursor = answers.values.reduce(gap.upperBound, min)
         if isLost { lostEverywhere.insert(gap.lowerBound..<cursor) }
-        if isLost && gap.lowerBound >= reported.lossEnd {
-            reported.lossEnd = cursor
+        if isLost && gap.lowerBound >= reportedLossEnd {
+            reportedLossEnd = cursor
             host.report(
                 "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of \(subject); consumers wait there until "
                     + "`warren stream give-up` lets them continue", about: stream.group, isFault: true)
@@ -270,7 +278,8 @@ final class StreamRepair {
         stream.submit(.insert(wanted, stream.segmentLimits)) { [unowned self] result in
             enter(.idle)
             guard result.failure == nil else { return pause(for: .seconds(1)) }
-            (refusals, isDirty) = ([:], true)
+            refusals = [:]
+            isDirty = true
             installation?.deadline = host.now + StreamRepair.installTimeout
         }
     }
@@ -293,8 +302,10 @@ final class StreamRepair {
             cursor = 0
             return pause(for: isExhausted ? StreamRepair.lostRetryDelay : StreamRepair.retryDelay)
         }
-        if reported.damage {
-            reported = (false, 0, 0)
+        if hasReportedDamage {
+            hasReportedDamage = false
+            reportedLossEnd = 0
+            reportedWaitEnd = 0
             host.report("the stream's files are complete again", about: stream.group, isFault: false)
         }
     }

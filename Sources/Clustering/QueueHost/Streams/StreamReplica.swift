@@ -32,7 +32,8 @@ final class StreamReplica {
     /// The role after the last entry.
     private var role: StreamState.Role?
     /// The names that the machine had forgotten after the last entry.
-    private var evicted = (offsets: 0, sequences: 0)
+    private var evictedOffsets = 0
+    private var evictedSequences = 0
     /// The failure that was logged last; nil after a successful write.
     private var reportedFailure: DiskFailure?
 
@@ -74,7 +75,8 @@ final class StreamReplica {
         guard let (role, duplicates) = state({ ($0.role, $0.duplicateCount) }), role != .formerHistory else {
             return nil
         }
-        let (status, files) = (status, inventory ?? StreamInventory())
+        let status = status
+        let files = inventory ?? StreamInventory()
         return StreamSummary(
             isHistory: role == .history, status: status, dataBytes: files.dataBytes, diskBytes: files.diskBytes,
             segmentCount: files.segmentCount,
@@ -122,7 +124,8 @@ final class StreamReplica {
     /// The machine has taken the state of a snapshot, whose records are in the files.
     func restored() {
         guard let status = state({ $0.status }) else { return }
-        evicted = (0, 0)
+        evictedOffsets = 0
+        evictedSequences = 0
         writer.restart(at: status.nextOffset)
         raiseFirstOffset(to: status.firstOffset)
         noteGivenUp()
@@ -147,13 +150,14 @@ final class StreamReplica {
     }
 
     private func reportEvictions() {
-        guard let counts = state({ ($0.storedOffsets.evictedCount, $0.sequences.evictedCount) }), counts != evicted
+        guard let counts = state({ ($0.storedOffsets.evictedCount, $0.sequences.evictedCount) }),
+            counts != (evictedOffsets, evictedSequences)
         else { return }
         let evictions = [
-            (counts.0 - evicted.offsets, "stored offsets of consumers"),
-            (counts.1 - evicted.sequences, "sequences of publishers"),
+            (counts.0 - evictedOffsets, "stored offsets of consumers"),
+            (counts.1 - evictedSequences, "sequences of publishers"),
         ]
-        evicted = counts
+        (evictedOffsets, evictedSequences) = counts
         for (count, kind) in evictions where count > 0 && queue?.replica.isReplaying == false {
             host.report(
                 "the stream has too many names, and forgot the \(count) \(kind) that were written longest ago",

@@ -11,7 +11,8 @@ final class StreamResponder {
 
     /// Gateways do not withdraw the requests of consumers that have left, so both kinds of backlog are bounded. A
     /// refused request is repeated after a pause.
-    private static let limits = (reading: 64, waiting: 65_536)
+    private static let readingLimit = 64
+    private static let waitingLimit = 65_536
 
     /// A consumer tries another replica if the files take this long. It still accepts the late answer.
     private static let fileTimeout = Interval.seconds(2)
@@ -24,7 +25,8 @@ final class StreamResponder {
     private var reads: [Waiting] = []
     private var watches: [Waiting] = []
     /// What the waiting requests were last compared with.
-    private var seen = (end: UInt64(0), groups: UInt64(0))
+    private var seenEnd: UInt64 = 0
+    private var seenGroupsVersion: UInt64 = 0
     private var lastRead: Instant?
     /// The reads of the files that are under way, oldest first.
     private var fileReads = Ring<Waiting>()
@@ -49,7 +51,7 @@ final class StreamResponder {
     func answer(_ query: StreamReplicaRequest) {
         guard !answersNow(query) else { return }
         guard !stream.repair.isInstalling, !stream.lag.isBehind,
-            reads.count + watches.count < StreamResponder.limits.waiting
+            reads.count + watches.count < StreamResponder.waitingLimit
         else { return refuse(query) }
         let expiry = now + StreamRequest.pollTime
         if case .watch = query.request {
@@ -112,7 +114,8 @@ final class StreamResponder {
     }
 
     private func fetch(from offset: UInt64, for query: StreamReplicaRequest) {
-        let (first, status) = (stream.firstOffset, stream.status)
+        let first = stream.firstOffset
+        let status = stream.status
         guard offset >= first else {
             let extent = StreamStatus(
                 firstOffset: first, nextOffset: max(first, status.nextOffset),
@@ -148,7 +151,7 @@ final class StreamResponder {
         let isUnderWay = (0..<fileReads.count).contains {
             fileReads[$0].query.id == query.id && fileReads[$0].query.gateway == query.gateway
         }
-        guard fileReads.count < StreamResponder.limits.reading, !isUnderWay else { return refuse(query) }
+        guard fileReads.count < StreamResponder.readingLimit, !isUnderWay else { return refuse(query) }
         fileReads.append((query, now + StreamResponder.fileTimeout))
         stream.wake(at: now + StreamResponder.fileTimeout)
         let offset = offsets.lowerBound
@@ -215,12 +218,12 @@ final class StreamResponder {
 
     /// Answers the waiting requests that new records or a changed consumer group satisfy.
     func stateChanged() {
-        if !reads.isEmpty, stream.writer.availableEnd != seen.end {
-            seen.end = stream.writer.availableEnd
+        if !reads.isEmpty, stream.writer.availableEnd != seenEnd {
+            seenEnd = stream.writer.availableEnd
             retry(\.reads)
         }
-        if !watches.isEmpty, let version = stream.state({ $0.groups.version }), version != seen.groups {
-            seen.groups = version
+        if !watches.isEmpty, let version = stream.state({ $0.groups.version }), version != seenGroupsVersion {
+            seenGroupsVersion = version
             retry(\.watches)
         }
     }

@@ -7,7 +7,8 @@ import Topology
 /// Runs the stream replicas of a shard, and holds what they share: the jobs on their files, and their memory budget.
 package final class StreamService {
     /// The scrub verifies this much of the files at this interval, which is about 85 GB a day.
-    private static let scrubStep = (bytes: 2 << 20, interval: Interval.seconds(2))
+    private static let scrubBytes = 2 << 20
+    private static let scrubInterval = Interval.seconds(2)
 
     unowned let queues: QueueService
     let host: MachineHost
@@ -15,8 +16,10 @@ package final class StreamService {
     private(set) var replicas: [GroupID: StreamReplica] = [:]
     private var completions: [UInt64: (StreamJob.Result) -> Void] = [:]
     private var isScrubbing = false
-    /// The bytes of chunks in memory that are not in the files yet, and of those that are kept only for readers.
-    var memory = (unwritten: 0, written: 0)
+    /// The bytes of chunks in memory that are not in the files yet.
+    var unwrittenBytes = 0
+    /// The bytes of written chunks that stay in memory for readers.
+    var writtenBytes = 0
     /// The bound on each of the two.
     let memoryLimit: Int
     /// The streams that are waiting for another node's chunks or writing them.
@@ -111,7 +114,7 @@ package final class StreamService {
     func timerFired(_ group: GroupID) {
         guard group == .topology else { return replicas[group]?.timerFired() ?? () }
         guard drivesScrub else { return isScrubbing = false }
-        submit(.scrub(byteLimit: StreamService.scrubStep.bytes), for: .topology) { [unowned self] result in
+        submit(.scrub(byteLimit: StreamService.scrubBytes), for: .topology) { [unowned self] result in
             for group in result.groups {
                 host.workers.run(for: group) { $0.queues.streams.replicas[group]?.refreshInventory() }
             }
@@ -128,6 +131,6 @@ package final class StreamService {
 
     private func scheduleScrub() {
         isScrubbing = true
-        queues.timers.streams.insert(.topology, at: host.now + StreamService.scrubStep.interval)
+        queues.timers.streams.insert(.topology, at: host.now + StreamService.scrubInterval)
     }
 }

@@ -28,7 +28,8 @@ final class StreamTrimmer {
         guard searchCount == 0, let queue = stream.queue, queue.replica.isServing, let files = stream.inventory,
             let oldest = files.firstTime
         else { return }
-        let (retention, now) = (stream.settings.retention, stream.host.now)
+        let retention = stream.settings.retention
+        let now = stream.host.now
         guard !retention.isUnlimited else { return }
         // Outdated metadata could hold a limit that has been lifted.
         guard stream.host.isMetadataCurrent else { return stream.wake(at: now + .seconds(1)) }
@@ -50,7 +51,8 @@ final class StreamTrimmer {
     }
 
     private func reviewAbandoned() {
-        let (status, now) = (stream.status, stream.host.now)
+        let status = stream.status
+        let now = stream.host.now
         let since = abandonedSince ?? now
         abandonedSince = since
         guard status.recordCount > 0, let queue = stream.queue, queue.replica.isServing else { return }

@@ -14,13 +14,16 @@ import StreamLog
 ///                                                    waiting ……… the machine's next offset
 final class StreamWriter {
     /// A write starts at this many bytes, or after this time.
-    private static let batch = (bytes: 256 << 10, delay: Interval.seconds(1))
+    private static let batchBytes = 256 << 10
+    private static let batchDelay = Interval.seconds(1)
     /// The most written bytes that one stream keeps for its readers.
     private static let cacheLimit = 4 << 20
     /// Applying pauses while this many appends wait, unless writes fail: a full disk needs the next trim.
-    private static let waitingLimit = (slow: 4_096, failing: 262_144)
+    private static let waitingLimit = 4_096
+    private static let waitingLimitWhileFailing = 262_144
     /// Snapshots, each of which syncs the files, are at least this far apart in bytes or in time.
-    private static let syncSpacing = (bytes: 32 << 20, time: Interval.milliseconds(500))
+    private static let syncBytes = 32 << 20
+    private static let syncInterval = Interval.milliseconds(500)
 
     private unowned let stream: StreamReplica
     private unowned let service: StreamService
@@ -29,7 +32,8 @@ final class StreamWriter {
     /// Consecutive chunks that end at `availableEnd`. The first `writtenCount` of them are in the files.
     private var recent = Ring<StreamChunk>()
     private var writtenCount = 0
-    private var bytes = (unwritten: 0, written: 0)
+    private var unwrittenBytes = 0
+    private var writtenBytes = 0
     /// The end of what has been given to the files. Offsets before it that they lack have to be repaired.
     private(set) var writtenEnd: UInt64 = 0
     /// The end of what can be read.
@@ -47,7 +51,8 @@ final class StreamWriter {
     var logged: LoggedAppends
     /// A sync that has found records missing is not repeated before this.
     private var syncAt = Instant.zero
-    private var sinceSync = (bytes: 0, time: Instant.zero)
+    private var bytesSinceSync = 0
+    private var lastSync = Instant.zero
     private var source = EntrySource()
 
     /// Entries that were read back from the log for `waiting`.
@@ -70,21 +75,28 @@ final class StreamWriter {
     /// Continues at an offset before which the files are supposed to hold everything.
     func restart(at offset: UInt64) {
         release()
-        (syncedEnd, writtenEnd, availableEnd) = (offset, offset, offset)
+        syncedEnd = offset
+        writtenEnd = offset
+        availableEnd = offset
         advance()
     }
 
     /// Gives up everything in memory.
     func release() {
-        account(unwritten: -bytes.unwritten, written: -bytes.written)
-        (waiting, recent, writtenCount, source) = (Ring(), Ring(), 0, EntrySource())
+        account(unwritten: -unwrittenBytes, written: -writtenBytes)
+        waiting = Ring()
+        recent = Ring()
+        writtenCount = 0
+        source = EntrySource()
         logged.forget(before: .max)
         generation += 1
     }
 
     private func account(unwritten: Int, written: Int) {
-        bytes = (bytes.unwritten + unwritten, bytes.written + written)
-        service.memory = (service.memory.unwritten + unwritten, service.memory.written + written)
+        unwrittenBytes += unwritten
+        writtenBytes += written
+        service.unwrittenBytes += unwritten
+        service.writtenBytes += written
     }
 
     // MARK: Taking messages from the log
@@ -94,12 +106,12 @@ final class StreamWriter {
         advance(entry)
     }
 
-    private var isOverBudget: Bool { service.memory.unwritten >= service.memoryLimit }
+    private var isOverBudget: Bool { service.unwrittenBytes >= service.memoryLimit }
 
     private func advance(_ current: Entry? = nil) {
         guard let queue = stream.queue else { return }
         // A stream without unwritten chunks may always take one, so that others cannot starve it.
-        while let next = waiting.first, !isOverBudget || bytes.unwritten == 0 {
+        while let next = waiting.first, !isOverBudget || unwrittenBytes == 0 {
             let index = next.index
             if let entry = current?.index == index
                 ? current : source.entries[index] ?? queue.replica.cachedEntry(at: index),
@@ -112,26 +124,28 @@ final class StreamWriter {
                 break
             } else {
                 // The log has lost the entry. Its records become a gap, which is fetched from another replica.
-                guard bytes.unwritten == 0 else { break }
+                guard unwrittenBytes == 0 else { break }
                 evict(keeping: 0)
-                (writtenEnd, availableEnd, source.failures) = (next.chunk.endOffset, next.chunk.endOffset, 0)
+                writtenEnd = next.chunk.endOffset
+                availableEnd = next.chunk.endOffset
+                source.failures = 0
                 syncedEnd = writtenEnd
                 stream.refreshInventory()
             }
             waiting.popFirst()
         }
         write()
-        let limit = isFailing ? StreamWriter.waitingLimit.failing : StreamWriter.waitingLimit.slow
+        let limit = isFailing ? StreamWriter.waitingLimitWhileFailing : StreamWriter.waitingLimit
         let isBehind = waiting.count >= limit || !isFailing && !waiting.isEmpty && isOverBudget
         queue.replica.pauseApplying(isBehind)
     }
 
     private func buffer(_ chunk: StreamChunk) {
-        if bytes.unwritten == 0 && !isFailing { writeAt = now + StreamWriter.batch.delay }
+        if unwrittenBytes == 0 && !isFailing { writeAt = now + StreamWriter.batchDelay }
         recent.append(chunk)
         availableEnd = chunk.endOffset
         account(unwritten: chunk.footprint, written: 0)
-        sinceSync.bytes += chunk.footprint
+        bytesSinceSync += chunk.footprint
     }
 
     private func readEntries(for queue: HostedQueue) {
@@ -151,7 +165,7 @@ final class StreamWriter {
         let isUsable = waiting.first.map { source.entries[$0.index] != nil } ?? true
         source.failures = isUsable ? 0 : source.failures + 1
         if isUsable { advance() }
-        stream.wake(at: now + (isUsable ? StreamWriter.batch.delay : .milliseconds(100)))
+        stream.wake(at: now + (isUsable ? StreamWriter.batchDelay : .milliseconds(100)))
         stream.server.stateChanged()
         return true
     }
@@ -166,14 +180,16 @@ final class StreamWriter {
             if now >= syncAt { return sync() }
             stream.wake(at: syncAt)
         }
-        guard bytes.unwritten > 0 else { return }
+        guard unwrittenBytes > 0 else { return }
         let isPressing = end != nil || isOverBudget || source.failures > 0
-        guard isPressing || bytes.unwritten >= StreamWriter.batch.bytes || now >= writeAt else {
+        guard isPressing || unwrittenBytes >= StreamWriter.batchBytes || now >= writeAt else {
             return stream.wake(at: writeAt)
         }
         // A restart replays the log from the snapshot's offset, so a write has to begin exactly there.
         let chunks = (writtenCount..<recent.count).lazy.map { self.recent[$0] }.prefix { $0.firstOffset < end ?? .max }
-        let (batch, limits, generation) = (Array(chunks), stream.segmentLimits, generation)
+        let batch = Array(chunks)
+        let limits = stream.segmentLimits
+        let generation = generation
         isBusy = true
         // Records that were fetched for a leader's snapshot must not be discarded.
         let isBehindFetched = writtenEnd < stream.repair.fetchedEnd
@@ -186,8 +202,9 @@ final class StreamWriter {
     }
 
     private func finishJob(isSuccess: Bool) {
-        (isBusy, isFailing) = (false, !isSuccess)
-        writeAt = isFailing ? now + StreamWriter.batch.delay : min(writeAt, now + StreamWriter.batch.delay)
+        isBusy = false
+        isFailing = !isSuccess
+        writeAt = isFailing ? now + StreamWriter.batchDelay : min(writeAt, now + StreamWriter.batchDelay)
     }
 
     private func noteWritten(_ chunks: [StreamChunk]) {
@@ -195,14 +212,14 @@ final class StreamWriter {
         account(unwritten: -size, written: size)
         writtenCount += chunks.count
         writtenEnd = chunks.last?.endOffset ?? writtenEnd
-        writeAt = now + StreamWriter.batch.delay
-        let isWanted = stream.server.hasReaders && service.memory.written <= service.memoryLimit
+        writeAt = now + StreamWriter.batchDelay
+        let isWanted = stream.server.hasReaders && service.writtenBytes <= service.memoryLimit
         evict(keeping: isWanted ? StreamWriter.cacheLimit : 0)
         if isWanted { stream.wake(at: writeAt) }
     }
 
     private func evict(keeping limit: Int) {
-        while bytes.written > limit, let chunk = recent.popFirst() {
+        while writtenBytes > limit, let chunk = recent.popFirst() {
             writtenCount -= 1
             account(unwritten: 0, written: -chunk.footprint)
         }
@@ -210,9 +227,12 @@ final class StreamWriter {
     }
 
     func timerFired() {
-        if now >= writeAt { evict(keeping: 0) } else if bytes.written > 0 { stream.wake(at: writeAt) }
+        if now >= writeAt { evict(keeping: 0) } else if writtenBytes > 0 { stream.wake(at: writeAt) }
         advance()
-        if waiting.isEmpty { (waiting, source.entries) = (Ring(), [:]) }
+        if waiting.isEmpty {
+            waiting = Ring()
+            source.entries = [:]
+        }
         stream.server.stateChanged()
     }
 
@@ -220,12 +240,13 @@ final class StreamWriter {
 
     /// Whether a snapshot should wait, because the files were synced a moment ago.
     var defersSnapshot: Bool {
-        sinceSync.bytes < StreamWriter.syncSpacing.bytes && now - sinceSync.time < StreamWriter.syncSpacing.time
+        bytesSinceSync < StreamWriter.syncBytes && now - lastSync < StreamWriter.syncInterval
     }
 
     /// See `HostedMachine.persist`.
     func persist(then done: @escaping () -> Void) {
-        sinceSync = (0, now)
+        bytesSinceSync = 0
+        lastSync = now
         guard !service.planted(.snapshotsBeforeSync) else { return done() }
         persisting = (nextOffset, done)
         write()
@@ -237,7 +258,7 @@ final class StreamWriter {
             // A failed write-back may have cost records. The log keeps them until they are repaired or replayed.
             let gap = stream.firstGap(from: syncedEnd, to: persisting?.through ?? 0)
             finishJob(isSuccess: result.failure == nil)
-            if gap != nil { syncAt = now + StreamWriter.batch.delay }
+            if gap != nil { syncAt = now + StreamWriter.batchDelay }
             if !isFailing, gap == nil, let (through, done) = persisting.take() {
                 syncedEnd = max(syncedEnd, through)
                 done()
@@ -252,7 +273,8 @@ final class StreamWriter {
     func chunks(from offset: UInt64, byteLimit: Int) -> [StreamChunk]? {
         guard let first = recent.first, first.firstOffset <= offset else { return nil }
         var position = (0..<recent.count).partitioningIndex { recent[$0].endOffset > offset }
-        var (chunks, size) = ([StreamChunk](), 0)
+        var chunks: [StreamChunk] = []
+        var size = 0
         while position < recent.count && size < byteLimit {
             chunks.append(recent[position])
             size += recent[position].footprint
@@ -319,7 +341,8 @@ extension StreamChunk {
     var withOwnMemory: StreamChunk {
         guard data.heldByteCount > 2 * footprint else { return self }
         var chunk = self
-        (chunk.data, chunk.filter) = (data.compacted(), filter.compacted())
+        chunk.data = data.compacted()
+        chunk.filter = filter.compacted()
         return chunk
     }
 }
