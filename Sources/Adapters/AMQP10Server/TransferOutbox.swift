@@ -44,6 +44,7 @@ final class TransferOutbox {
         let connection = connection
         let wasCrowded = isCrowded
         writer.output.interruptedBytes += change
+        precondition(writer.output.interruptedBytes >= 0, "an interrupted message was released twice")
         if isCrowded && !wasCrowded { connection.updateOutboxes() }
         // Other sessions must not begin to send in the middle of this one's work.
         if wasCrowded && !isCrowded { connection.gateway.broker.node.schedule(after: .zero, connection.updateOutboxes) }
@@ -117,6 +118,7 @@ final class TransferOutbox {
     /// Continues after a `flow`, which may have opened the window.
     func resume() {
         if let old = rest {
+            precondition(old.offset < old.message.bytes.count, "an interrupted message has no bytes left")
             var body = OutgoingBody(old.message)
             let offset = sendFurtherFrames(&body, from: old.offset, on: old.link)
             rest = offset == body.bytes.count ? nil : Rest(link: old.link, message: old.message, offset: offset)
