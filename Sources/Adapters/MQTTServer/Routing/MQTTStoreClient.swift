@@ -144,6 +144,8 @@ final class MQTTStoreClient {
 
     private func closeBatch() {
         guard sequence.closed < sequence.last else { return }
+        precondition(batches.last?.sequences.upperBound ?? sequence.answered == sequence.closed, "a batch is lost")
+        precondition(!batches.isEmpty || weight.closed == 0, "answered batches are still counted")
         batches.append((sequence.closed + 1...sequence.last, open.take(), weight.open))
         sequence.closed = sequence.last
         weight.closed += weight.open
@@ -164,6 +166,7 @@ final class MQTTStoreClient {
         guard group != nil else { return create() }
         guard case .attached(let leader) = attachState else { return }
         closeBatch()
+        precondition(transmitted <= batches.count, "more batches transmitted than kept")
         guard hasUnsent, broker.lease.admitsCommands() else { return }
         var requests: [MQTTStoreRequest] = []
         var size = 0

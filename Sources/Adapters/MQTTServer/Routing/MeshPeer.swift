@@ -121,6 +121,8 @@ final class MeshPeer {
     }
 
     private func closeBatch(now: Instant) {
+        precondition(!isSuspended, "a suspended stream takes a batch")
+        precondition(!unacknowledged.isEmpty || closedBytes == 0, "acknowledged batches are still counted")
         if unacknowledged.isEmpty { lastProgress = now }
         sent.number += 1
         closedBytes += open.count
@@ -133,6 +135,7 @@ final class MeshPeer {
 
     func acknowledge(_ position: MeshHeader.Position, now: Instant) {
         guard position.epoch == sent.epoch else { return }
+        precondition(transmitted <= unacknowledged.count, "more batches transmitted than kept")
         while let first = unacknowledged.first, first.number <= position.number {
             unacknowledged.popFirst()
             transmitted = max(0, transmitted - 1)
