@@ -103,6 +103,7 @@ package struct DeliveryQueue: Sendable {
     }
 
     func encode(into writer: inout ByteWriter) {
+        precondition(unfinished <= count && replayed <= count, "more deliveries counted than queued")
         writer.put(first)
         writer.put(sentThrough)
         writer.put(0..<items.count) { items[$1].encode(into: &$0) }

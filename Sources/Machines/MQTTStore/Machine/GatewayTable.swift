@@ -36,6 +36,7 @@ package struct GatewayTable: Sendable {
             batch.firstSequence <= (records[sender.gateway]?.applied ?? 0) + 1
         else { return false }
         var record = records.removeValue(forKey: sender.gateway) ?? GatewayRecord()
+        precondition(record.outcomes.last?.sequence ?? 0 <= record.applied, "an unapplied command has an outcome")
         while let first = record.outcomes.first, first.sequence <= batch.answeredThrough { record.outcomes.popFirst() }
         if record.outcomes.isEmpty { record.outcomes.removeAll() }
         records[sender.gateway] = record

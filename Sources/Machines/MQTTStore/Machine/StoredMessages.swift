@@ -220,6 +220,9 @@ package struct StoredMessages: Sendable {
 
 extension StoredMessages {
     func encode(into writer: inout ByteWriter) {
+        precondition(count > 0 || (bytes == 0 && expiringCount == 0), "released messages are still counted")
+        precondition(liveEntries > 0 || pinnedBytes == 0, "released entries are still counted")
+        precondition(rows.last?.id ?? 0 <= lastID, "a message ID would be used again")
         writer.put(lastID)
         writer.put(entries.filter { $0.liveBytes > 0 }) {
             $0.put($1.index.rawValue)
