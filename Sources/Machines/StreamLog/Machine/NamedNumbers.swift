@@ -59,6 +59,7 @@ package struct NamedNumbers: Sendable {
 
     /// Writes the numbers in the order in which they were last set, which is all that forgetting depends on.
     func encode(into writer: inout ByteWriter) {
+        precondition(items.count <= limit, "too many names for a snapshot")
         writer.writeVarint(UInt64(items.count))
         for (name, item) in items.sorted(by: { $0.value.written < $1.value.written }) {
             writer.writeLengthPrefixed(name)

@@ -121,6 +121,7 @@ package struct StreamState: Sendable {
     ///
     /// - Parameter version: the machine version of the queue.
     package mutating func begin(time: WallTime, term: Term, version: UInt32 = 1) {
+        precondition(firstOffset <= nextOffset, "the stream starts after its end")
         evictsObsoleteOffsetsFirst = version >= 6
         appended.removeAll(keepingCapacity: appended.capacity <= 16)
         self.time = time
@@ -356,8 +357,10 @@ package struct StreamState: Sendable {
     // MARK: Snapshots
 
     package func encode(into writer: inout ByteWriter) {
+        precondition(lastChunkOffset <= nextOffset, "the newest chunk starts after the stream's end")
         writer.write(role.rawValue | (givenUp.isEmpty ? 0 : StreamState.givenUpFlag))
         if !givenUp.isEmpty {
+            precondition(givenUp.ranges.count <= StreamState.givenUpLimit, "too many ranges for a snapshot")
             writer.writeVarint(UInt64(givenUp.ranges.count))
             for offsets in givenUp.ranges { writer.write(offsets) }
         }
