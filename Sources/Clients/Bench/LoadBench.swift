@@ -180,8 +180,7 @@ private final class LoadRun: @unchecked Sendable {
     private func connectPublishers() async throws {
         for number in 0..<options.publishers {
             let queues = share(of: number, among: options.publishers)
-            let connection = try await PublisherConnection.open(
-                number: number, queues: queues, options: options, on: publisherLoop)
+            let connection = try await options.connectPublisher(number, queues: queues, on: publisherLoop)
             publishers.append(
                 LoadPublisher(
                     side: publisherSide, run: run, number: number, connection: connection, routeCount: queues.count,

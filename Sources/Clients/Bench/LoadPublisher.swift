@@ -30,7 +30,7 @@ final class LoadPublisher: @unchecked Sendable {
     private let side: PublisherSide
     private let run: UInt32
     private let number: UInt32
-    private let connection: PublisherConnection
+    private let connection: any PublisherConnection
     private let routeCount: Int
     private let body: MessageBody
     private let buffer: UnsafeMutableRawBufferPointer
@@ -50,7 +50,7 @@ final class LoadPublisher: @unchecked Sendable {
     private var isScheduled = false
 
     init(
-        side: PublisherSide, run: UInt32, number: Int, connection: PublisherConnection, routeCount: Int,
+        side: PublisherSide, run: UInt32, number: Int, connection: any PublisherConnection, routeCount: Int,
         options: LoadOptions
     ) {
         self.side = side

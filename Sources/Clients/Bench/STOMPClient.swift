@@ -3,32 +3,16 @@ import NIOCore
 import Primitives
 import STOMP
 
-/// A STOMP 1.2 connection with just what a load needs. It is used on its event loop, except for the `async` methods.
-///
-/// Frames collect in one buffer, which is written at the end of a read or of the event loop's turn.
-final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
-    typealias InboundIn = ByteBuffer
-
-    let eventLoop: any EventLoop
-    /// Called with each run of consecutive numbers whose receipts have arrived.
-    var onReceipts: ((ClosedRange<UInt64>) -> Void)?
+/// A STOMP 1.2 connection with just what a load needs. A numbered receipt counts as a confirm.
+final class STOMPClient: ClientSocket, PublisherConnection, @unchecked Sendable {
     var onMessage: ((STOMPFrame) -> Void)?
-    var onWritable: (() -> Void)?
-    /// Called once, with the reason why the connection has ended.
-    var onClose: ((String) -> Void)?
+    /// The beginning of the SEND frames for each route of a publisher.
+    var heads: [Bytes] = []
 
     private let parser = STOMPParser()
-    /// Nil before the socket is connected and after it has closed.
-    private var channel: (any Channel)?
-    /// The beginning of a frame that has not arrived completely.
-    private var input = ByteBuffer()
-    private var output = ByteWriter()
-    private var isFlushDue = false
-    /// Completed by the answer to a `request`.
-    private var reply: EventLoopPromise<Void>?
 
-    private init(on eventLoop: any EventLoop) {
-        self.eventLoop = eventLoop
+    private override init(on eventLoop: any EventLoop) {
+        super.init(on: eventLoop)
         parser.version = .v1_2
     }
 
@@ -38,7 +22,7 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
     static func connect(_ settings: ClientSettings, on eventLoop: any EventLoop) async throws -> STOMPClient {
         let client = STOMPClient(on: eventLoop)
         do {
-            try await settings.connect(client, on: eventLoop)
+            try await client.openSocket(to: settings)
             try await client.request(
                 .connect,
                 [
@@ -57,20 +41,12 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
     func request(
         _ command: STOMPCommand, _ headers: [(StaticString, String)], timeout: TimeAmount = .seconds(30)
     ) async throws {
-        try await eventLoop.flatSubmit { [self] () -> EventLoopFuture<Void> in
-            guard channel != nil else {
-                return eventLoop.makeFailedFuture(BenchError.setupFailed("the connection is closed"))
-            }
-            let promise = eventLoop.makePromise(of: Void.self)
-            reply = promise
+        try await sendRequest("\(command.name)", timeout: timeout) { [self] in
             output.writeSTOMP(command)
             for (name, value) in headers { output.writeSTOMPHeader(name, value, command == .connect ? .v1_0 : .v1_2) }
             if command != .connect { output.writeSTOMPHeader("receipt", "request", .v1_2) }
             output.writeSTOMPBody()
-            flush()
-            let timer = eventLoop.scheduleTask(in: timeout) { self.end("the server did not answer \(command.name)") }
-            return promise.futureResult.always { _ in timer.cancel() }
-        }.get()
+        }
     }
 
     /// Disconnects in an orderly way, without calling `onClose`.
@@ -80,9 +56,12 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
         try? await eventLoop.submit { self.end("the client closed the connection") }.get()
     }
 
-    // MARK: Output
+    override func didEnd(_ reason: String) {
+        removeCallbacks()
+        onMessage = nil
+    }
 
-    var isWritable: Bool { channel?.isWritable ?? false }
+    // MARK: Output
 
     /// Returns the part of a SEND frame that all messages for an existing queue share.
     static func head(toQueue queue: String, isPersistent: Bool) -> Bytes {
@@ -93,9 +72,9 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
         return writer.take()
     }
 
-    func send(_ head: Bytes, receipt: UInt64?, body: UnsafeRawBufferPointer) {
-        output.write(head)
-        if let receipt { output.writeSTOMPHeader("receipt", number: receipt) }
+    func publish(_ body: UnsafeRawBufferPointer, route: Int, confirm: UInt64?) {
+        output.write(heads[route])
+        if let confirm { output.writeSTOMPHeader("receipt", number: confirm) }
         output.writeSTOMPBody(body)
         flushSoon()
     }
@@ -107,38 +86,9 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
         flushSoon()
     }
 
-    func flush() {
-        guard !output.isEmpty else { return }
-        channel?.writeAndFlush(output.withUnsafeBytes { ByteBuffer(bytes: $0) }, promise: nil)
-        output.removeAll()
-    }
-
-    private func flushSoon() {
-        guard !isFlushDue else { return }
-        isFlushDue = true
-        eventLoop.execute {
-            self.isFlushDue = false
-            self.flush()
-        }
-    }
-
     // MARK: Input
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        var buffer = unwrapInboundIn(data)
-        if input.readableBytes > 0 {
-            input.writeImmutableBuffer(buffer)
-            buffer = input
-            input = ByteBuffer()
-        }
-        buffer.moveReaderIndex(forwardBy: buffer.withUnsafeReadableBytes { parse($0) })
-        if buffer.readableBytes > 0 {
-            input = buffer.readerIndex > 0 ? ByteBuffer(bytes: buffer.readableBytesView) : buffer
-        }
-    }
-
-    /// Returns the number of bytes that belonged to complete frames.
-    private func parse(_ bytes: UnsafeRawBufferPointer) -> Int {
+    override func parse(_ bytes: UnsafeRawBufferPointer) -> Int {
         var offset = 0
         var receipts: ClosedRange<UInt64>?
         do throws(STOMPSyntaxError) {
@@ -152,38 +102,17 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
                     if let run = receipts, run.upperBound + 1 == number {
                         receipts = run.lowerBound...number
                     } else {
-                        if let receipts { onReceipts?(receipts) }
+                        if let receipts { onConfirms?(receipts, true) }
                         receipts = number...number
                     }
                 } else {
-                    reply.take()?.succeed()
+                    completeRequest()
                 }
             }
         } catch {
             end(error.text)
         }
-        if let receipts { onReceipts?(receipts) }
+        if let receipts { onConfirms?(receipts, true) }
         return offset
-    }
-
-    func channelActive(context: ChannelHandlerContext) { channel = context.channel }
-
-    func channelReadComplete(context: ChannelHandlerContext) { flush() }
-
-    func channelWritabilityChanged(context: ChannelHandlerContext) {
-        // A flush can change the writability, and the publisher must not be called from within its own flush.
-        if context.channel.isWritable { eventLoop.execute { self.onWritable?() } }
-    }
-
-    func channelInactive(context: ChannelHandlerContext) { end("the server closed the connection") }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { end("\(error)") }
-
-    private func end(_ reason: String) {
-        guard let channel = channel.take() else { return }
-        reply.take()?.fail(BenchError.setupFailed(reason))
-        onClose?(reason)
-        (onReceipts, onMessage, onWritable, onClose) = (nil, nil, nil, nil)
-        channel.close(promise: nil)
     }
 }

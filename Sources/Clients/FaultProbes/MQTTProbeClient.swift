@@ -32,6 +32,6 @@ final class MQTTProbeClient: RotatingClient, ProbeClient, @unchecked Sendable {
 
     func close() {
         isClosed = true
-        client.close()
+        client.disconnect()
     }
 }

@@ -3,42 +3,29 @@ import AMQPClient
 import NIOCore
 import Primitives
 
-/// An `AMQP10Client` on a socket, with one link for each queue of a publisher or a consumer. It is used on its event
-/// loop, except for the `async` methods.
-///
-/// Frames collect in one buffer, which is written at the end of a read or of the event loop's turn.
-final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
-    typealias InboundIn = ByteBuffer
-
-    let eventLoop: any EventLoop
-    /// Called with the numbers of sent messages, which start at 1, and with whether the server has accepted them.
-    var onOutcome: ((ClosedRange<UInt64>, Bool) -> Void)?
+/// An `AMQP10Client` on a socket, with one AMQP 1.0 link for each queue of a publisher or a consumer. Sent messages
+/// are numbered from 1.
+final class AMQP10LoadClient: ClientSocket, PublisherConnection, @unchecked Sendable {
     var onMessage: ((AMQP10ClientEvent.Delivery) -> Void)?
     /// Called after each read, before the output is written.
     var onReadComplete: (() -> Void)?
-    var onWritable: (() -> Void)?
-    /// Called once, with the reason why the connection or one of its links has ended.
-    var onClose: ((String) -> Void)?
+    /// The sections that precede the body of every published message.
+    var head = Bytes()
 
     private let client: AMQP10Client
-    /// Nil before the socket is connected and after it has closed.
-    private var channel: (any Channel)?
     /// By handle, which is the order of the `attach` calls.
     private var links: [AMQP10ClientLink] = []
     /// The sections of the message that is being sent.
     private var message = ByteWriter()
     private var sentCount: UInt64 = 0
-    private var isFlushDue = false
     private var heartbeats: RepeatedTask?
-    /// Completed by the answer to a `request`.
-    private var reply: EventLoopPromise<Void>?
 
     private init(_ settings: ClientSettings, on eventLoop: any EventLoop) {
-        self.eventLoop = eventLoop
         var configuration = AMQP10ClientConfiguration(
             containerID: settings.name, authentication: .plain(user: settings.user, password: settings.password))
         configuration.hostname = "vhost:\(settings.virtualHost)"
         client = AMQP10Client(configuration)
+        super.init(on: eventLoop)
     }
 
     /// Connects, logs in and begins a session.
@@ -47,8 +34,8 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
     static func connect(_ settings: ClientSettings, on eventLoop: any EventLoop) async throws -> AMQP10LoadClient {
         let client = AMQP10LoadClient(settings, on: eventLoop)
         do {
-            try await settings.connect(client, on: eventLoop)
-            try await client.request("open") {}
+            try await client.openSocket(to: settings)
+            try await client.sendRequest("'open'") {}
         } catch {
             throw BenchError.setupFailed("cannot connect with AMQP 1.0 to \(settings.host):\(settings.port): \(error)")
         }
@@ -63,38 +50,28 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
         let attach: Performative.Attach =
             role == .sender
             ? .sender(name: queue, to: address, mode: mode) : .receiver(name: queue, from: address, mode: mode)
-        try await request("attach") { self.links.append(self.client.session.attach(attach)) }
+        try await sendRequest("'attach'") { self.links.append(self.client.session.attach(attach)) }
     }
 
     /// Closes the connection in an orderly way, without calling `onClose`.
     func close() async {
-        try? await request("close", timeout: .seconds(5)) {
+        try? await sendRequest("'close'", timeout: .seconds(5)) {
             self.onClose = nil
             self.client.close()
         }
     }
 
-    /// Sends what `write` buffers, and waits for the answer. One request may be pending at a time.
-    private func request(
-        _ name: String, timeout: TimeAmount = .seconds(30), _ write: @escaping @Sendable () -> Void
-    ) async throws {
-        try await eventLoop.flatSubmit { [self] () -> EventLoopFuture<Void> in
-            guard channel != nil else {
-                return eventLoop.makeFailedFuture(BenchError.setupFailed("the connection is closed"))
-            }
-            let promise = eventLoop.makePromise(of: Void.self)
-            reply = promise
-            write()
-            flush()
-            let timer = eventLoop.scheduleTask(in: timeout) { self.end("the server did not answer '\(name)'") }
-            return promise.futureResult.always { _ in timer.cancel() }
-        }.get()
+    override func didEnd(_ reason: String) {
+        heartbeats.take()?.cancel()
+        removeCallbacks()
+        onMessage = nil
+        onReadComplete = nil
     }
 
     // MARK: Output
 
-    /// Whether the link has credit, and the session's window and the socket have room.
-    func canSend(onLink link: Int) -> Bool { channel?.isWritable == true && client.session.canSend(on: links[link]) }
+    /// Whether the route's AMQP 1.0 link has credit, the session's window is open, and the socket is writable.
+    func isWritable(route: Int) -> Bool { isWritable && client.session.canSend(on: links[route]) }
 
     /// Returns the sections that all messages share, up to the value of the `data` section.
     static func head(isDurable: Bool) -> Bytes {
@@ -105,12 +82,12 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
         return writer.take()
     }
 
-    /// Sends a message. The caller must have checked `canSend`.
-    func send(_ head: Bytes, body: UnsafeRawBufferPointer, onLink link: Int, isSettled: Bool) {
+    /// Sends a message. The caller must have checked `isWritable(route:)`.
+    func publish(_ body: UnsafeRawBufferPointer, route: Int, confirm: UInt64?) {
         message.removeAll()
         message.write(head)
         message.writeAMQP10(binary: body)
-        message.withUnsafeBytes { _ = client.session.send($0, on: links[link], isSettled: isSettled) }
+        message.withUnsafeBytes { _ = client.session.send($0, on: links[route], isSettled: confirm == nil) }
         sentCount += 1
         flushSoon()
     }
@@ -125,16 +102,7 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
         flushSoon()
     }
 
-    func flush() { client.flush { channel?.writeAndFlush(ByteBuffer(bytes: $0), promise: nil) } }
-
-    private func flushSoon() {
-        guard !isFlushDue else { return }
-        isFlushDue = true
-        eventLoop.execute {
-            self.isFlushDue = false
-            self.flush()
-        }
-    }
+    override func flush() { client.flush { channel?.writeAndFlush(ByteBuffer(bytes: $0), promise: nil) } }
 
     private func startHeartbeats() {
         guard let interval = client.heartbeatInterval else { return }
@@ -147,17 +115,15 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
 
     // MARK: Input
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        unwrapInboundIn(data).withUnsafeReadableBytes { parse($0) }
-    }
-
-    private func parse(_ bytes: UnsafeRawBufferPointer) {
+    override func parse(_ bytes: UnsafeRawBufferPointer) -> Int {
         var input = bytes
         do throws(AMQP10ClientFailure) {
             while channel != nil, let event = try client.nextEvent(from: &input) { handle(event) }
         } catch {
             end("\(error)")
         }
+        // `AMQP10Client` keeps an incomplete frame itself.
+        return bytes.count
     }
 
     private func handle(_ event: AMQP10ClientEvent) {
@@ -167,8 +133,8 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
         case .flow, .drained: onWritable?()
         case .opened:
             startHeartbeats()
-            reply.take()?.succeed()
-        case .attached: reply.take()?.succeed()
+            completeRequest()
+        case .attached: completeRequest()
         case .detached(let link, let error): end("the server detached the link of \(link.name)", error)
         case .ended(let error): end("the server ended the session", error)
         case .closed(let error): end("the server closed the connection", error)
@@ -182,32 +148,15 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
         guard newest >= 1, newest <= oldest, oldest <= sentCount else {
             return end("the server settled a message that was not sent")
         }
-        onOutcome?((sentCount + 1 - oldest)...(sentCount + 1 - newest), disposition.state == .accepted)
+        onConfirms?((sentCount + 1 - oldest)...(sentCount + 1 - newest), disposition.state == .accepted)
     }
 
-    func channelActive(context: ChannelHandlerContext) { channel = context.channel }
-
-    func channelReadComplete(context: ChannelHandlerContext) {
+    override func channelReadComplete(context: ChannelHandlerContext) {
         onReadComplete?()
         flush()
     }
 
-    func channelWritabilityChanged(context: ChannelHandlerContext) {
-        // A flush can change the writability, and the publisher must not be called from within its own flush.
-        if context.channel.isWritable { eventLoop.execute { self.onWritable?() } }
-    }
-
-    func channelInactive(context: ChannelHandlerContext) { end("the server closed the connection") }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { end("\(error)") }
-
-    private func end(_ event: String, _ error: AMQP10Error? = nil) {
-        guard let channel = channel.take() else { return }
-        let reason = error.map { "\(event): \($0.summary)" } ?? event
-        heartbeats.take()?.cancel()
-        reply.take()?.fail(BenchError.setupFailed(reason))
-        onClose?(reason)
-        (onOutcome, onMessage, onReadComplete, onWritable, onClose) = (nil, nil, nil, nil, nil)
-        channel.close(promise: nil)
+    private func end(_ event: String, _ error: AMQP10Error?) {
+        end(error.map { "\(event): \($0.summary)" } ?? event)
     }
 }

@@ -4,13 +4,10 @@ package import NIOCore
 import NIOPosix
 package import Primitives
 
-/// An MQTT 5.0 client with just what loads and failover trials need. It is used on its event loop, except for the
-/// `async` methods.
+/// An MQTT 5.0 client with just what loads and failover trials need. Published messages are numbered from 1.
 ///
-/// It keeps its half of a persistent session, so `open` may be called again after a connection has ended.
-package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
-    package typealias InboundIn = ByteBuffer
-
+/// The client keeps its half of a persistent session, so `open` may be called again after a connection has ended.
+package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Sendable {
     private struct Outgoing {
         enum State { case published, released, finished }
 
@@ -21,34 +18,20 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
     /// Long enough for any outage, and short enough that an interrupted run leaves nothing behind.
     private static let sessionExpiry: UInt32 = 600
 
-    package let eventLoop: any EventLoop
-    /// Called with the number of each message that the broker has accepted or refused. Numbers start at 1.
-    package var onConfirm: ((UInt64, _ isAccepted: Bool) -> Void)?
     /// Called once for each QoS 2 message, and for each delivery of any other.
     package var onMessage: ((Publish) -> Void)?
-    package var onWritable: (() -> Void)?
-    /// Called with the reason why a connection or an attempt has ended.
-    package var onClose: ((String) -> Void)?
     /// The first thing that the broker did against the specification.
     package private(set) var violation: String?
+    /// The topic for each route of a publisher.
+    var topics: [Bytes] = []
 
     private var request: Connect
     private let qos: QoS
-    private var channel: (any Channel)?
-    /// Identifies the present attempt; nil between attempts.
-    private var attempt: Int?
-    private var attempts = 0
     private var isOpen = false
     private var receiveMaximum = 0
     /// What to do after the awaited CONNACK or SUBACK packet.
     private var onAnswer: (() -> Void)?
-    /// Completed by the operation that `perform` has started.
-    private var reply: EventLoopPromise<Void>?
     private var awaitedSubscriptions = 0
-    /// The beginning of a packet that has not arrived completely.
-    private var input = ByteBuffer()
-    private var output = ByteWriter()
-    private var isFlushDue = false
     private var outgoing = Ring<Outgoing>()
     private var firstOutgoing: UInt64 = 1
     /// The QoS 2 deliveries that wait for their PUBREL packets.
@@ -56,37 +39,31 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
 
     /// - Parameter prefetch: the Receive Maximum; 0 for the protocol's limit.
     package init(clientID: String, qos: QoS, isPersistent: Bool, prefetch: UInt16, on eventLoop: any EventLoop) {
-        (self.eventLoop, self.qos, request) = (eventLoop, qos, Connect(.v5, clientID: clientID))
+        self.qos = qos
+        request = Connect(.v5, clientID: clientID)
         request.sessionExpiry = isPersistent ? MQTTClient.sessionExpiry : 0
         request.receiveMaximum = prefetch == 0 ? .max : prefetch
+        super.init(on: eventLoop)
     }
 
     // MARK: Connections
 
     package func open(_ settings: ClientSettings, then opened: @escaping () -> Void) {
-        attempts += 1
-        let number = attempts
-        (attempt, onAnswer) = (number, opened)
+        onAnswer = opened
         request.user = "\(settings.virtualHost):\(settings.user)"
         request.password = Array(settings.password.utf8)
+        // The connect timeout of the settings covers the login too, so it needs a timer of its own.
+        let number = attempts + 1
         eventLoop.scheduleTask(in: .milliseconds(settings.connectTimeoutMilliseconds)) { [self] in
             if attempt == number && !isOpen { end("\(settings.host):\(settings.port) did not answer in time") }
         }
-        ClientBootstrap(group: eventLoop)
-            .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 64 << 10))
-            .channelOption(.writeBufferWaterMark, value: .init(low: 512 << 10, high: 1 << 20))
-            .connect(host: settings.host, port: settings.port).whenComplete { [self] result in
-                guard attempt == number else { return _ = result.map { $0.close(promise: nil) } }
-                do {
-                    channel = try result.get()
-                    try channel?.pipeline.syncOperations.addHandler(self)
-                    output.writeConnect(request)
-                    flush()
-                } catch {
-                    let cause = (error as? NIOConnectionError)?.connectionErrors.first?.error ?? error
-                    end("cannot connect with MQTT to \(settings.host):\(settings.port): \(cause)")
-                }
-            }
+        openSocket(to: settings, timeout: .seconds(10), readSize: 64 << 10) { error in
+            let cause = (error as? NIOConnectionError)?.connectionErrors.first?.error ?? error
+            return "cannot connect with MQTT to \(settings.host):\(settings.port): \(cause)"
+        } then: { [self] in
+            output.writeConnect(request)
+            flush()
+        }
     }
 
     package func subscribe(_ filters: [String], then subscribed: @escaping () -> Void) {
@@ -106,18 +83,13 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
     ///
     /// - Throws: `setupFailed`.
     package func perform(_ start: @escaping @Sendable (MQTTClient, @escaping () -> Void) -> Void) async throws {
-        try await eventLoop.flatSubmit { [self] () -> EventLoopFuture<Void> in
-            let promise = eventLoop.makePromise(of: Void.self)
-            let timer = eventLoop.scheduleTask(in: .seconds(30)) { self.end("the server did not answer") }
-            reply = promise
-            start(self) { self.reply.take()?.succeed() }
-            return promise.futureResult.always { _ in timer.cancel() }
-        }.get()
+        try await awaitReply(timeout: .seconds(30)) { start(self, self.completeRequest) }
     }
 
     /// Disconnects without calling `onClose`, and tells the broker to discard the session.
-    package func close() {
-        (onConfirm, onMessage, onWritable, onClose) = (nil, nil, nil, nil)
+    package func disconnect() {
+        removeCallbacks()
+        onMessage = nil
         guard isOpen else { return end("") }
         output.writePacket(.disconnect) {
             $0.write([0, 5])
@@ -125,37 +97,30 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
         }
         flush()
         // Closing a socket with unread input would reset it, and the broker might not read the packet.
-        channel.take()?.close(mode: .output, promise: nil)
-        (attempt, isOpen) = (nil, false)
+        closeOutput()
+        isOpen = false
     }
 
-    /// Ends the present connection or attempt.
-    package func end(_ reason: String) {
-        guard attempt.take() != nil else { return }
-        let ended = channel.take()
-        (isOpen, onAnswer, input) = (false, nil, ByteBuffer())
-        output.removeAll()
-        ended?.close(promise: nil)
-        reply.take()?.fail(BenchError.setupFailed(reason))
-        onClose?(reason)
+    func close() async { try? await eventLoop.submit { self.disconnect() }.get() }
+
+    override func didEnd(_ reason: String) {
+        isOpen = false
+        onAnswer = nil
     }
 
     // MARK: Publishing
 
-    /// Whether the socket has room and the broker's Receive Maximum allows another message.
-    package var isWritable: Bool { isOpen && outgoing.count < receiveMaximum && channel?.isWritable == true }
+    /// Whether the socket is writable and the broker's Receive Maximum allows another message.
+    package override var isWritable: Bool { isOpen && outgoing.count < receiveMaximum && super.isWritable }
 
     package func publish(_ body: UnsafeRawBufferPointer, to topic: Bytes) {
         let message = topic.withUnsafeBytes { MQTTMessage(topic: $0, qos: qos, payload: body) }
         write(message, number: firstOutgoing + UInt64(outgoing.count), isDuplicate: false)
         if qos != .atMostOnce { outgoing.append(Outgoing(message: message)) }
-        guard !isFlushDue else { return }
-        isFlushDue = true
-        eventLoop.execute {
-            self.isFlushDue = false
-            self.flush()
-        }
+        flushSoon()
     }
+
+    func publish(_ body: UnsafeRawBufferPointer, route: Int, confirm: UInt64?) { publish(body, to: topics[route]) }
 
     private static func packetID(_ number: UInt64) -> UInt16 { UInt16((number - 1) % 65_535 + 1) }
 
@@ -165,14 +130,21 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
         output.writePublish(message, header, .v5)
     }
 
-    package func flush() {
-        guard !output.isEmpty, let channel else { return }
-        let buffer = output.withUnsafeBytes { ByteBuffer(bytes: $0) }
-        output.removeAll()
-        channel.writeAndFlush(buffer, promise: nil)
-    }
-
     // MARK: Packets
+
+    override func parse(_ bytes: UnsafeRawBufferPointer) -> Int {
+        var rest = bytes[...]
+        do throws(MQTTError) {
+            while channel != nil, let size = try Packet.size(in: .init(rebasing: rest)), size <= rest.count {
+                try handle(try Packet(UnsafeRawBufferPointer(rebasing: rest.prefix(size))))
+                rest = rest.dropFirst(size)
+            }
+        } catch {
+            violation = violation ?? error.text
+            end(error.text)
+        }
+        return rest.startIndex
+    }
 
     private func handle(_ packet: Packet) throws(MQTTError) {
         switch packet.type {
@@ -231,50 +203,7 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
             outgoing.popFirst()
             firstOutgoing += 1
         }
-        if answer.type == .pubcomp { onWritable?() } else { onConfirm?(number, !answer.reason.isError) }
-    }
-
-    // MARK: The socket
-
-    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard context.channel === channel else { return }
-        var buffer = unwrapInboundIn(data)
-        if input.readableBytes > 0 {
-            input.writeImmutableBuffer(buffer)
-            (buffer, input) = (input, ByteBuffer())
-        }
-        let number = attempt
-        let parsed = buffer.withUnsafeReadableBytes { bytes in
-            var rest = bytes[...]
-            do throws(MQTTError) {
-                while attempt == number, let size = try Packet.size(in: .init(rebasing: rest)), size <= rest.count {
-                    try handle(try Packet(UnsafeRawBufferPointer(rebasing: rest.prefix(size))))
-                    rest = rest.dropFirst(size)
-                }
-            } catch {
-                violation = violation ?? error.text
-                end(error.text)
-            }
-            return rest.startIndex
-        }
-        buffer.moveReaderIndex(forwardBy: parsed)
-        guard attempt == number, buffer.readableBytes > 0 else { return }
-        input = buffer.readerIndex > 0 ? ByteBuffer(bytes: buffer.readableBytesView) : buffer
-    }
-
-    package func channelReadComplete(context: ChannelHandlerContext) { flush() }
-
-    package func channelWritabilityChanged(context: ChannelHandlerContext) {
-        // A flush can change the writability, and the publisher must not be called from within its own flush.
-        if context.channel.isWritable { eventLoop.execute { self.onWritable?() } }
-    }
-
-    package func channelInactive(context: ChannelHandlerContext) {
-        if context.channel === channel { end("the server closed the connection") }
-    }
-
-    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if context.channel === channel { end("\(error)") }
+        if answer.type == .pubcomp { onWritable?() } else { onConfirms?(number...number, !answer.reason.isError) }
     }
 }
 

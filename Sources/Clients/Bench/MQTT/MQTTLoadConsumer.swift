@@ -28,5 +28,5 @@ struct MQTTLoadConsumer: LoadConsumer {
     /// The client acknowledges every message as it arrives.
     func acknowledge() {}
 
-    func close() async { try? await client.eventLoop.submit { client.close() }.get() }
+    func close() async { await client.close() }
 }

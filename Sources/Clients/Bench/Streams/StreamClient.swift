@@ -1,18 +1,14 @@
 import AMQP10
 package import AMQPClient
 package import NIOCore
-import NIOPosix
 import Primitives
 import StreamProtocol
 
-/// A stream protocol connection with just what the measuring tools need. It is used on its event loop, except for the
-/// `async` methods. Every error ends the connection, including a refused request or message.
+/// A stream protocol connection with just what the measuring tools need. Every error ends the connection, including a
+/// refused request or message.
 ///
-/// Published messages collect in one frame for each publisher, which is written at the end of a read or of the event
-/// loop's turn.
-package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
-    package typealias InboundIn = ByteBuffer
-
+/// Published messages collect in one frame for each publisher, and are confirmed by their publishing IDs.
+package final class StreamClient: ClientSocket, PublisherConnection, @unchecked Sendable {
     /// The messages of one publisher that have not been framed yet.
     private final class Batch {
         var entries = ByteWriter()
@@ -27,25 +23,13 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
     /// The number of chunks that the server may send ahead to each subscription.
     private static let credit: UInt16 = 10
 
-    package let eventLoop: any EventLoop
-    /// Called with each run of consecutive publishing IDs that were confirmed.
-    package var onConfirms: ((ClosedRange<UInt64>) -> Void)?
     /// Called with the subscription, the offset and the body of each message.
     package var onMessage: ((UInt8, UInt64, UnsafeRawBufferPointer) -> Void)?
-    package var onWritable: (() -> Void)?
-    /// Called once, with the reason why the connection has ended or could not be opened.
-    package var onClose: ((String) -> Void)?
     /// Set if the connection ended because the server sent invalid data.
     package private(set) var violation: String?
 
     private let settings: ClientSettings
-    /// Nil before the socket is connected and after it has closed.
-    private var channel: (any Channel)?
     private var endReason: String?
-    /// The beginning of a frame that has not arrived completely.
-    private var input = ByteBuffer()
-    private var output = ByteWriter()
-    private var isFlushDue = false
     /// By publisher ID.
     private var batches: [Batch] = []
     /// By subscription ID. The first chunk may begin before the requested offset, and those messages are dropped.
@@ -54,12 +38,10 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
     private var requests: [UInt32: (timer: Scheduled<Void>, completion: (StreamCode) -> Void)] = [:]
     /// Continues the handshake after the server's Tune.
     private var onTune: (() -> Void)?
-    /// Completed when the call that `perform` waits for has succeeded.
-    private var waiter: EventLoopPromise<Void>?
 
     package init(settings: ClientSettings, on eventLoop: any EventLoop) {
         self.settings = settings
-        self.eventLoop = eventLoop
+        super.init(on: eventLoop)
     }
 
     /// Connects and logs in.
@@ -80,13 +62,9 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
     ///
     /// - Throws: `setupFailed` if the connection ends first.
     func perform(_ call: @escaping @Sendable (StreamClient, @escaping () -> Void) -> Void) async throws {
-        try await eventLoop.flatSubmit { [self] () -> EventLoopFuture<Void> in
-            if let endReason { return eventLoop.makeFailedFuture(BenchError.setupFailed(endReason)) }
-            let promise = eventLoop.makePromise(of: Void.self)
-            waiter = promise
-            call(self) { self.waiter.take()?.succeed() }
-            return promise.futureResult
-        }.get()
+        try await awaitReply { [self] in
+            if let endReason { failRequest(endReason) } else { call(self, completeRequest) }
+        }
     }
 
     /// Disconnects in an orderly way, without calling `onClose`.
@@ -98,17 +76,13 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
         try? await eventLoop.submit { self.end("the client closed the connection") }.get()
     }
 
-    /// Closes the socket at once and calls `onClose`.
-    package func end(_ reason: String) {
-        guard endReason == nil else { return }
+    override func didEnd(_ reason: String) {
         endReason = reason
-        let (channel, onClose) = (self.channel.take(), self.onClose.take())
         for request in requests.values { request.timer.cancel() }
         requests = [:]
-        (onConfirms, onMessage, onWritable, onTune) = (nil, nil, nil, nil)
-        waiter.take()?.fail(BenchError.setupFailed(reason))
-        onClose?(reason)
-        channel?.close(promise: nil)
+        removeCallbacks()
+        onMessage = nil
+        onTune = nil
     }
 
     // MARK: Requests
@@ -123,13 +97,7 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
                 next()
             }
         }
-        ClientBootstrap(group: eventLoop)
-            .connectTimeout(timeout)
-            .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 256 << 10))
-            .channelOption(.writeBufferWaterMark, value: .init(low: 512 << 10, high: 1 << 20))
-            .channelInitializer { $0.pipeline.addHandler(self) }
-            .connect(host: settings.host, port: settings.port)
-            .whenFailure { self.end("cannot connect: \($0)") }
+        openSocket(to: settings, describe: { "cannot connect: \($0)" }, then: logIn)
     }
 
     private func logIn() {
@@ -177,8 +145,6 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
 
     // MARK: Output
 
-    package var isWritable: Bool { channel?.isWritable ?? false }
-
     /// Publishes a body as one AMQP 1.0 data section. The publisher must have been declared.
     package func publish(_ body: UnsafeRawBufferPointer, publisher: UInt8, id: UInt64) {
         let batch = batches[Int(publisher)]
@@ -188,12 +154,11 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
             $0.writeAMQP10(binary: body)
         }
         batch.count += 1
-        guard !isFlushDue else { return }
-        isFlushDue = true
-        eventLoop.execute {
-            self.isFlushDue = false
-            self.flush()
-        }
+        flushSoon()
+    }
+
+    func publish(_ body: UnsafeRawBufferPointer, route: Int, confirm: UInt64?) {
+        publish(body, publisher: UInt8(route), id: confirm ?? 0)
     }
 
     private func writeFrame(of publisher: UInt8) {
@@ -206,31 +171,14 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
         batch.count = 0
     }
 
-    package func flush() {
+    package override func flush() {
         for publisher in batches.indices { writeFrame(of: UInt8(publisher)) }
-        guard !output.isEmpty else { return }
-        let buffer = output.withUnsafeBytes { ByteBuffer(bytes: $0) }
-        output.removeAll()
-        channel?.writeAndFlush(buffer, promise: nil)
+        super.flush()
     }
 
     // MARK: Input
 
-    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        var buffer = unwrapInboundIn(data)
-        if input.readableBytes > 0 {
-            input.writeImmutableBuffer(buffer)
-            buffer = input
-            input = ByteBuffer()
-        }
-        buffer.moveReaderIndex(forwardBy: buffer.withUnsafeReadableBytes { parse($0) })
-        if buffer.readableBytes > 0 {
-            input = buffer.readerIndex > 0 ? ByteBuffer(bytes: buffer.readableBytesView) : buffer
-        }
-    }
-
-    /// Returns the number of bytes that belonged to complete frames.
-    private func parse(_ bytes: UnsafeRawBufferPointer) -> Int {
+    override func parse(_ bytes: UnsafeRawBufferPointer) -> Int {
         var offset = 0
         do throws(DecodingFailure) {
             while endReason == nil, let frame = try StreamFrame(in: bytes, at: offset) {
@@ -275,7 +223,7 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
         while start < frame.count {
             var last = start
             while last + 1 < frame.count && frame[last] < .max && frame[last + 1] == frame[last] + 1 { last += 1 }
-            onConfirms?(frame[start]...frame[last])
+            onConfirms?(frame[start]...frame[last], true)
             start = last + 1
         }
     }
@@ -314,21 +262,4 @@ package final class StreamClient: ChannelInboundHandler, @unchecked Sendable {
         default: throw .invalid("data section")
         }
     }
-
-    package func channelActive(context: ChannelHandlerContext) {
-        guard endReason == nil else { return context.close(promise: nil) }
-        channel = context.channel
-        logIn()
-    }
-
-    package func channelReadComplete(context: ChannelHandlerContext) { flush() }
-
-    package func channelWritabilityChanged(context: ChannelHandlerContext) {
-        // A flush can change the writability, and the publisher must not be called from within its own flush.
-        if context.channel.isWritable { eventLoop.execute { self.onWritable?() } }
-    }
-
-    package func channelInactive(context: ChannelHandlerContext) { end("the server closed the connection") }
-
-    package func errorCaught(context: ChannelHandlerContext, error: any Error) { end("\(error)") }
 }

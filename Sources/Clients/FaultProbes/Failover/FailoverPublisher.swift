@@ -127,7 +127,7 @@ final class FailoverPublisher: @unchecked Sendable {
     /// resent message by it.
     private func opened(_ client: StreamClient) {
         client.onWritable = { self.send() }
-        client.onConfirms = { self.confirmed($0, positive: true) }
+        client.onConfirms = { self.confirmed($0, positive: $1) }
         let oldest = board.ledger.oldestUnconfirmed
         resume(with: .stream(client), firstConfirm: oldest + 1, resending: Array(oldest..<board.ledger.count))
     }
@@ -135,7 +135,7 @@ final class FailoverPublisher: @unchecked Sendable {
     /// The client's session resends unfinished messages itself, and they keep their numbers.
     private func opened(_ client: MQTTClient) {
         client.onWritable = { self.send() }
-        client.onConfirm = { self.confirmed($0...$0, positive: $1) }
+        client.onConfirms = { self.confirmed($0, positive: $1) }
         (sender, lastHeard, connections) = (.mqtt(client, topic: Bytes(board.queue)), .now(), connections + 1)
         send()
     }

@@ -111,7 +111,7 @@ final class FailoverTrial: @unchecked Sendable {
         let client = MQTTClient(
             clientID: board.queue, qos: .exactlyOnce, isPersistent: true, prefetch: 0, on: eventLoop)
         try await client.perform { $0.open(address, then: $1) }
-        try await eventLoop.submit { client.close() }.get()
+        try await eventLoop.submit { client.disconnect() }.get()
         report.server = try await ServerIdentity.ask(options.addresses[0], on: eventLoop)
     }
 
