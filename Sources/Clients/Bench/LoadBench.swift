@@ -191,26 +191,26 @@ private final class LoadRun: @unchecked Sendable {
     // MARK: Load
 
     private func drive() async throws {
-        let (publisherSide, consumerSide, all) = (publisherSide, consumerSide, publishers)
-        try await publisherLoop.submit {
+        try await publisherLoop.submit { [publisherSide, publishers] in
             publisherSide.start = .now()
-            for publisher in all { publisher.begin() }
+            for publisher in publishers { publisher.begin() }
         }.get()
         guard try await pass(options.warmup) else { return }
-        let cpuBefore = (server: ProcessUsage.total(options.processes), own: ProcessUsage.ownCPUSeconds)
+        let cpuBefore = ProcessUsage.total(options.processes)
+        let ownCPUBefore = ProcessUsage.ownCPUSeconds
         let began = Instant.now()
-        try await publisherLoop.submit { publisherSide.isMeasuring = true }.get()
-        try await consumerLoop.submit { consumerSide.isMeasuring = true }.get()
+        try await publisherLoop.submit { self.publisherSide.isMeasuring = true }.get()
+        try await consumerLoop.submit { self.consumerSide.isMeasuring = true }.get()
         let first = try await counts()
         _ = try await pass(options.seconds, sampling: first)
         let last = try await counts()
         report.measured = Instant.now() - began
         rates(from: first, to: last)
-        try await publisherLoop.submit { publisherSide.isStopped = true }.get()
+        try await publisherLoop.submit { self.publisherSide.isStopped = true }.get()
         let end = try await drain()
         let cpuAfter = ProcessUsage.total(options.processes)
-        report.clientCPUSeconds = ProcessUsage.ownCPUSeconds - cpuBefore.own
-        guard let before = cpuBefore.server, let cpuAfter else { return }
+        report.clientCPUSeconds = ProcessUsage.ownCPUSeconds - ownCPUBefore
+        guard let before = cpuBefore, let cpuAfter else { return }
         report.serverCPUSeconds = cpuAfter.cpuSeconds - before.cpuSeconds
         report.serverResidentBytes = cpuAfter.residentBytes
         let messages = end.accepted(options) - first.accepted(options)
@@ -221,13 +221,12 @@ private final class LoadRun: @unchecked Sendable {
 
     /// Publishes a backlog, then consumes it.
     private func fillAndDrain() async throws {
-        let (publisherSide, consumerSide, all) = (publisherSide, consumerSide, publishers)
         let before = ProcessUsage.total(options.processes)
         let began = Instant.now()
-        try await publisherLoop.submit {
+        try await publisherLoop.submit { [publisherSide, publishers] in
             publisherSide.start = .now()
             publisherSide.isMeasuring = true
-            for publisher in all { publisher.begin() }
+            for publisher in publishers { publisher.begin() }
         }.get()
         let options = options
         let filled = try await progress(until: { $0.arePublishersDone }, of: { $0.accepted(options) })
@@ -240,7 +239,7 @@ private final class LoadRun: @unchecked Sendable {
             report.serverCPUPerMillion = (after.cpuSeconds - before.cpuSeconds) * 1e6 / Double(filled.published)
         }
         guard filled.failure == nil, options.consumers > 0 else { return }
-        try await consumerLoop.submit { consumerSide.isMeasuring = true }.get()
+        try await consumerLoop.submit { self.consumerSide.isMeasuring = true }.get()
         let drained = Instant.now()
         do {
             try await connectConsumers()
@@ -310,13 +309,12 @@ private final class LoadRun: @unchecked Sendable {
     }
 
     private func counts() async throws -> Counts {
-        let (publisherSide, consumerSide, publishers) = (publisherSide, consumerSide, publishers)
-        var counts = try await publisherLoop.submit {
+        var counts = try await publisherLoop.submit { [publisherSide, publishers] in
             Counts(
                 published: publisherSide.published, confirmed: publisherSide.confirmed, nacked: publisherSide.nacked,
                 arePublishersDone: publishers.allSatisfy(\.isDone), failure: publisherSide.failure)
         }.get()
-        let consumed = try await consumerLoop.submit {
+        let consumed = try await consumerLoop.submit { [consumerSide] in
             Counts(
                 delivered: consumerSide.delivered, distinct: consumerSide.distinct,
                 areReadersCaughtUp: consumerSide.streams.allSatisfy(\.isCaughtUp), failure: consumerSide.failure)
@@ -331,20 +329,19 @@ private final class LoadRun: @unchecked Sendable {
     // MARK: Afterwards
 
     private func judge() async {
-        let (publisherSide, consumerSide, publishers) = (publisherSide, consumerSide, publishers)
-        try? await publisherLoop.submit {
+        try? await publisherLoop.submit { [publisherSide] in
             self.report.confirmLatency = publisherSide.latencies.summary
             self.report.longestConfirmGap = publisherSide.gaps.longest.length
             self.report.worstLag = publisherSide.worstLag
             self.report.nacked = publisherSide.nacked
             self.report.blockedCount = publisherSide.blockedCount
         }.get()
-        let sent = (try? await publisherLoop.submit { publishers.map(\.log) }.get()) ?? []
-        try? await consumerLoop.submit {
+        let sent = (try? await publisherLoop.submit { self.publishers.map(\.log) }.get()) ?? []
+        try? await consumerLoop.submit { [consumerSide] in
             self.report.deliveryLatency = consumerSide.latencies.summary
             self.report.longestDeliveryGap = consumerSide.gaps.longest.length
         }.get()
-        let received = (try? await consumerLoop.submit { consumerSide.logs }.get()) ?? []
+        let received = (try? await consumerLoop.submit { self.consumerSide.logs }.get()) ?? []
         let withoutConfirms = options.confirmWindow == 0
         for (publishes, deliveries) in zip(sent, received) {
             var counts = Reconciliation(publishes: publishes, deliveries: deliveries)
@@ -356,10 +353,10 @@ private final class LoadRun: @unchecked Sendable {
             report.integrity = report.integrity + counts
         }
         let (corrupt, foreign) =
-            (try? await consumerLoop.submit { (consumerSide.corrupt, consumerSide.foreign) }.get()) ?? (0, 0)
+            (try? await consumerLoop.submit { (self.consumerSide.corrupt, self.consumerSide.foreign) }.get()) ?? (0, 0)
         report.integrity.corrupt = corrupt
         report.integrity.foreign = foreign
-        let streams = (try? await consumerLoop.submit { consumerSide.streams }.get()) ?? []
+        let streams = (try? await consumerLoop.submit { self.consumerSide.streams }.get()) ?? []
         report.integrity.offsets = OffsetFindings.sum(streams.map { $0.findings(now: .now()) })
         report.failure = (try? await counts())?.failure
     }

@@ -139,11 +139,13 @@ package struct MessageBody: Sendable {
     /// The filler has several parts if it wraps around the end of the pool.
     private func forEachFillerPart(for checksum: UInt32, _ use: (_ offset: Int, UnsafeRawBufferPointer) -> Void) {
         Self.pool.withUnsafeBytes { pool in
-            var (offset, start) = (stampSize, Int(checksum) % pool.count)
+            var offset = stampSize
+            var start = Int(checksum) % pool.count
             while offset < size {
                 let count = min(size - offset, pool.count - start)
                 use(offset, UnsafeRawBufferPointer(rebasing: pool[start..<start + count]))
-                (offset, start) = (offset + count, 0)
+                offset += count
+                start = 0
             }
         }
     }

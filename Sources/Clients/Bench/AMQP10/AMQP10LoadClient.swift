@@ -46,7 +46,8 @@ final class AMQP10LoadClient: ClientSocket, PublisherConnection, @unchecked Send
     ///
     /// - Throws: `setupFailed`.
     func attach(as role: AMQP10Role, queue: String, isSettled: Bool) async throws {
-        let (address, mode) = ("/queues/\(queue)", isSettled ? SenderSettleMode.settled : .unsettled)
+        let address = "/queues/\(queue)"
+        let mode = isSettled ? SenderSettleMode.settled : .unsettled
         let attach: Performative.Attach =
             role == .sender
             ? .sender(name: queue, to: address, mode: mode) : .receiver(name: queue, from: address, mode: mode)

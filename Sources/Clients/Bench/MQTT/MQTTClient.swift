@@ -126,7 +126,8 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
 
     private func write(_ message: MQTTMessage, number: UInt64, isDuplicate: Bool) {
         var header = PublishHeader(qos: qos)
-        (header.packetID, header.isDuplicate) = (MQTTClient.packetID(number), isDuplicate)
+        header.packetID = MQTTClient.packetID(number)
+        header.isDuplicate = isDuplicate
         output.writePublish(message, header, .v5)
     }
 
@@ -179,7 +180,8 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
         guard answer.properties[.maximumQoS]?.integer ?? 2 >= qos.rawValue else {
             return end("the server does not support QoS \(qos.rawValue)")
         }
-        (isOpen, request.cleanStart) = (true, request.sessionExpiry == 0)
+        isOpen = true
+        request.cleanStart = request.sessionExpiry == 0
         receiveMaximum = Int(answer.properties[.receiveMaximum]?.integer ?? 65_535)
         for (number, item) in zip(firstOutgoing..., outgoing) {
             switch item.state {
@@ -196,7 +198,8 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
         guard index < outgoing.count, outgoing[index].state == (answer.type == .pubcomp ? .released : .published) else {
             throw .violation("the server sent an unexpected \(answer.type.name) packet")
         }
-        let (number, isReleased) = (firstOutgoing + UInt64(index), answer.type == .pubrec && !answer.reason.isError)
+        let number = firstOutgoing + UInt64(index)
+        let isReleased = answer.type == .pubrec && !answer.reason.isError
         outgoing[index].state = isReleased ? .released : .finished
         if isReleased { output.writeAcknowledgement(.pubrel, answer.packetID, .success, .v5) }
         while outgoing.first?.state == .finished {

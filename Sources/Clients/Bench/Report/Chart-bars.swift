@@ -70,7 +70,8 @@ extension Chart {
         let most = Double(max(1, counts.max() ?? 1))
         let labelEvery = Int(48 / slot) + 1
         for bin in 0...counts.count {
-            let (x, edge) = (left + slot * Double(bin), first + UInt64(bin) * binWidth)
+            let x = left + slot * Double(bin)
+            let edge = first + UInt64(bin) * binWidth
             chart.rule(x1: x, y1: bottom, x2: x, y2: bottom + 4, colour: Colour.grey.rawValue)
             if bin % labelEvery == 0 { chart.text(edge.grouped, x: x, y: bottom + 17, anchor: "middle") }
             guard bin < counts.count, counts[bin] > 0 else { continue }

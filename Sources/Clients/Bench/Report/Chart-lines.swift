@@ -45,7 +45,10 @@ extension Chart {
         y yLabel: String, width: Int = wide
     ) -> Chart {
         var chart = Chart(width: width, height: 250, caption: caption)
-        let (left, right, top, bottom) = (72.0, Double(width) - 20, 38.0, 210.0)
+        let left = 72.0
+        let right = Double(width) - 20
+        let top = 38.0
+        let bottom = 210.0
         let points = lines.flatMap(\.points)
         let x = Axis(
             min(0, points.map(\.x).min() ?? 0), points.map(\.x).max() ?? 1, from: left, to: right,

@@ -243,7 +243,8 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
                 let body = try Self.body(of: UnsafeRawBufferPointer(rebasing: chunk.data[entry.payload]))
                 onMessage?(chunk.subscription, offset, body)
             }
-            (position, offset) = (entry.payload.upperBound, offset &+ 1)
+            position = entry.payload.upperBound
+            offset &+= 1
         }
         StreamClientFrame.credit(subscription: chunk.subscription, chunks: 1).encode(into: &output)
     }
