@@ -21,7 +21,9 @@ class RotatingClient: @unchecked Sendable {
     var onTick: (() -> Void)?
 
     init(addresses: [ClientSettings], retryMilliseconds: Int64, eventLoop: any EventLoop) {
-        (self.addresses, retryDelay, self.eventLoop) = (addresses, .milliseconds(retryMilliseconds), eventLoop)
+        self.addresses = addresses
+        retryDelay = .milliseconds(retryMilliseconds)
+        self.eventLoop = eventLoop
     }
 
     func connect(to address: ClientSettings) { preconditionFailure("a subclass must open the connection") }
@@ -37,7 +39,8 @@ class RotatingClient: @unchecked Sendable {
     final func ended(_ reason: String) {
         lastError = reason
         if isOpen {
-            (isOpen, losses) = (false, losses + 1)
+            isOpen = false
+            losses += 1
             onLoss()
         }
         eventLoop.scheduleTask(in: retryDelay) { self.connectToNext() }

@@ -136,7 +136,9 @@ final class FailoverPublisher: @unchecked Sendable {
     private func opened(_ client: MQTTClient) {
         client.onWritable = { self.send() }
         client.onConfirms = { self.confirmed($0, positive: $1) }
-        (sender, lastHeard, connections) = (.mqtt(client, topic: Bytes(board.queue)), .now(), connections + 1)
+        sender = .mqtt(client, topic: Bytes(board.queue))
+        lastHeard = .now()
+        connections += 1
         send()
     }
 

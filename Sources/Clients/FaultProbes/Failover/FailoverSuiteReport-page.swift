@@ -138,7 +138,8 @@ extension FailoverSuiteReport {
         var start = trial.outageBegan.inMilliseconds
         let length = trial.unavailability ?? .zero
         for stage in trial.outageStages?.all ?? [("unavailable", .grey, length)] {
-            let (end, label) = (start + stage.length.inMilliseconds, "\(stage.name) \(stage.length.phrase)")
+            let end = start + stage.length.inMilliseconds
+            let label = "\(stage.name) \(stage.length.phrase)"
             bands.append(Chart.Band(label, stage.colour, from: start, to: end, detail: label))
             start = end
         }

@@ -221,7 +221,8 @@ final class FailoverTrial: @unchecked Sendable {
 
     /// Without an event journal, only traffic shows that a gap which began after the first new confirm has ended.
     private func awaitTraffic() async throws {
-        let (board, now) = (board, Instant.now())
+        let board = board
+        let now = Instant.now()
         if try await !wait(on: eventLoop, seconds: options.maximumOutage, until: { board.ledger.isServed(since: now) })
         {
             report.problems.append("no recovery within \(options.maximumOutage.fixed(0)) s")

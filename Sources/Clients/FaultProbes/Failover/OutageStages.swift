@@ -19,7 +19,9 @@ package struct OutageStages: Hashable, Sendable {
         let (start, end) = (Instant.zero + began, Instant.zero + began + length)
         let noticed = min(end, max(start, .zero + noticed))
         let elected = min(end, max(noticed, .zero + elected))
-        (detection, election, recovery) = (noticed - start, elected - noticed, end - elected)
+        detection = noticed - start
+        election = elected - noticed
+        recovery = end - elected
     }
 
     /// The mean of two trials' stages.

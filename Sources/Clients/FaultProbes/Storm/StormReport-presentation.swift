@@ -140,7 +140,8 @@ extension StormReport {
             Chart.Band("fault", .orange, from: $0.began.inSeconds, to: $0.ended.inSeconds, detail: $0.faults)
         }
         page.heading("Timeline")
-        let (rates, slowest) = (Chart.Line("", .ink, timeline.rates), Chart.Line("", .ink, timeline.slowest))
+        let rates = Chart.Line("", .ink, timeline.rates)
+        let slowest = Chart.Line("", .ink, timeline.slowest)
         page.charts([.lines("Throughput", [rates], bands: bands, x: "seconds", y: "confirms/s")])
         page.charts([.lines("Slowest confirm", [slowest], bands: bands, x: "seconds", y: "confirm latency (ms)")])
         let shown = isCut ? Array(history.sorted { $0.outage > $1.outage }.prefix(Self.roundLimit)) : history

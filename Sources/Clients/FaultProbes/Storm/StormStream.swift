@@ -35,7 +35,8 @@ final class StormStream: @unchecked Sendable {
         checker.allowsTrackingRecords = server.isRabbitMQ
         let stream = board.queues[queue].name
         for number in 0..<Self.readerCount {
-            let (first, name) = (queue + number, "storm reader \(number) of \(stream)")
+            let first = queue + number
+            let name = "storm reader \(number) of \(stream)"
             let reader: StreamReader
             if number == 1 && !options.streamAddresses.isEmpty {
                 let addresses = AMQPProbeClient.rotated(options.streamAddresses, first: first, name: name)
@@ -57,7 +58,8 @@ final class StormStream: @unchecked Sendable {
     /// The first reader to receive an offset delivers and acknowledges its message in the ledger, which finds lost,
     /// duplicated and reordered messages as it does for a queue.
     private func received(_ body: UnsafeRawBufferPointer, offset: UInt64, reader: Int) {
-        let (stamp, now) = (board.stamp(of: body), Instant.now())
+        let stamp = board.stamp(of: body)
+        let now = Instant.now()
         guard checker.record(stamp, offset: offset, reader: reader, now: now) else { return }
         // A slow reader may still receive messages that a faster one skipped because they had expired.
         let consumer = offset + 1 == checker.end ? 0 : 1 + reader
