@@ -40,7 +40,8 @@ package struct Cluster: Sendable {
     /// Under `sudo`, the scripts of release 0.2.0 created these as root. A node's data may be frozen, so it is
     /// reclaimed only when it is needed.
     private func reclaimFiles() throws(LocalFailure) {
-        let (nodes, secrets) = (configuredNodes, ClusterSecrets(self))
+        let nodes = configuredNodes
+        let secrets = ClusterSecrets(self)
         guard !nodes.isEmpty else { return }
         try Privileges.reclaim(nodes.map(\.directory) + [secrets.peerSecret, secrets.key, secrets.certificate, report])
     }

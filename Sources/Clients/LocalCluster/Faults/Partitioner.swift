@@ -20,7 +20,8 @@ package struct Partitioner {
     /// - Parameter name: keeps the cut apart from others with the same scope.
     package func arm(_ scope: NetworkScope, name: String? = nil) throws(LocalFailure) -> () throws(LocalFailure) -> Void
     {
-        let (name, relay) = (name ?? scope.name, RelayControl(cluster))
+        let name = name ?? scope.name
+        let relay = RelayControl(cluster)
         guard usesRelay else { return try PacketFilter(cluster).arm(scope.directions, name: name) }
         return { () throws(LocalFailure) in try relay.set(.cut, on: scope.directions, name: "cut \(name)") }
     }

@@ -29,7 +29,8 @@ struct ClusterSecrets {
     private func createCertificate() throws(LocalFailure) {
         let failure = LocalFailure.failed("libcrypto could not create a certificate")
         var pair: OpaquePointer?
-        let (generator, x509) = (EVP_PKEY_CTX_new_id(EVP_PKEY_EC, nil), X509_new())
+        let generator = EVP_PKEY_CTX_new_id(EVP_PKEY_EC, nil)
+        let x509 = X509_new()
         defer {
             EVP_PKEY_CTX_free(generator)
             EVP_PKEY_free(pair)

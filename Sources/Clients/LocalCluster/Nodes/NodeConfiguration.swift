@@ -82,7 +82,8 @@ struct NodeConfiguration {
         var check = Subprocess([cluster.executable, "config", "check", "--config", draft])
         check.environment = cluster.environmentOfNodes
         let result = try check.run()
-        let (location, offset) = ("error: \(draft):", contents.dropLast(extra.count).count { $0 == UInt8(ascii: "\n") })
+        let location = "error: \(draft):"
+        let offset = contents.dropLast(extra.count).count { $0 == UInt8(ascii: "\n") }
         for line in result.output.split(separator: "\n") where result.status != 0 && line.hasPrefix(location) {
             let rest = line.dropFirst(location.count)
             guard let number = Int(rest.prefix(while: \.isNumber)), number > offset else { continue }

@@ -77,7 +77,8 @@ package struct Startup {
     private func grow(_ cluster: Cluster, to size: Int, _ configuration: NodeConfiguration) throws(LocalFailure)
         -> [Int]
     {
-        let (members, added) = (cluster.members, newNumbers(in: cluster, size: size))
+        let members = cluster.members
+        let added = newNumbers(in: cluster, size: size)
         for node in added.map(cluster.node) {
             if node.isRemoved {
                 Output.say(
@@ -124,7 +125,8 @@ package struct Startup {
 
     /// Fails before anything is created if a node could not start, and warns if it would lack another protocol.
     private func checkPorts(of cluster: Cluster, size: Int, _ configuration: NodeConfiguration) throws(LocalFailure) {
-        let (members, added) = (cluster.members, newNumbers(in: cluster, size: size))
+        let members = cluster.members
+        let added = newNumbers(in: cluster, size: size)
         var missing: [String] = []
         func advice() -> String {
             guard let free = Ports.findFree(nodes: members.count + added.count, keepsClaim: false) else { return "" }

@@ -82,7 +82,8 @@ final class RelayedConnection {
 
     /// The connection leaves from the dialling node's address, so that the other one sees no difference.
     private func connect(_ network: inout RelayNetwork) {
-        let (file, direction) = (LoopbackSocket.make(blocks: false), sides[0].direction)
+        let file = LoopbackSocket.make(blocks: false)
+        let direction = sides[0].direction
         guard file >= 0 else { return close(resets: true) }
         sides[1].file = file
         LoopbackSocket.set(TCP_NODELAY, Int32(1), of: file, level: Int32(IPPROTO_TCP))

@@ -50,7 +50,8 @@ package struct Subprocess {
         let variables = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer { for text in words + variables { free(text) } }
         // A node reloads its certificates at SIGHUP, and must survive one that comes before it is ready for that.
-        var (ignoring, previous) = (sigaction(), sigaction())
+        var ignoring = sigaction()
+        var previous = sigaction()
         ignoring.__sigaction_handler.sa_handler = SIG_IGN
         if attachment == .daemon { sigaction(SIGHUP, &ignoring, &previous) }
         defer { if attachment == .daemon { sigaction(SIGHUP, &previous, nil) } }
@@ -84,7 +85,8 @@ package struct Subprocess {
 
     /// Starts it with pipes for its input and its output.
     func open() throws(LocalFailure) -> PipedProcess {
-        var (input, output): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
+        var input: [Int32] = [-1, -1]
+        var output: [Int32] = [-1, -1]
         guard pipe(&input) == 0, pipe(&output) == 0 else { throw .system("create a pipe") }
         defer {
             close(input[0])
