@@ -76,7 +76,8 @@ extension ClusterReport {
             let ranges = (replica["missing_offsets"]?.array ?? []).map {
                 ($0.array ?? []).map(\.text).joined(separator: " to ")
             }
-            let (name, vhost) = (replica["name"]?.text ?? "", replica["vhost"]?.text ?? "")
+            let name = replica["name"]?.text ?? ""
+            let vhost = replica["vhost"]?.text ?? ""
             let count = replica["missing_messages"]?.integer ?? 0
             return "The replica of '\(name)' in virtual host '\(vhost)' on \(view.names[replica["node"]?.text ?? ""]) "
                 + "lacks \(count) \(count == 1 ? "message" : "messages")"
@@ -90,8 +91,8 @@ extension ClusterReport {
 
     private var failedLinkNotes: [String] {
         [
-            (failedLinks.shovels, "shovel", "shovel list"),
-            (failedLinks.federation, "federation link", "federation status"),
+            (failedShovels, "shovel", "shovel list"),
+            (failedFederationLinks, "federation link", "federation status"),
         ]
         .filter { $0.0 > 0 }.map { count, noun, command in
             "\(count) \(count == 1 ? "\(noun) has" : "\(noun)s have") failed. 'warren \(command)' shows why."

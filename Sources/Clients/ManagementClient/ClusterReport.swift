@@ -8,8 +8,9 @@ package struct ClusterReport: Sendable {
     /// Covers all queues, including those that are not shown.
     let leaders: QueueLeaders
     let page: QueuePage
-    /// The shovels and federation links that have failed. They do not make the cluster unhealthy.
-    private(set) var failedLinks = (shovels: 0, federation: 0)
+    /// Failed shovels and federation links do not make the cluster unhealthy.
+    private(set) var failedShovels = 0
+    private(set) var failedFederationLinks = 0
     /// The first few replicas of streams and histories that lack messages, as `/api/warren/health` lists them.
     private(set) var incompleteReplicas: [JSON] = []
 
@@ -60,7 +61,8 @@ package struct ClusterReport: Sendable {
             let health = try await client.get(["warren", "health"])
             incompleteReplicas = health["incomplete_replicas"]?.array ?? []
             let counts = health["failed_links"]
-            failedLinks = (Int(counts?["shovels"]?.integer ?? 0), Int(counts?["federation_links"]?.integer ?? 0))
+            failedShovels = Int(counts?["shovels"]?.integer ?? 0)
+            failedFederationLinks = Int(counts?["federation_links"]?.integer ?? 0)
         } catch {
             // A node without this path has no streams or links.
             guard case .refused(404, _) = error else { throw error }
@@ -172,7 +174,7 @@ package struct ClusterReport: Sendable {
 
     /// What needs attention although the cluster is healthy.
     var warnings: [String] {
-        let count = failedLinks.shovels + failedLinks.federation
+        let count = failedShovels + failedFederationLinks
         return alarmClauses + (count == 0 ? [] : ["\(count) \(count == 1 ? "link has" : "links have") failed"])
     }
 
@@ -201,8 +203,8 @@ package struct ClusterReport: Sendable {
         members["unstarted_links"] = overview["unstarted_links"]
         members["incomplete_replicas"] = incompleteReplicas.isEmpty ? nil : .array(incompleteReplicas)
         members["failed_links"] = [
-            "shovels": .integer(Int64(failedLinks.shovels)),
-            "federation_links": .integer(Int64(failedLinks.federation)),
+            "shovels": .integer(Int64(failedShovels)),
+            "federation_links": .integer(Int64(failedFederationLinks)),
         ]
         members["configuration_faults"] = overview["configuration_faults"]
         if let paging = page.paging {

@@ -26,13 +26,19 @@ package struct QueueReplay: Sendable {
     ///   - request: the members of the API's request that give the range and the destination.
     package init(_ client: ManagementClient, queue: [String], _ request: [String: JSON]) async throws(ManagementFailure)
     {
-        (self.client, path) = (client, queue + ["replay"])
+        self.client = client
+        path = queue + ["replay"]
         let plan = try await client.post(path, .object(request.merging(["dry_run": true]) { $1 }))
         guard let id = plan["id"]?.integer, let destination = plan["destination"]?.string,
             let start = plan["next_offset"]?.integer, let end = plan["end_offset"]?.integer
         else { throw .malformed("the answer does not describe a replay") }
-        (self.id, self.destination, startOffset, endOffset, nextOffset) = (id, destination, start, end, start)
-        (firstTime, removed) = (plan["first_timestamp"]?.integer, plan["removed"]?.integer ?? 0)
+        self.id = id
+        self.destination = destination
+        startOffset = start
+        endOffset = end
+        nextOffset = start
+        firstTime = plan["first_timestamp"]?.integer
+        removed = plan["removed"]?.integer ?? 0
     }
 
     package var left: Int64 { endOffset - nextOffset }

@@ -41,7 +41,8 @@ package enum StreamListing {
 
     /// The extent of a stream, followed by a row for each stored offset and each connected consumer.
     package static func offsets(_ stream: JSON) -> String {
-        let (first, next) = (stream["first_offset"]?.integer ?? 0, stream["next_offset"]?.integer ?? 0)
+        let first = stream["first_offset"]?.integer ?? 0
+        let next = stream["next_offset"]?.integer ?? 0
         let extent =
             first == next
             ? "The stream is empty. Its next offset is \(next)." : "The stream holds offsets \(first) to \(next - 1)."

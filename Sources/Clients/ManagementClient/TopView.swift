@@ -99,7 +99,8 @@ package struct TopView: Sendable {
 
     /// Does what a key asks for, on a screen of this height.
     package mutating func handle(_ command: TopKeys.Command, height: Int) {
-        let (number, last) = (pageRequest(height: height).number, pages(height: height))
+        let number = pageRequest(height: height).number
+        let last = pages(height: height)
         switch command {
         case .sort:
             order = order.next

@@ -28,7 +28,9 @@ package struct BackupSummary: Hashable, Sendable {
 
 /// How much of MQTT a backup holds.
 package struct MQTTContents: Hashable, Sendable {
-    package private(set) var (sessions, queued, retained): (Int64, Int64, Int64) = (0, 0, 0)
+    package private(set) var sessions: Int64 = 0
+    package private(set) var queued: Int64 = 0
+    package private(set) var retained: Int64 = 0
 
     /// - Parameter page: the counts that a node reports for one page.
     fileprivate func adding(_ page: JSON?) -> MQTTContents {
@@ -172,7 +174,8 @@ package struct ClusterBackup: Sendable {
         mqttStoreOf vhost: String, to file: inout BackupFile, after earlier: MQTTContents
     ) async throws -> MQTTContents? {
         let start = file.offset
-        var (cursor, total) = ("", earlier)
+        var cursor = ""
+        var total = earlier
         do {
             repeat {
                 let answer = try await client.retrying { try await client.mqttBackupPage(of: vhost, from: cursor) }
@@ -180,7 +183,8 @@ package struct ClusterBackup: Sendable {
                     throw ManagementFailure.malformed("a page of an MQTT store has no cursor")
                 }
                 let head = try ManagementClient.decode(Array(answer[..<end]))
-                (cursor, total) = (head["next"]?.string ?? "", total.adding(head["contents"]))
+                cursor = head["next"]?.string ?? ""
+                total = total.adding(head["contents"])
                 try file.require(version: 2)
                 try file.append(.mqtt(vhost: vhost, page: Bytes(Array(answer[(end + 1)...]))))
             } while !cursor.isEmpty
@@ -300,7 +304,8 @@ package struct ClusterBackup: Sendable {
         var file = try BackupFile(reading: path)
         var arguments: [QualifiedQueue: JSON] = [:]
         var queues: [QualifiedQueue: JSON] = [:]
-        var (isComplete, hasHistories) = (false, false)
+        var isComplete = false
+        var hasHistories = false
         while let section = try file.next() {
             switch section {
             case .definitions(let text):

@@ -16,7 +16,10 @@ struct StreamBackup {
         var losses: [(offsets: Range<UInt64>, kind: StreamBackupPart.Loss)] = []
     }
 
-    init(_ queue: QualifiedQueue, client: ManagementClient) { (self.queue, self.client) = (queue, client) }
+    init(_ queue: QualifiedQueue, client: ManagementClient) {
+        self.queue = queue
+        self.client = client
+    }
 
     // MARK: Writing
 
@@ -53,7 +56,8 @@ struct StreamBackup {
 
     /// Writes the messages that the stream has now, and then its stored offsets and publisher sequences.
     private func write(to file: inout BackupFile, as section: (Bytes) -> BackupSection) async throws -> Written {
-        let (last, start) = (try await part(from: nil), file.offset)
+        let last = try await part(from: nil)
+        let start = file.offset
         let end = last.offsets.upperBound
         var written = Written()
         while written.end < end {
@@ -78,7 +82,8 @@ struct StreamBackup {
             let kept = StreamBackupPart(chunks, orAt: end)
             if kept.hasGaps { try file.require(version: 3) }
             try file.append(section(kept.encoded))
-            (written.messages, written.time) = (written.messages + UInt64(kept.messageCount), newest.time)
+            written.messages += UInt64(kept.messageCount)
+            written.time = newest.time
         }
         try file.append(section(last.encoded))
         return written
@@ -114,7 +119,8 @@ struct StreamBackup {
         var isFirst = true
         while let section = try file.next() {
             if case .queue(let vhost, let name) = section {
-                (current, isFirst) = (StreamBackup(QualifiedQueue(vhost: vhost, name: name), client: client), true)
+                current = StreamBackup(QualifiedQueue(vhost: vhost, name: name), client: client)
+                isFirst = true
             }
             guard case .history(let bytes) = section, let history = current else { continue }
             let part = try StreamBackupPart(decoding: bytes)
