@@ -1,6 +1,7 @@
 import ManagementFormat
-import Migration
 import Testing
+
+@testable import Migration
 
 @Suite struct CheckTests {
     private func report(
@@ -11,7 +12,8 @@ import Testing
         options.skipsUnsupported = skips
         let transfer = DefinitionsTransfer(from: source, to: target, selection: options.selection, user: "guest")
         let cluster = ClusterChecks(
-            source: source, target: target, options: options, transfer: transfer, rehearsal: ([], skipped),
+            source: source, target: target, options: options, transfer: transfer,
+            rehearsal: ImportRehearsal(kept: [], skipped: skipped),
             targetHosts: [])
         let queues = QueueChecks(source: source, target: target, options: options)
         return CheckReport(cluster.findings + queues.findings, source: source, options: options)

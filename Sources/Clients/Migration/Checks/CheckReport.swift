@@ -21,7 +21,9 @@ package struct MigrationFinding: Sendable {
     var message: String
 
     init(_ severity: Severity, _ code: String, _ objects: [String], _ message: String) {
-        (self.severity, self.code, self.message) = (severity, code, message)
+        self.severity = severity
+        self.code = code
+        self.message = message
         self.objects = objects.map(\.withoutCredentials)
     }
 }
@@ -42,8 +44,10 @@ package struct CheckReport: Sendable {
             findings.filter { $0.severity == severity && !$0.objects.isEmpty }
         }
         let moved = source.queues.filter { options.selection.contains($0.id) && $0.exclusion == nil }
-        (queues, messages) = (moved.count, moved.reduce(0) { $0 &+ ($1.messages ?? 0) })
-        (version, sources) = (source.version, options.sources.map(\.description))
+        queues = moved.count
+        messages = moved.reduce(0) { $0 &+ ($1.messages ?? 0) }
+        version = source.version
+        sources = options.sources.map(\.description)
         skipsUnsupported = options.skipsUnsupported
     }
 

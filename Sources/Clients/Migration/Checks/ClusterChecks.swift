@@ -2,25 +2,24 @@ import ManagementFormat
 import Primitives
 import Topology
 
+/// What Warren would report about an import of definitions.
+struct ImportRehearsal {
+    /// The items that are imported but have no effect.
+    let kept: [String]
+    /// The items that Warren cannot import.
+    let skipped: [String]
+}
+
 /// Finds what blocks a migration or would differ after it, other than in single queues.
-package struct ClusterChecks {
+struct ClusterChecks {
     let source: ClusterSnapshot
     let target: ClusterSnapshot
     /// With the addresses that the shovels would use.
     let options: MigrationOptions
     let transfer: DefinitionsTransfer
-    /// What Warren said about the transfer's document: the items without effect, and those that it cannot import.
-    let rehearsal: (kept: [String], skipped: [String])
+    let rehearsal: ImportRehearsal
     /// The hosts by which the command reaches Warren.
     let targetHosts: [String]
-
-    package init(
-        source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions, transfer: DefinitionsTransfer,
-        rehearsal: (kept: [String], skipped: [String]), targetHosts: [String]
-    ) {
-        (self.source, self.target, self.options) = (source, target, options)
-        (self.transfer, self.rehearsal, self.targetHosts) = (transfer, rehearsal, targetHosts)
-    }
 
     /// The plugins whose features Warren has, or that no client notices.
     private static let coveredPlugins = Set(
@@ -37,7 +36,7 @@ package struct ClusterChecks {
         "auth_backend_cache", "auth_backend_http", "auth_backend_ldap", "auth_backend_oauth2", "trust_store",
     ].map { "rabbitmq_\($0)" }
 
-    package var findings: [MigrationFinding] { access + definitions + clients }
+    var findings: [MigrationFinding] { access + definitions + clients }
 
     private func items(_ section: String) -> [JSON] {
         source.definitions.items(section).filter { options.selection.contains(vhost: $0.string("vhost")) }

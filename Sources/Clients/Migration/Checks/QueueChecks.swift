@@ -9,7 +9,9 @@ package struct QueueChecks {
     private let moved: [QueueSnapshot]
 
     package init(source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions) {
-        (self.source, self.target, self.options) = (source, target, options)
+        self.source = source
+        self.target = target
+        self.options = options
         selected = source.queues.filter { options.selection.contains($0.id) }.sorted { $0.id < $1.id }
         moved = selected.filter { $0.exclusion == nil }
     }

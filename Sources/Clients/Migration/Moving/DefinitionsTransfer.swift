@@ -129,7 +129,8 @@ package struct DefinitionsTransfer: Sendable {
         }
         wanted["queues"] = queues.map(definition)
         wanted["bindings"] = items("bindings").filter { binding in
-            let (vhost, destination) = (binding.string("vhost"), binding.string("destination"))
+            let vhost = binding.string("vhost")
+            let destination = binding.string("destination")
             guard !federationExchanges.contains([vhost, binding.string("source")]) else { return false }
             guard binding["destination_type"] == "queue" else {
                 // Federation's exchanges are internal, so an export may have their bindings without them.

@@ -31,7 +31,10 @@ package struct DrainWatch: Sendable {
     package init(quietPeriod: Duration) { self.quietPeriod = quietPeriod }
 
     /// Starts the quiet period again, because a broker could not be observed.
-    package mutating func interrupt() { (queues, start) = ([:], nil) }
+    package mutating func interrupt() {
+        queues = [:]
+        start = nil
+    }
 
     /// The queues that have been empty and unused for the quiet period.
     func idleQueues(at now: Duration) -> Set<QueueName> {

@@ -13,8 +13,10 @@ package struct MigrationProgress: Sendable {
     private let shovels: Int
     /// One line for each queue that is not being moved, with the reason.
     let problems: [String]
-    /// The streams that are copied, and the offsets that remain.
-    private let streams: (count: Int, complete: Int, remaining: Int64)
+    /// The number of streams that the migration copies.
+    private let streamCount: Int
+    private let completeStreams: Int
+    private let remainingOffsets: Int64
     /// The streams whose consumers may find no stored offset on Warren.
     private let unlisted: [String]
     /// The queues that are not moved and hold messages.
@@ -37,9 +39,9 @@ package struct MigrationProgress: Sendable {
         shovels = state.rows.count { $0.shovel?.state == "running" }
         let sorted = streams.sorted { $0.key < $1.key }
         let copied = streams.values.filter { $0.exclusion == nil }
-        self.streams = (
-            copied.count, copied.count { !$0.isPending }, copied.reduce(0) { $0 &+ Int64(clamping: $1.remaining ?? 0) }
-        )
+        streamCount = copied.count
+        completeStreams = copied.count { !$0.isPending }
+        remainingOffsets = copied.reduce(0) { $0 &+ Int64(clamping: $1.remaining ?? 0) }
         unlisted = sorted.filter(\.value.hasUnlistedNames).map(\.key.description)
         problems =
             state.rows.compactMap { row in MigrationProgress.problem(row).map { "\(row.id): \($0)" } }
@@ -76,8 +78,8 @@ package struct MigrationProgress: Sendable {
             "phase": .string(phase.rawValue), "remaining": .integer(remaining), "moved": .integer(moved),
             "queues": .integer(Int64(queues)), "empty_queues": .integer(Int64(emptyQueues)),
             "running_shovels": .integer(Int64(shovels)), "problems": list(problems), "not_moved": list(leftBehind),
-            "clients": list(clients), "streams": .integer(Int64(streams.count)),
-            "copied_streams": .integer(Int64(streams.complete)), "remaining_in_streams": .integer(streams.remaining),
+            "clients": list(clients), "streams": .integer(Int64(streamCount)),
+            "copied_streams": .integer(Int64(completeStreams)), "remaining_in_streams": .integer(remainingOffsets),
             "unlisted_offsets": list(unlisted),
         ]
     }
@@ -85,14 +87,14 @@ package struct MigrationProgress: Sendable {
     /// The figures, in one line.
     package var headline: String {
         var parts: [String] = []
-        if hasQueues || moved > 0 || streams.count == 0 {
-            let location = streams.count == 0 ? "on RabbitMQ" : "in RabbitMQ's queues"
+        if hasQueues || moved > 0 || streamCount == 0 {
+            let location = streamCount == 0 ? "on RabbitMQ" : "in RabbitMQ's queues"
             parts += ["\(remaining.counting("message")) \(location)", "\(moved) moved by this run"]
             parts += ["\(emptyQueues) of \(queues.counting("queue")) empty", "\(shovels.counting("shovel")) running"]
         }
-        if streams.count > 0 { parts.append("\(streams.complete) of \(streams.count.counting("stream")) copied") }
+        if streamCount > 0 { parts.append("\(completeStreams) of \(streamCount.counting("stream")) copied") }
         var figures = parts.joined(separator: ", ")
-        if streams.remaining > 0 { figures += " with \(streams.remaining.counting("offset")) to go" }
+        if remainingOffsets > 0 { figures += " with \(remainingOffsets.counting("offset")) to go" }
         return switch phase {
         case .moving: "Moving: \(figures)."
         case .publishing: "Waiting for RabbitMQ's publishers to stop: \(figures)."

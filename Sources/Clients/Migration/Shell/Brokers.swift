@@ -11,7 +11,10 @@ package struct SourceLogin: Sendable {
     var trust: ServerTrust
 
     package init(nodes: [NodeAddress], user: String, password: String, trust: ServerTrust) {
-        (self.nodes, self.user, self.password, self.trust) = (nodes, user, password, trust)
+        self.nodes = nodes
+        self.user = user
+        self.password = password
+        self.trust = trust
     }
 
     func client(for nodes: [NodeAddress], timeout: Duration = .seconds(60)) -> ManagementClient {
@@ -153,10 +156,11 @@ struct TargetBroker: Sendable {
     }
 
     /// What an import of the document would report. It changes nothing.
-    func rehearse(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
+    func rehearse(_ document: JSON) async throws(ManagementFailure) -> ImportRehearsal {
         do {
             let report = try await client.post(["warren", "definitions", "check"], document)
-            return (report.items("kept").compactMap(\.string), report.items("skipped").compactMap(\.string))
+            return ImportRehearsal(
+                kept: report.items("kept").compactMap(\.string), skipped: report.items("skipped").compactMap(\.string))
         } catch .refused(let status, _) where status == 404 || status == 405 {
             throw .refused(status: status, reason: "this Warren release has no shovels; upgrade all nodes first")
         }

@@ -32,7 +32,10 @@ package struct Migrator: Sendable {
         var options = options
         if options.sources.isEmpty { options.sources = source.derivedAddresses }
         if options.streamSources.isEmpty { options.streamSources = source.derivedStreamAddresses }
-        (self.source, self.target, self.options, self.report) = (source, target, options, report)
+        self.source = source
+        self.target = target
+        self.options = options
+        self.report = report
         watch = DrainWatch(quietPeriod: options.quietPeriod)
         streamWatch = StreamWatch(quietPeriod: options.quietPeriod)
         copier = StreamCopier(from: source, login, to: target, options: options)
@@ -135,7 +138,8 @@ package struct Migrator: Sendable {
     /// - Returns: false, without a change, as soon as a message or a publisher is seen.
     package mutating func finish() async throws(ManagementFailure) -> Bool {
         while !Task.isCancelled {
-            let (began, moved) = (now, watch.moved)
+            let began = now
+            let moved = watch.moved
             let (state, streams) = try await observe(.finish)
             let progress = try await progress(of: state, streams, needsShovels: false)
             report(.progress(progress))

@@ -23,7 +23,10 @@ actor SourceStreams {
     private var connections: [ConnectionKey: StreamConnection] = [:]
     private var failures: [ConnectionKey: (reason: String, until: ContinuousClock.Instant)] = [:]
 
-    init(_ login: SourceLogin, addresses: [StreamAddress]) { (self.login, self.addresses) = (login, addresses) }
+    init(_ login: SourceLogin, addresses: [StreamAddress]) {
+        self.login = login
+        self.addresses = addresses
+    }
 
     deinit { for connection in connections.values { connection.close() } }
 
@@ -54,14 +57,17 @@ actor SourceStreams {
         let deadline = ContinuousClock.now + SourceStreams.turn
         return try await withSubscription(to: stream, at: offset == 0 ? .first : .offset(offset), credit: 2) {
             connection in
-            var (chunks, largest, isAtEnd) = (CopiedChunks(from: offset), 1, false)
+            var chunks = CopiedChunks(from: offset)
+            var largest = 1
+            var isAtEnd = false
             while true {
                 isAtEnd = true
                 while case .chunk(let chunk) = try await connection.next() {
                     guard chunks.add(chunk) else {
                         throw StreamFailure("the chunk at offset \(chunk.firstOffset) is damaged")
                     }
-                    (largest, isAtEnd) = (max(largest, chunk.data.count), false)
+                    largest = max(largest, chunk.data.count)
+                    isAtEnd = false
                     if chunks.isFull, let part = chunks.take() { try await store(part) }
                 }
                 guard !isAtEnd, ContinuousClock.now < deadline else { break }

@@ -165,9 +165,8 @@ actor StreamConnection {
         var chunk = StreamChunk(
             entries: Bytes(copying: delivery.data), entryCount: Int(header.entryCount),
             recordCount: Int(header.recordCount), checksum: header.checksum)
-        (chunk.firstOffset, chunk.time) = (
-            header.firstOffset, WallTime(milliseconds: UInt64(clamping: header.timestamp))
-        )
+        chunk.firstOffset = header.firstOffset
+        chunk.time = WallTime(milliseconds: UInt64(clamping: header.timestamp))
         return (.chunk(chunk), frame.size)
     }
 }
@@ -214,7 +213,10 @@ private final class DemandReader: ChannelInboundHandler {
         serve()
     }
 
-    func handlerAdded(context: ChannelHandlerContext) { (self.context, eventLoop) = (context, context.eventLoop) }
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        eventLoop = context.eventLoop
+    }
 
     func handlerRemoved(context: ChannelHandlerContext) {
         self.context = nil

@@ -38,7 +38,9 @@ actor StreamCopier {
     private var hasCopies = false
 
     init(from source: SourceBroker, _ login: SourceLogin, to target: TargetBroker, options: MigrationOptions) {
-        (self.source, self.target, self.options) = (source, target, options)
+        self.source = source
+        self.target = target
+        self.options = options
         reader = SourceStreams(login, addresses: options.streamSources)
     }
 

@@ -14,8 +14,12 @@ package struct ClusterSnapshot: Sendable {
         overview: JSON = [:], definitions: JSON = [:], queues: [QueueSnapshot] = [], vhosts: [JSON] = [],
         nodes: [JSON] = [], connections: [ClientConnection] = []
     ) {
-        (self.overview, self.definitions, self.queues) = (overview, definitions, queues)
-        (self.vhosts, self.nodes, self.connections) = (vhosts, nodes, connections)
+        self.overview = overview
+        self.definitions = definitions
+        self.queues = queues
+        self.vhosts = vhosts
+        self.nodes = nodes
+        self.connections = connections
     }
 
     var isWarren: Bool { overview["product_name"] == "Warren" }
@@ -58,8 +62,10 @@ package struct ClientConnection: Sendable, CustomStringConvertible {
     package let description: String
 
     package init(_ item: JSON) {
-        (vhost, user) = (item.string("vhost"), item.string("user"))
-        (protocolName, mechanism) = (item.string("protocol"), item.string("auth_mechanism"))
+        vhost = item.string("vhost")
+        user = item.string("user")
+        protocolName = item.string("protocol")
+        mechanism = item.string("auth_mechanism")
         let properties = item["client_properties"] ?? .null
         isFromWarren = properties["product"] == "Warren"
         let label = properties["connection_name"]?.string ?? properties.string("product")

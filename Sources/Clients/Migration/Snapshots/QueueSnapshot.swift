@@ -6,7 +6,10 @@ package struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertibl
     var vhost: String
     package var name: String
 
-    package init(vhost: String, name: String) { (self.vhost, self.name) = (vhost, name) }
+    package init(vhost: String, name: String) {
+        self.vhost = vhost
+        self.name = name
+    }
 
     package static func == (a: QueueName, b: QueueName) -> Bool {
         a.vhost.hasSameBytes(as: b.vhost) && a.name.hasSameBytes(as: b.name)

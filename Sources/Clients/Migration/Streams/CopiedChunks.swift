@@ -33,33 +33,45 @@ package struct CopiedChunks {
                 chunks.append(StreamChunk(gap: nextOffset..<piece.firstOffset, time: piece.time))
             }
             chunks.append(piece.dropping(before: nextOffset))
-            (nextOffset, size) = (piece.endOffset, size + piece.footprint)
+            nextOffset = piece.endOffset
+            size += piece.footprint
         }
         return true
     }
 
     /// Returns what has been added since the last call; nil if that is nothing.
     package mutating func take() -> StreamBackupPart? {
-        defer { (chunks, size) = ([], 0) }
+        defer {
+            chunks = []
+            size = 0
+        }
         return chunks.isEmpty ? nil : StreamBackupPart(chunks, orAt: nextOffset)
     }
 
     private static func split(_ chunk: StreamChunk) -> [StreamChunk]? {
         guard chunk.firstOffset <= StreamChunk.offsetLimit - UInt64(chunk.recordCount) else { return nil }
         var pieces: [StreamChunk] = []
-        var (start, end, entries, records) = (0, 0, 0, 0)
+        var start = 0
+        var end = 0
+        var entries = 0
+        var records = 0
         func cut() {
             let data = chunk.data[start..<end]
             var piece = StreamChunk(
                 entries: data, entryCount: entries, recordCount: records, checksum: CRC32.checksum(data))
             piece.firstOffset = pieces.last?.endOffset ?? chunk.firstOffset
-            (piece.time, piece.filter) = (chunk.time, openFilter)
+            piece.time = chunk.time
+            piece.filter = openFilter
             pieces.append(piece)
-            (start, entries, records) = (end, 0, 0)
+            start = end
+            entries = 0
+            records = 0
         }
         while let entry = chunk.data.withUnsafeBytes({ StreamEntry(in: $0, at: end) }) {
             if entries > 0, entry.payload.upperBound - start > chunkSize || entries == Int(UInt16.max) { cut() }
-            (end, entries, records) = (entry.payload.upperBound, entries + 1, records + entry.recordCount)
+            end = entry.payload.upperBound
+            entries += 1
+            records += entry.recordCount
         }
         if entries > 0 { cut() }
         let isWhole = end == chunk.data.count && pieces.last?.endOffset == chunk.endOffset

@@ -19,7 +19,8 @@ struct StreamNames: Equatable, Sendable {
             numbers.sorted { $0.key < $1.key }.map { NamedNumber(name: $0.key, value: $0.value) }
         }
         var part = StreamBackupPart([], orAt: offset)
-        (part.storedOffsets, part.sequences) = (list(offsets), list(sequences))
+        part.storedOffsets = list(offsets)
+        part.sequences = list(sequences)
         return part
     }
 }

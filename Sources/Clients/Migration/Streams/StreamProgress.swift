@@ -18,7 +18,8 @@ package struct StreamProgress: Equatable, Sendable {
     package var hasUnlistedNames: Bool
 
     package init(_ state: State, hasUnlistedNames: Bool = false) {
-        (self.state, self.hasUnlistedNames) = (state, hasUnlistedNames)
+        self.state = state
+        self.hasUnlistedNames = hasUnlistedNames
     }
 
     /// Whether the migration waits for the stream.
@@ -58,7 +59,10 @@ package struct StreamWatch: Sendable {
     ) -> DrainWatch.Phase {
         let current = streams.mapValues { if case .complete(let end) = $0.state { end } else { UInt64.max } }
         let isPending = streams.values.contains(where: \.isPending)
-        if isPending || current != ends { (ends, lastChange) = (current, now) }
+        if isPending || current != ends {
+            ends = current
+            lastChange = now
+        }
         if isPending { return .moving }
         return phase == .drained && lastChange.map { now - $0 < quietPeriod } == true ? .settling : phase
     }
