@@ -15,7 +15,6 @@ package enum BenchError: Error, Hashable, Sendable {
 }
 
 extension BenchError: CustomStringConvertible {
-    /// One line.
     package var description: String {
         switch self {
         case .invalidOption(let why), .setupFailed(let why), .commandFailed(let why),

@@ -2,12 +2,10 @@
 package struct BitSet: Hashable, Sendable {
     /// The bits, 64 a word.
     package private(set) var words: [UInt64] = []
-    /// How many numbers it holds.
     package private(set) var count: UInt64 = 0
 
     package init() {}
 
-    /// It holds `number`.
     package func contains(_ number: UInt64) -> Bool {
         let word = Int(number >> 6)
         return word < words.count && words[word] >> (number & 63) & 1 != 0

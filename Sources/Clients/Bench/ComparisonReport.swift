@@ -12,7 +12,6 @@ package struct ComparisonRow: Sendable {
         self.reports = reports
     }
 
-    /// A figure of loads.
     struct Figure: Sendable {
         let name: String
         let title: String

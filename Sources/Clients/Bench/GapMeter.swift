@@ -4,7 +4,6 @@ package import Primitives
 package struct GapMeter: Hashable, Sendable {
     /// A time without an event.
     package struct Gap: Hashable, Sendable {
-        /// How long.
         package var length = Interval.zero
         /// The event before it.
         package var began = Instant.zero

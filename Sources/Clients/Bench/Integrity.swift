@@ -6,9 +6,7 @@ package struct Integrity: Hashable, Sendable {
     package var sent: UInt64 = 0
     /// Sends beyond the first of each message.
     package var resent: UInt64 = 0
-    /// Messages the broker confirmed.
     package var confirmed: UInt64 = 0
-    /// Messages it did not.
     package var unconfirmed: UInt64 = 0
     /// Deliveries of any kind.
     package var deliveries: UInt64 = 0
@@ -33,7 +31,6 @@ package struct Integrity: Hashable, Sendable {
     /// The offset checks; nil without streams. The counts above include each offset of a stream only once.
     package var offsets: OffsetFindings?
 
-    /// Nothing happened.
     package init() {}
 
     /// The broker kept its promises.

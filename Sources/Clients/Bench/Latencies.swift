@@ -9,10 +9,8 @@ package struct Latencies: Sendable {
 
     package init() {}
 
-    /// Adds one.
     package mutating func record(_ latency: Interval) { histogram.record(min(latency.nanoseconds, Self.highest)) }
 
-    /// Their percentiles.
     package var summary: LatencySummary {
         var summary = LatencySummary()
         summary.count = histogram.totalCount
@@ -30,13 +28,10 @@ package struct Latencies: Sendable {
     }
 }
 
-/// Percentiles of latencies.
 package struct LatencySummary: Hashable, Sendable {
     /// How many were measured; the rest is zero without any.
     package var count: UInt64 = 0
-    /// The average.
     package var mean = Interval.zero
-    /// Half are at most this.
     package var p50 = Interval.zero
     /// 90 % are at most this.
     package var p90 = Interval.zero
@@ -44,10 +39,8 @@ package struct LatencySummary: Hashable, Sendable {
     package var p99 = Interval.zero
     /// 99.9 % are at most this.
     package var p999 = Interval.zero
-    /// The longest.
     package var maximum = Interval.zero
 
-    /// Of nothing.
     package init() {}
 
     /// The percentiles that the sample is large enough for, and the maximum. In a smaller sample a percentile is only
@@ -76,9 +69,7 @@ package struct LatencySummary: Hashable, Sendable {
 }
 
 extension Interval {
-    /// In milliseconds.
     package var inMilliseconds: Double { Double(nanoseconds) / 1e6 }
-    /// In seconds.
     package var inSeconds: Double { Double(nanoseconds) / 1e9 }
 
     /// That many seconds, none below zero.

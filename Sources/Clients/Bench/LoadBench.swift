@@ -8,8 +8,6 @@ import Primitives
 package struct LoadBench: Sendable {
     private let options: LoadOptions
 
-    /// A load.
-    ///
     /// - Throws: as `LoadOptions.validate`.
     package init(options: LoadOptions) throws(BenchError) {
         try options.validate()
@@ -34,7 +32,6 @@ package struct LoadBench: Sendable {
     }
 }
 
-/// One run of a load.
 private final class LoadRun: @unchecked Sendable {
     /// What is read of both sides at one time.
     private struct Counts: Sendable {

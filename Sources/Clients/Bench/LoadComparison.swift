@@ -10,7 +10,6 @@ package struct ComparedBroker: Sendable {
     package let streamAddresses: [ClientSettings]
     /// Its MQTT addresses, if the load uses MQTT.
     package let mqttAddresses: [ClientSettings]
-    /// Its processes.
     package let processes: [Int32]
 
     /// A broker; without processes nothing is said of CPU and memory.

@@ -92,7 +92,6 @@ package struct LoadOptions: Hashable, Sendable {
         return usesMQTT ? "mqtt" : !streamAddresses.isEmpty ? "stream" : stompAddresses.isEmpty ? "amqp091" : "stomp"
     }
 
-    /// A description of the load.
     var summary: String {
         if declaresOnly { return "\(queues.counted("queue")) declared one by one" }
         let queue = queueType.isEmpty ? "queue" : queueType + " queue"

@@ -1,13 +1,10 @@
 import ManagementFormat
 package import Primitives
 
-/// What a load showed.
 package struct LoadReport: Sendable {
-    /// What was asked for.
     package let options: LoadOptions
     /// The broker's product, version and kind of build.
     package var server = ServerIdentity()
-    /// The measured time.
     package var measured = Interval.zero
     /// Published per second of it.
     package var publishRate = 0.0
@@ -48,7 +45,6 @@ package struct LoadReport: Sendable {
     package var clientCPUSeconds = 0.0
     /// The counts, warm-up included. Losses are judged only with consumers.
     package var integrity = Integrity()
-    /// Messages the broker refused.
     package var nacked: UInt64 = 0
     /// How often it sent `connection.blocked`.
     package var blockedCount = 0

@@ -1,4 +1,3 @@
-/// A load with a name.
 package struct LoadScenario: Sendable {
     /// One word.
     package let name: String
@@ -25,7 +24,6 @@ package struct LoadScenario: Sendable {
         }
     }
 
-    /// The load against one broker.
     func options(for broker: ComparedBroker) -> LoadOptions {
         var options = LoadOptions(addresses: broker.addresses)
         options.stompAddresses = broker.stompAddresses

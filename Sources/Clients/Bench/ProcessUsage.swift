@@ -8,7 +8,6 @@
 struct ProcessUsage: Hashable, Sendable {
     /// User and system time of all its threads, in seconds.
     var cpuSeconds: Double
-    /// Resident bytes.
     var residentBytes: UInt64
 
     /// Nil when there is no such process.
@@ -42,6 +41,5 @@ struct ProcessUsage: Hashable, Sendable {
         self.residentBytes = residentBytes
     }
 
-    /// This process's own CPU seconds.
     static var ownCPUSeconds: Double { ProcessUsage(process: getpid())?.cpuSeconds ?? 0 }
 }

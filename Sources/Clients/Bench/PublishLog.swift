@@ -11,7 +11,7 @@ package struct PublishLog: Sendable {
     private var endOfConfirmed: UInt64 = 0
     /// Sends beyond the first, by message; few.
     private var resendsByMessage: [UInt64: UInt64] = [:]
-    /// Messages sent again behind later ones: their place in the queue says nothing.
+    /// Messages sent again behind later ones: their position in the queue says nothing.
     private var sentBehind: Set<UInt64> = []
 
     package init() {}

@@ -1,8 +1,6 @@
 /// Compares all that one publisher was confirmed with all that arrived.
 package struct Reconciliation: Sendable {
-    /// What was sent and confirmed.
     package var publishes: PublishLog
-    /// What arrived.
     package var deliveries: DeliveryLog
 
     package init(publishes: PublishLog = PublishLog(), deliveries: DeliveryLog = DeliveryLog()) {

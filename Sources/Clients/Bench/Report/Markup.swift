@@ -27,12 +27,10 @@ package struct Markup: ExpressibleByStringInterpolation, Sendable {
         }
     }
 
-    /// The serialized markup.
     package private(set) var source: String
 
     package init(stringLiteral literal: String) { source = literal }
     package init(stringInterpolation: StringInterpolation) { source = stringInterpolation.source }
 
-    /// Appends a fragment.
     package mutating func add(_ other: Markup) { source += other.source }
 }

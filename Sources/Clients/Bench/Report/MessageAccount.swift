@@ -10,7 +10,6 @@ package struct MessageAccount: Sendable {
         case other
     }
 
-    /// One count.
     package struct Line: Sendable {
         package let label: String
         package let count: UInt64

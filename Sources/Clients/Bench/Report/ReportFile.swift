@@ -4,7 +4,6 @@
     import Glibc
 #endif
 
-/// Writes reports.
 package enum ReportFile {
     /// Replaces the file at `path` by `text`.
     ///

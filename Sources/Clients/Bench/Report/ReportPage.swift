@@ -15,13 +15,10 @@ package struct ReportPage: Sendable {
         self.isClean = isClean
     }
 
-    /// Starts a section.
     package mutating func heading(_ text: String) { body.add("<h2>\(text)</h2>\n") }
 
-    /// Starts a subsection.
     package mutating func subheading(_ text: String) { body.add("<h3>\(text)</h3>\n") }
 
-    /// Adds a paragraph.
     package mutating func paragraph(_ text: String) { body.add("<p>\(text)</p>\n") }
 
     /// Adds a list, unless it is empty. A long list is cut short.
