@@ -11,7 +11,6 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     /// What still comes from another one is out of date.
     private(set) var channel: AMQPChannel?
 
-    /// Connections that were lost.
     private(set) var losses = 0
     /// What the broker did that the protocol does not allow.
     private(set) var violation: String?
@@ -20,11 +19,8 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     /// Why the last connection or attempt failed.
     private(set) var lastError: String?
 
-    /// A channel is open.
     var onOpen: (AMQPChannel) -> Void = { _ in }
-    /// The channel is gone.
     var onLoss: () -> Void = {}
-    /// Every 20 milliseconds.
     var onTick: (() -> Void)?
 
     var isClosed: Bool { connection.isClosed }
@@ -39,7 +35,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
 
     /// Of a storm's client.
     ///
-    /// - Parameter first: the place of the first address to try, round and round.
+    /// - Parameter first: the index of the first address to try, modulo the number of addresses.
     convenience init(storm addresses: [ClientSettings], first: Int, name: String, eventLoop: any EventLoop) {
         let rotated = Self.rotated(addresses, first: first, name: name)
         self.init(addresses: rotated, retryMilliseconds: 50, eventLoop: eventLoop)
@@ -102,7 +98,6 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
         channel.qos(prefetchCount: prefetch, completion: then(subscribe))
     }
 
-    /// Gives the connection up.
     func drop(_ why: String) {
         guard !isClosed else { return }
         connection.drop(.closed)

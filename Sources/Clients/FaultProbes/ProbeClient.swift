@@ -1,4 +1,4 @@
-/// A connection of either protocol that moves to the next address when it fails. It is used on its event loop.
+/// A connection of any protocol that moves to the next address when it fails. It is used on its event loop.
 protocol ProbeClient: AnyObject, Sendable {
     /// Called when a connection that was open has ended.
     var onLoss: () -> Void { get set }

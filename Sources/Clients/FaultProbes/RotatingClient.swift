@@ -1,7 +1,7 @@
 import AMQPClient
 import NIOCore
 
-/// The part of a stream or MQTT link that tries its addresses in turn. It lives on its event loop.
+/// The part of a stream or MQTT client that tries its addresses in turn. It lives on its event loop.
 ///
 /// A subclass opens a connection in `connect(to:)`, and reports what becomes of it with `opened` and `ended`.
 class RotatingClient: @unchecked Sendable {

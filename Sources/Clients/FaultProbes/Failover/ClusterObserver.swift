@@ -1,6 +1,5 @@
 /// What a node tells of who is alive and who leads.
 package struct BrokerEvent: Hashable, Sendable {
-    /// What happened.
     package enum Kind: Hashable, Sendable {
         /// The node of this name is given up, for this reason.
         case suspected(node: String, reason: String)
@@ -16,10 +15,8 @@ package struct BrokerEvent: Hashable, Sendable {
 
     /// Microseconds since 1970.
     package var microseconds: UInt64
-    /// What happened.
     package var kind: Kind
 
-    /// An event at a time.
     package init(microseconds: UInt64, kind: Kind) {
         self.microseconds = microseconds
         self.kind = kind
@@ -39,7 +36,6 @@ package struct NodeEvents: Sendable {
     /// Oldest first.
     package var events: [BrokerEvent]
 
-    /// Collects the parts.
     package init(node: String, lastSequence: UInt64, leaderless: Int, isComplete: Bool, events: [BrokerEvent]) {
         self.node = node
         self.lastSequence = lastSequence

@@ -8,7 +8,6 @@ package struct FailoverBaseline: Decodable, Sendable {
         package var n: Int
         /// Half of the trials took at most this.
         package var p50: Double
-        /// 99 % of them.
         package var p99: Double
     }
 
@@ -48,7 +47,6 @@ package struct FailoverBaseline: Decodable, Sendable {
     package var size: Int
     /// Queues besides the one that was measured.
     package var idle_queues: Int
-    /// The rows.
     package var summary: Summary
 }
 

@@ -44,7 +44,6 @@ package enum FailoverFault: String, CaseIterable, Sendable {
     var takesCommand: Bool { self == .partition || self == .stall }
 }
 
-/// Where the probe's clients connect.
 package enum ClientPlacement: String, CaseIterable, Sendable {
     /// The publisher to one surviving node, the consumer to another: what the rest of the world sees.
     case survivor
@@ -65,7 +64,6 @@ package struct FailoverOptions: Sendable {
     package var target = FailoverTarget.queue
     /// What happens to the leader.
     package var fault = FailoverFault.kill
-    /// Where the clients are.
     package var clients = ClientPlacement.survivor
     /// How often; 1 to 1,000.
     package var trials = 1

@@ -4,7 +4,6 @@ import Primitives
 
 /// The trials of one fault on one cluster.
 package struct FailoverReport: Sendable {
-    /// What was requested.
     package let options: FailoverOptions
     /// The trials that were completed.
     package var trials: [FailoverTrialReport] = []

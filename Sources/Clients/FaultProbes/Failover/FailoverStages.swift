@@ -18,7 +18,6 @@ package struct FailoverStages: Hashable, Sendable {
     /// Events were forgotten before they were asked for.
     package var isIncomplete = false
 
-    /// Nothing is known.
     package init() {}
 
     /// Puts together what the survivors tell.

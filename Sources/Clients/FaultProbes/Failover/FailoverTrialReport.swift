@@ -2,11 +2,9 @@ package import Bench
 import ManagementFormat
 package import Primitives
 
-/// What one trial showed.
 package struct FailoverTrialReport: Sendable {
     /// From 1.
     package var number: Int
-    /// The trial's queue.
     package var queue: String
     /// What the clients published to.
     package var target = FailoverTarget.queue
@@ -49,7 +47,6 @@ package struct FailoverTrialReport: Sendable {
     package var worstConfirm = Interval.zero
     /// How long the node took to serve again.
     package var restart = Interval.zero
-    /// The counts.
     package var integrity = Integrity()
     /// Messages the broker refused; they were sent again.
     package var nacks: UInt64 = 0
@@ -61,7 +58,6 @@ package struct FailoverTrialReport: Sendable {
     package var consumerReconnects = 0
     /// Why the clients lost their connections, the last reason of each.
     package var losses: [String] = []
-    /// What else went wrong.
     package var problems: [String] = []
 
     package init(number: Int, queue: String) {

@@ -16,7 +16,6 @@ extension Spread {
         return lines.joined(separator: "\n")
     }
 
-    /// The histogram as a chart.
     func chart(_ caption: String, x label: String, width: Int) -> Chart {
         let (binWidth, first, counts) = bins()
         let step = binWidth.nanoseconds / 1_000_000

@@ -25,7 +25,6 @@ package struct Spread: Hashable, Sendable {
         values[max(1, (values.count * percent + 99) / 100) - 1]
     }
 
-    /// The longest.
     package var maximum: Interval { values[values.count - 1] }
 
     /// Whether there are enough values for a percentile to differ from the maximum: 10 for p90, 100 for p99.

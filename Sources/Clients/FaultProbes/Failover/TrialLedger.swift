@@ -41,7 +41,6 @@ package struct TrialLedger: Sendable {
 
     /// What was sent, confirmed and delivered.
     package private(set) var reconciliation = Reconciliation()
-    /// When the fault began.
     package private(set) var faultAt: Instant?
     /// The first confirm of a send after the fault.
     package private(set) var firstConfirm: Instant?
@@ -49,7 +48,6 @@ package struct TrialLedger: Sendable {
     package private(set) var firstDelivery: Instant?
     /// The longest time from due to confirmed.
     package private(set) var worstConfirm = Interval.zero
-    /// Nacks from the broker.
     package private(set) var nacks: UInt64 = 0
     /// The longest gap between confirms of each phase that ended.
     package private(set) var confirmGaps = [GapMeter.Gap](repeating: GapMeter.Gap(), count: Phase.allCases.count)
@@ -66,12 +64,10 @@ package struct TrialLedger: Sendable {
 
     /// Messages sent; also the number of the next.
     package var count: UInt64 { reconciliation.publishes.count }
-    /// Messages whose confirm is awaited.
     package var unconfirmedCount: UInt64 { reconciliation.publishes.unconfirmedCount }
     /// Everything below it is confirmed.
     package var oldestUnconfirmed: UInt64 { reconciliation.publishes.oldestUnconfirmed }
 
-    /// The message's confirm came.
     package func isConfirmed(_ sequence: UInt64) -> Bool { reconciliation.publishes.confirmed.contains(sequence) }
 
     /// The next message is sent for the first time.
@@ -80,12 +76,10 @@ package struct TrialLedger: Sendable {
         return reconciliation.publishes.publish()
     }
 
-    /// A message is sent again.
     package mutating func resend(_ sequence: UInt64, behind: Bool) {
         reconciliation.publishes.resend(sequence, behind: behind)
     }
 
-    /// The stamp of a message.
     package func stamp(of sequence: UInt64) -> MessageStamp {
         MessageStamp(run: run, publisher: 0, sequence: sequence, time: sent[Int(sequence)].due)
     }
@@ -105,7 +99,6 @@ package struct TrialLedger: Sendable {
         if firstConfirm == nil && sentAt > faultAt { firstConfirm = now }
     }
 
-    /// The broker refused a message.
     package mutating func nack(_ sequence: UInt64) { nacks += 1 }
 
     // MARK: Consumer
@@ -147,7 +140,6 @@ package struct TrialLedger: Sendable {
         phase = next
     }
 
-    /// The fault happens now.
     package mutating func fault(at now: Instant) {
         enter(.outage)
         faultAt = now
@@ -213,7 +205,6 @@ package struct TrialLedger: Sendable {
         return points
     }
 
-    /// The counts.
     package var integrity: Integrity {
         var counts = reconciliation.integrity()
         counts.corrupt = damaged

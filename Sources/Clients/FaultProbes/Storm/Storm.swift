@@ -71,7 +71,6 @@ package struct Storm: Sendable {
         }
     }
 
-    /// The faults.
     private func runRounds(_ director: StormDirector, _ crew: StormClients) async throws -> StormReport {
         var report = StormReport(options: options)
         var plan = StormPlan(seed: options.seed, kinds: options.faults, nodes: options.addresses.count)

@@ -107,7 +107,7 @@ final class StormClients: @unchecked Sendable {
         }
     }
 
-    /// The links that are in use while faults are injected.
+    /// The clients that are in use while faults are injected.
     private var liveClients: [any ProbeClient] {
         let amqp: [AMQPProbeClient] =
             publishers.map(\.client) + consumers.map(\.client) + carriers.map(\.client)

@@ -24,7 +24,6 @@ final class StormConsumer: @unchecked Sendable {
     private var lastTag: UInt64 = 0
     private var unacknowledged = 0
 
-    /// It consumes.
     private(set) var isReady = false
     /// Deliveries beyond the prefetch.
     private(set) var excess: UInt64 = 0

@@ -122,7 +122,6 @@ package struct StormFault: Hashable, Sendable {
         }
     }
 
-    /// One line.
     package var text: String {
         let time = "for \((Double(milliseconds) / 1_000).fixed(2)) s"
         return switch kind {

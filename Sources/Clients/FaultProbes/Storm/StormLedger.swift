@@ -3,7 +3,7 @@ package import Primitives
 
 /// All that a storm's clients observed, and the judgement on it: a pure record.
 ///
-/// What is judged is the single send, known by its publisher connection and its place there. A message that a publisher
+/// What is judged is the single send, known by its publisher connection and its index there. A message that a publisher
 /// sends again, because its connection was lost before the confirm came, is another send, so the repetitions that this
 /// explains are none here. A queue with manual acks keeps its promises when each confirmed send is delivered until it
 /// is acked, none comes twice without saying so, first deliveries of one connection's sends come in order, and what was
@@ -91,7 +91,6 @@ package struct StormLedger: Sendable {
         return MessageStamp(run: run, publisher: connection, sequence: sequence, time: now)
     }
 
-    /// The broker confirmed a send.
     package mutating func confirm(_ send: Send, at now: Instant) {
         let index = Int(send.connection)
         guard connections[index].reconciliation.publishes.confirm(send.sequence) else { return }
@@ -100,7 +99,6 @@ package struct StormLedger: Sendable {
         if !connections[index].acknowledged.contains(send.sequence) { owed += 1 }
     }
 
-    /// The broker refused a send.
     package mutating func refuse(_ send: Send) { nacks += 1 }
 
     // MARK: Consumers
@@ -158,7 +156,6 @@ package struct StormLedger: Sendable {
         }
     }
 
-    /// A consumer acked a send.
     package mutating func acknowledge(_ send: Send) {
         let index = Int(send.connection)
         guard connections[index].acknowledged.insert(send.sequence) else { return }
@@ -196,7 +193,7 @@ package struct StormLedger: Sendable {
     /// A dead letter arrived and was taken: that ends its message as an ack does.
     ///
     /// - Parameters:
-    ///   - queue: the place of the queue that was done with it; nil for none of the storm.
+    ///   - queue: the index of the queue that was done with it; nil for none of the storm.
     ///   - reason: why, as `x-death` has it.
     package mutating func noteDeadLetter(_ stamp: MessageStamp?, queue: Int?, reason: String, at now: Instant) {
         letters[reason, default: 0] += 1

@@ -27,7 +27,6 @@ package struct StormPlan: Sendable {
         victim = 1 + Int(random.next(below: UInt64(nodes)))
     }
 
-    /// What happens next.
     package mutating func next() -> StormRound {
         var faults = [draw(nextKind(), sparing: [])]
         if !faults[0].kind.isAlone && random.oneIn(3) {

@@ -81,7 +81,6 @@ final class StormPublisher: @unchecked Sendable {
 
     /// Everything that was sent is confirmed.
     var isSettled: Bool { unconfirmedCount == 0 }
-    /// Messages whose confirm is awaited.
     var unconfirmedCount: Int { backlog.count + pending.count { !$0.isSettled } }
 
     private func opened(_ channel: AMQPChannel) {

@@ -2,11 +2,8 @@ package import Bench
 import ManagementFormat
 package import Primitives
 
-/// What a storm showed.
 package struct StormReport: Sendable {
-    /// What was asked for.
     package let options: StormOptions
-    /// The broker that was tested.
     package var server = ServerIdentity()
     /// Every round, in order.
     package var history: [StormRoundRecord] = []
@@ -50,7 +47,6 @@ package struct StormReport: Sendable {
     package var repeatedConfirms: UInt64 = 0
     /// Messages that stand in the queues at the end.
     package var left: UInt64 = 0
-    /// Connections that clients lost.
     package var connectionsLost = 0
     /// The longest time a queue was without a confirm.
     package var longestOutage = Interval.zero
@@ -76,7 +72,6 @@ package struct StormReport: Sendable {
         if let problem = register.problem { problems.append(problem) }
     }
 
-    /// How many faults were made.
     package var faultCount: Int { faults.values.reduce(0, +) }
 
     /// The broker kept its promises, and the storm was what it should be: the exit status hangs on it.

@@ -51,7 +51,7 @@ final class StormStream: @unchecked Sendable {
         }
     }
 
-    /// The links of the readers that follow the stream throughout.
+    /// The clients of the readers that follow the stream throughout.
     var liveClients: [any ProbeClient] { readers.dropLast().map(\.probeClient) }
     var replayClient: any ProbeClient { readers[Self.readerCount - 1].probeClient }
 

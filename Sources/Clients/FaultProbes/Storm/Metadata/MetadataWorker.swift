@@ -176,7 +176,7 @@ actor MetadataWorker {
         }
     }
 
-    /// Visits one node after the other until a visit ends without an error.
+    /// Connects to one node after the other until an attempt ends without an error.
     private func reach<Value: Sendable>(
         _ work: @escaping @Sendable (StormConnection) async throws -> Value
     ) async throws -> Value {

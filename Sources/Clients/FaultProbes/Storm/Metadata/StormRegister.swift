@@ -31,7 +31,6 @@ package struct StormRegister: Sendable {
     package private(set) var messages: UInt64 = 0
     /// Nodes were asked for so many steps.
     package private(set) var steps: UInt64 = 0
-    /// Steps that got no answer.
     package private(set) var unanswered: UInt64 = 0
     /// States that nobody had asked for last.
     package private(set) var cameBack: UInt64 = 0

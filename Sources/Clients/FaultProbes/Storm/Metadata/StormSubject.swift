@@ -24,7 +24,6 @@ protocol StormSubject: Sendable {
     ///
     /// - Returns: how many there are.
     func fill(_ client: StormConnection, after step: StormStep) async throws -> UInt64
-    /// How many messages there are.
     func count(_ client: StormConnection) async throws -> UInt64
     /// Removes it with its queue. What is not there is as good as removed.
     func remove(_ client: StormConnection) async throws

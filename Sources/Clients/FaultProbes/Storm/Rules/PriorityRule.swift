@@ -10,7 +10,7 @@ package struct PriorityRule: StormRule {
 
     package init() {}
 
-    /// The place of a message's priority among `priorities`.
+    /// The index of a message's priority among `priorities`.
     package static func level(of send: StormLedger.Send) -> Int { Int(send.sequence % UInt64(priorities.count)) }
 
     package mutating func beginDrain() { isDraining = true }

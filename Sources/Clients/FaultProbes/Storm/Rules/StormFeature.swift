@@ -4,7 +4,6 @@ import AMQP
 package enum StormFeature: String, CaseIterable, Sendable {
     /// Messages expire, and become dead letters.
     case timeToLive = "ttl"
-    /// Messages have priorities.
     case priorities
     /// Messages that fail too often become dead letters; some always fail.
     case deliveryLimit = "delivery-limit"
