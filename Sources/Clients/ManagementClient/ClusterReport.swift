@@ -28,7 +28,6 @@ package struct ClusterReport: Sendable {
         self.page = page ?? QueuePage(queues)
     }
 
-    /// Queries the API.
     package init(_ client: ManagementClient, showing extent: Extent) async throws(ManagementFailure) {
         // The history is only shown together with queues.
         let query = if case .noQueues = extent { "" } else { ClusterTrends.query }
@@ -189,10 +188,8 @@ package struct ClusterReport: Sendable {
         "\(view.names.list(nodes)) \(nodes.count == 1 ? "is" : "are") \(state)"
     }
 
-    /// The nodes as JSON.
     package var nodesJSON: JSON { .array(nodes) }
 
-    /// The whole report as JSON.
     package var json: JSON {
         var members: [String: JSON] = [
             "cluster_name": overview["cluster_name"] ?? .null, "node": overview["node"] ?? .null,

@@ -13,7 +13,6 @@ struct HedgedRequest: Sendable {
     /// Told of the nodes that have not answered after a while.
     var onSilence: (@Sendable ([NodeAddress]) -> Void)?
 
-    /// What came of it.
     enum Outcome: Sendable {
         /// - Parameter mayBeRepeated: another node may have done the same before.
         case answered(NodeAddress, HTTPResponse, mayBeRepeated: Bool)
@@ -24,7 +23,7 @@ struct HedgedRequest: Sendable {
     private enum Turn: Sendable {
         case answered(NodeAddress, HTTPResponse)
         case failed(NodeAddress, HTTPExchangeFailure)
-        /// The patience with the node at this place is over.
+        /// The node at this index has not answered in time.
         case late(Int)
         case silent
     }

@@ -18,7 +18,6 @@ package enum ManagementFailure: Error, CustomStringConvertible {
     /// The answer is not what the API says.
     case malformed(String)
 
-    /// One line.
     package var description: String {
         switch self {
         case .unreachable(let reasons): "no node answers: " + reasons.joined(separator: "; ")

@@ -21,7 +21,6 @@ package struct RecoveryListing: Sendable {
     /// Whether everything that the start found is applied.
     package var isCaughtUp: Bool { rows.allSatisfy { $0["caught_up"]?.bool == true } }
 
-    /// Lines and a table.
     package var text: String {
         func number(_ path: String...) -> String {
             path.reduce(Optional(json)) { $0?[$1] }?.text ?? "?"

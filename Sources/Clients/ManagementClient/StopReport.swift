@@ -12,7 +12,6 @@ package struct StopReport: Sendable {
     /// Empty if the node can stop.
     package var obstacles: [StopObstacle] { StopObstacle.allCases.filter { answer["obstacles"]?[$0.rawValue] != nil } }
 
-    /// One line for each obstacle.
     package var lines: [String] { obstacles.map { "\(affected(by: $0)): \(reason(for: $0))".printable } }
 
     private func affected(by obstacle: StopObstacle) -> String {

@@ -8,7 +8,6 @@ package struct TopKeys: Sendable {
     /// What came since an escape; nil outside of a sequence.
     private var sequence: String?
 
-    /// Before the first key.
     package init() {}
 
     private static let commands: [String: Command] = [

@@ -31,13 +31,11 @@ package struct TopView: Sendable {
     private var sample: TopSample?
     private var rates = TopRates()
 
-    /// Nothing yet.
     package init(order: Order = .rate, page: Int = 1) {
         self.order = order
         self.page = page
     }
 
-    /// Takes a new sample.
     package mutating func update(_ sample: TopSample) {
         rates.record(sample)
         self.sample = sample

@@ -1,7 +1,6 @@
 import Foundation
 package import Primitives
 
-/// One piece of a backup.
 package enum BackupSection: Sendable {
     /// RabbitMQ's definitions of the whole cluster, as JSON.
     case definitions(Bytes)
@@ -34,7 +33,6 @@ package enum BackupSection: Sendable {
 
 /// Why a file is no backup, or cannot be written.
 package struct BackupFailure: Error, CustomStringConvertible {
-    /// One line.
     package let description: String
 }
 
