@@ -22,7 +22,6 @@ package struct ClusterSnapshot: Sendable {
         self.connections = connections
     }
 
-    var isWarren: Bool { overview["product_name"] == "Warren" }
     var listeners: Listeners { Listeners(overview: overview) }
     var version: String { overview.string("rabbitmq_version") }
 
@@ -47,7 +46,6 @@ package struct ClusterSnapshot: Sendable {
     }
 }
 
-/// A connection to RabbitMQ.
 package struct ClientConnection: Sendable, CustomStringConvertible {
     static let query = "columns=name,vhost,user,protocol,peer_host,auth_mechanism,client_properties"
 
