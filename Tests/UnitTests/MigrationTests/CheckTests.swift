@@ -1,7 +1,6 @@
 import ManagementFormat
+import Migration
 import Testing
-
-@testable import Migration
 
 @Suite struct CheckTests {
     private func report(
@@ -12,8 +11,7 @@ import Testing
         options.skipsUnsupported = skips
         let transfer = DefinitionsTransfer(from: source, to: target, selection: options.selection, user: "guest")
         let cluster = ClusterChecks(
-            source: source, target: target, options: options, transfer: transfer,
-            rehearsal: ImportRehearsal(kept: [], skipped: skipped),
+            source: source, target: target, options: options, transfer: transfer, rehearsal: ([], skipped),
             targetHosts: [])
         let queues = QueueChecks(source: source, target: target, options: options)
         return CheckReport(cluster.findings + queues.findings, source: source, options: options)

@@ -2,24 +2,32 @@ import ManagementFormat
 import Primitives
 import Topology
 
-/// What Warren would report about an import of definitions.
-struct ImportRehearsal {
-    /// The items that are imported but have no effect.
-    let kept: [String]
-    /// The items that Warren cannot import.
-    let skipped: [String]
-}
-
 /// Finds what blocks a migration or would differ after it, other than in single queues.
-struct ClusterChecks {
+package struct ClusterChecks {
     let source: ClusterSnapshot
     let target: ClusterSnapshot
     /// With the addresses that the shovels would use.
     let options: MigrationOptions
     let transfer: DefinitionsTransfer
-    let rehearsal: ImportRehearsal
+    /// The items of the transfer's document that Warren would import, but that have no effect.
+    let ineffectiveItems: [String]
+    /// The items that Warren cannot import.
+    let skippedItems: [String]
     /// The hosts by which the command reaches Warren.
     let targetHosts: [String]
+
+    package init(
+        source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions, transfer: DefinitionsTransfer,
+        rehearsal: (kept: [String], skipped: [String]), targetHosts: [String]
+    ) {
+        self.source = source
+        self.target = target
+        self.options = options
+        self.transfer = transfer
+        self.targetHosts = targetHosts
+        ineffectiveItems = rehearsal.kept
+        skippedItems = rehearsal.skipped
+    }
 
     /// The plugins whose features Warren has, or that no client notices.
     private static let coveredPlugins = Set(
@@ -36,7 +44,7 @@ struct ClusterChecks {
         "auth_backend_cache", "auth_backend_http", "auth_backend_ldap", "auth_backend_oauth2", "trust_store",
     ].map { "rabbitmq_\($0)" }
 
-    var findings: [MigrationFinding] { access + definitions + clients }
+    package var findings: [MigrationFinding] { access + definitions + clients }
 
     private func items(_ section: String) -> [JSON] {
         source.definitions.items(section).filter { options.selection.contains(vhost: $0.string("vhost")) }
@@ -111,9 +119,9 @@ struct ClusterChecks {
         let plugins = source.nodes.flatMap { $0.items("enabled_plugins") }.compactMap(\.string).withoutRepeats
         return [
             MigrationFinding(
-                .unsupported, "definitions", rehearsal.skipped, "Warren cannot import these definitions."),
+                .unsupported, "definitions", skippedItems, "Warren cannot import these definitions."),
             MigrationFinding(
-                .warning, "no-effect", rehearsal.kept, "These definitions are imported, but have no effect."),
+                .warning, "no-effect", ineffectiveItems, "These definitions are imported, but have no effect."),
             MigrationFinding(
                 .warning, "conflicts", transfer.conflicts,
                 "Warren already has these objects, with a difference in the named setting. It keeps its own."),

@@ -156,11 +156,10 @@ struct TargetBroker: Sendable {
     }
 
     /// What an import of the document would report. It changes nothing.
-    func rehearse(_ document: JSON) async throws(ManagementFailure) -> ImportRehearsal {
+    func rehearse(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
         do {
             let report = try await client.post(["warren", "definitions", "check"], document)
-            return ImportRehearsal(
-                kept: report.items("kept").compactMap(\.string), skipped: report.items("skipped").compactMap(\.string))
+            return (report.items("kept").compactMap(\.string), report.items("skipped").compactMap(\.string))
         } catch .refused(let status, _) where status == 404 || status == 405 {
             throw .refused(status: status, reason: "this Warren release has no shovels; upgrade all nodes first")
         }
