@@ -72,7 +72,7 @@ struct StormConnection: Sendable {
 
     /// Messages in a queue that cannot be empty.
     ///
-    /// - Throws: `InconclusiveAnswer` when it seems so: a node says that, too, when nobody answers for the queue in time.
+    /// - Throws: `InconclusiveAnswer` if the count is 0, which a node also reports when the queue times out.
     func count(_ queue: String) async throws -> UInt64 {
         let count = try await channel.declareQueue(queue, passive: true).messageCount
         guard count > 0 else { throw InconclusiveAnswer("'\(queue)' is empty or unavailable") }
