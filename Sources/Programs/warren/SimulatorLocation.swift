@@ -15,7 +15,7 @@ struct SimulatorLocation {
         let installed = FileManager.default.isExecutableFile(atPath: besideServer) ? besideServer : nil
         // The packaged server must not depend on the directory in which it was compiled.
         #if TEST_HOOKS
-            let checkout = URL(filePath: #filePath)
+            let checkout = URL(filePath: #filePath).deletingLastPathComponent()
                 .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
             let script = checkout.appending(path: "Cluster/building/run-simulator").path
             guard let scriptOwner = owner(of: script) else { return installed }
