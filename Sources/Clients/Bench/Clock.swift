@@ -1,11 +1,6 @@
+import Glibc
 package import NIOCore
 package import Primitives
-
-#if canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
 
 extension Instant {
     /// The monotonic clock, the same one the event loops go by.

@@ -1,10 +1,5 @@
+import Glibc
 package import Primitives
-
-#if canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
 
 /// What the head of a body says: whose message it is, its number, and since when its latency counts.
 package struct MessageStamp: Hashable, Sendable {

@@ -1,8 +1,4 @@
-#if canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
+import Glibc
 
 /// CPU and memory of a process, from /proc.
 struct ProcessUsage: Hashable, Sendable {

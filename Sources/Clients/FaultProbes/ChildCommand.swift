@@ -1,12 +1,7 @@
 import Bench
+@preconcurrency import Glibc
 import NIOPosix
 import Primitives
-
-#if canImport(Musl)
-    @preconcurrency import Musl
-#else
-    @preconcurrency import Glibc
-#endif
 
 /// A command run to its end, with what it printed.
 package struct ChildCommand: Sendable {

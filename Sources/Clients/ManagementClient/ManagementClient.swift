@@ -276,7 +276,7 @@ package actor ManagementClient {
 
     /// Reads a page of an MQTT store; see `MQTTBackupRoutes`. The first page has an empty cursor.
     func mqttBackupPage(of vhost: String, from cursor: String) async throws(ManagementFailure) -> [UInt8] {
-        let query = cursor.isEmpty ? "" : "from=\(cursor.escaped)"
+        let query = cursor.isEmpty ? "" : "from=\(cursor.percentEncoded)"
         return try await ask(.GET, ["warren", "mqtt", vhost, "backup"], query: query, .change)
     }
 
@@ -340,7 +340,7 @@ package actor ManagementClient {
     /// - Throws: for an empty part: without it the path would name something else.
     private static func path(_ path: [String], query: String = "") throws(ManagementFailure) -> String {
         guard !path.contains("") else { throw .refused(status: 400, reason: "a name must not be empty") }
-        return "/api/" + path.map(\.escaped).joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
+        return "/api/" + path.map(\.percentEncoded).joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
     }
 
     private func hedgedRequest(_ exchange: HTTPExchange, silenceLimit: Duration) -> HedgedRequest {

@@ -1,5 +1,3 @@
-import Foundation
-
 /// Parameters of requests that RabbitMQ's API does not have.
 package enum Queries {
     /// The answer goes by the cluster's metadata, and not by those that the node has heard of.
@@ -8,17 +6,4 @@ package enum Queries {
     package static let skipping = "skip-unsupported"
     /// With `true`, samples are given only for times that the history has recorded, without zeros before them.
     package static let recordedSamples = "recorded_samples"
-}
-
-extension String {
-    /// Percent-encoded so that it is one part of a path.
-    package var escaped: String {
-        addingPercentEncoding(withAllowedCharacters: .unreserved) ?? self
-    }
-}
-
-extension CharacterSet {
-    /// RFC 3986, 2.3.
-    fileprivate static let unreserved = CharacterSet(
-        charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 }

@@ -1,13 +1,8 @@
 import CLDAP
+import Glibc
 import NIOCore
 import Networking
 import Primitives
-
-#if canImport(Glibc)
-    import Glibc
-#else
-    import Musl
-#endif
 
 /// One connection to an LDAP server. Its calls block, and only one thread may use it at a time.
 final class LDAPConnection: LDAPDirectory, @unchecked Sendable {

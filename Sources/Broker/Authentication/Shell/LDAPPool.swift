@@ -1,16 +1,11 @@
 import CLDAP
 import Gateway
+import Glibc
 import NIOCore
 import NIOPosix
 import Networking
 import Primitives
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#else
-    import Musl
-#endif
 
 /// Runs LDAP operations on a bounded number of threads, reuses connections, and fails over between servers.
 final class LDAPPool: Sendable {

@@ -1,8 +1,4 @@
-#if canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
+import Glibc
 
 package enum ReportFile {
     /// Replaces the file at `path` by `text`.

@@ -1,10 +1,5 @@
+import Glibc
 import Primitives
-
-#if canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
 
 /// When, where and how a measurement was started.
 package struct RunEnvironment: Sendable {

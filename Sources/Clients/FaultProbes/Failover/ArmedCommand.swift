@@ -1,12 +1,7 @@
 package import Bench
+@preconcurrency import Glibc
 import NIOPosix
 import Primitives
-
-#if canImport(Musl)
-    @preconcurrency import Musl
-#else
-    @preconcurrency import Glibc
-#endif
 
 /// A command that makes a fault at a moment of our choosing. It prepares everything and prints `armed`; at the line
 /// that it is sent it makes the fault and prints `struck`; when its input ends it undoes the fault and exits with 0. So

@@ -1,11 +1,6 @@
 import Bench
+import Glibc
 import Primitives
-
-#if canImport(Musl)
-    import Musl
-#else
-    import Glibc
-#endif
 
 /// A trial's fault, from its preparation to its end. What a signal makes, the probe makes itself; for the rest it has a
 /// command at the ready, so that the time of the fault is known to a fraction of a millisecond.

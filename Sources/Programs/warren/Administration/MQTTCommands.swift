@@ -1,6 +1,7 @@
 import ArgumentParser
 import ManagementClient
 import ManagementFormat
+import Primitives
 
 struct MQTTCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -90,7 +91,7 @@ struct MQTTCommands: AsyncParsableCommand {
             repeat {
                 let after = sessions.last?["client_id"]?.string ?? ""
                 let query =
-                    "prefix=\(prefix.escaped)&after=\(after.escaped)&count=\(count - sessions.count)"
+                    "prefix=\(prefix.percentEncoded)&after=\(after.percentEncoded)&count=\(count - sessions.count)"
                     + (byBacklog ? "&sort=queued_messages" : bySize ? "&sort=queued_bytes" : "")
                 let page = try await read(vhost, "sessions", query: query, by: client)
                 guard !page.items.isEmpty else { break }
@@ -179,7 +180,7 @@ struct MQTTCommands: AsyncParsableCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let limit = truncate ?? (format.isJSON ? nil : 80)
             let query =
-                "count=\(count)" + (filter.map { "&filter=\($0.escaped)" } ?? "")
+                "count=\(count)" + (filter.map { "&filter=\($0.percentEncoded)" } ?? "")
                 + (limit.map { "&truncate=\($0)" } ?? "")
             let (messages, matching) = try await read(vhost, "retained", query: query, by: client)
             print(format.isJSON ? JSON.array(messages).description : MQTTListing.retained(messages, LocalClock()))
@@ -202,7 +203,7 @@ struct MQTTCommands: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let answer = try await finding("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
-                try await client.delete(vhost.mqttPath + ["retained"], query: "filter=\(filter.escaped)")
+                try await client.delete(vhost.mqttPath + ["retained"], query: "filter=\(filter.percentEncoded)")
             }
             let count = answer["removed"]?.integer ?? 0
             print("Deleted \(count) retained message\(count == 1 ? "" : "s").")

@@ -5,6 +5,7 @@ import Hummingbird
 import Logging
 import ManagementFormat
 import NIOCore
+import Primitives
 
 /// The ways to log in to the HTTP API and the console.
 package struct ManagementLogins: Sendable {
@@ -72,7 +73,7 @@ struct LoginRoutes {
         router.get(RouterPath(LoginRoutes.callback)) { request, _ in
             // The console continues the login. Its parameters go in the fragment, which browsers send to no server.
             let parameters = ["code", "state", "error"].compactMap { name in
-                request.query[name[...]].map { "\(name)=\(String($0).escaped)" }
+                request.query[name[...]].map { "\(name)=\(String($0).percentEncoded)" }
             }
             let target = "../../#/login?" + parameters.joined(separator: "&")
             return Response(status: .seeOther, headers: [.location: target, .cacheControl: "no-store"])

@@ -5,6 +5,7 @@ import Hummingbird
 import ManagementFormat
 import NIOCore
 import NodeRuntime
+import Primitives
 
 /// `/api/definitions`: exports and imports users, virtual hosts and their contents as one document.
 struct Definitions {
@@ -50,7 +51,7 @@ struct Definitions {
                 body: ResponseBody(byteBuffer: ByteBuffer(string: document.description)))
             : try context.responseEncoder.encode(document, from: request, context: context)
         if let name = request.uri.queryParameters["download"] {
-            response.headers[.contentDisposition] = "attachment; filename=\"\(String(name).escaped)\""
+            response.headers[.contentDisposition] = "attachment; filename=\"\(String(name).percentEncoded)\""
         }
         return response
     }

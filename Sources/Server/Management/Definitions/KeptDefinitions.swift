@@ -16,7 +16,7 @@ package struct KeptDefinitions: Sendable {
 
         /// Builds the global parameter's name from `names`, which must identify the item within its kind.
         func name(_ names: [String]) -> String {
-            let name = "\(KeptDefinitions.prefix)\(rawValue)_" + names.map(\.escaped).joined(separator: "/")
+            let name = "\(KeptDefinitions.prefix)\(rawValue)_" + names.map(\.percentEncoded).joined(separator: "/")
             let limit = 255
             guard name.utf8.count > limit else { return name }
             let sum = "~\(CRC32C.checksum(Bytes(name)))"

@@ -1,6 +1,7 @@
 import Gateway
 import Hummingbird
 import ManagementFormat
+import Primitives
 import Topology
 
 /// `/api/bindings/VHOST/e/SOURCE/q/QUEUE` (or `e/EXCHANGE`): lists, creates and deletes the bindings of such a pair.
@@ -71,7 +72,7 @@ struct BindingChanges {
         try await view.withChannel(to: ends.vhost, context) { try await $0.ask { $0.bind(binding, $1) } }
         let made = BindingView(binding)
         var response = Response(status: .created)
-        response.headers[.location] = "\(made.destination.escaped)/\(made.properties_key.escaped)"
+        response.headers[.location] = "\(made.destination.percentEncoded)/\(made.properties_key.percentEncoded)"
         return response
     }
 

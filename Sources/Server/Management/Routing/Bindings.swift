@@ -87,7 +87,7 @@ package struct BindingView: ResponseEncodable, Sendable {
     /// Builds RabbitMQ's `properties_key`: the escaped routing key, then `~` and a checksum if there are arguments. An
     /// empty result becomes `~`. A `~` in the routing key is escaped.
     private static func key(_ routingKey: String, _ arguments: JSON, isEmpty: Bool) -> String {
-        let key = routingKey.escaped.replacing("~", with: "%7E").replacing("%20", with: "+")
+        let key = routingKey.percentEncoded.replacing("~", with: "%7E").replacing("%20", with: "+")
         guard isEmpty else {
             let text = Array(arguments.description.utf8)
             let checksum = text.withUnsafeBytes { CRC32C.checksum($0) }
