@@ -53,11 +53,6 @@ package struct ShardMemoryUse: Hashable, Sendable {
 package struct GroupConfiguration: Hashable, Sendable {
     package var index: LogIndex
     package var descriptor: GroupDescriptor
-
-    package init(index: LogIndex, descriptor: GroupDescriptor) {
-        self.index = index
-        self.descriptor = descriptor
-    }
 }
 
 extension Shard {
