@@ -193,6 +193,7 @@ import Testing
                     links.flush()
                     sent += 1
                 }
+                #expect(!links.send(Bytes([1]), to: NodeID(1)), "a message followed one that was dropped")
                 return sent
             }
             // Up to half of the high-water mark was still waiting.

@@ -47,6 +47,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private var chunksOut = 0
     /// The backlog was above the high-water mark, and has not fallen to half of it.
     private var isHeldUp = false
+    /// A message was dropped. No later one may follow on this connection, or the peer would not notice the gap.
+    var hasOverflowed = false
     private var bytesSent: UInt64 = 0
     private var bytesReceived: UInt64 = 0
 

@@ -152,7 +152,7 @@ package final class PeerLinks {
     /// - Returns: false if the peer link is down or overflows, or the message exceeds `PeerLinkLimits.messageBytes`.
     @discardableResult
     package func send(_ payload: Bytes, followedBy parts: [Bytes] = [], to node: NodeID) -> Bool {
-        guard let index = index(of: node), let link = peers[index].link else { return false }
+        guard let index = index(of: node), let link = peers[index].link, !link.hasOverflowed else { return false }
         var count = payload.count
         for part in parts { count += part.count }
         guard count <= configuration.limits.messageBytes else {
@@ -184,6 +184,7 @@ package final class PeerLinks {
 
     /// Resets a peer link whose send buffer is full. The reset is deferred, so that `send` never calls the delegate.
     private func overflow(_ node: NodeID, _ link: PeerChannelHandler) {
+        link.hasOverflowed = true
         let bound = NIOLoopBound((self, link), eventLoop: eventLoop)
         eventLoop.execute {
             let (links, link) = bound.value
