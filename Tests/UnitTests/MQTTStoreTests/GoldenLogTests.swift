@@ -3,7 +3,7 @@ import MQTTStore
 import Primitives
 import Testing
 
-/// The log of an MQTT store as a release wrote it, in `Tests/UnitTests/Golden`. Each line has an entry and the checksum of the
+/// The log of an MQTT store as a release wrote it, in `../Golden`. Each line has an entry and the checksum of the
 /// snapshot after it. The last two lines are the final snapshot and a backup. An existing log is never written again,
 /// because a store that lives through an upgrade has such entries.
 @Suite struct GoldenLogTests {
