@@ -103,7 +103,7 @@ struct LocalCommands: AsyncParsableCommand {
 
     struct Node: LocalSubcommand {
         static let configuration = CommandConfiguration(
-            abstract: "Controls one node.",
+            abstract: "Starts, stops or otherwise controls one node of the local cluster.",
             discussion: """
                 start   Start the node and wait until it is ready.
                 wait    Wait until the node is ready.

@@ -6,7 +6,7 @@ import Foundation
 struct BenchCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
         commandName: "bench",
-        abstract: "Measure the throughput, latency and CPU use of a broker under load.",
+        abstract: "Measures the throughput, latency and CPU use of a broker under load.",
         discussion: """
             With --compare, the same load runs alternately on this broker and another one, --runs times, and the \
             report gives medians and ratios. --suite runs a set of loads: one queue and ten, several confirm windows \

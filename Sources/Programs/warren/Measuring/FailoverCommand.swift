@@ -116,7 +116,7 @@ struct ComparedClusterOptions: ParsableArguments {
 struct FailoverCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
         commandName: "failover",
-        abstract: "Measure failover as clients see it, and check that no message is lost, duplicated or reordered.",
+        abstract: "Measures failover as clients see it, and checks that no message is lost, duplicated or reordered.",
         discussion: """
             Each trial publishes one message per millisecond, injects a fault into the node that leads the queue, and \
             measures how long clients receive no confirms or deliveries. It then ends the fault and compares the \

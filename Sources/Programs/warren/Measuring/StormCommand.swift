@@ -38,7 +38,7 @@ struct StormFeatures: ExpressibleByArgument {
 struct StormCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
         commandName: "storm",
-        abstract: "Inject random faults into a cluster under load, and check every message.",
+        abstract: "Injects random faults into a cluster under load, and checks every message.",
         discussion: """
             Publishers with confirms and consumers with manual acknowledgements connect to all nodes. They reconnect \
             after a failure, and publishers resend unconfirmed messages. Other clients create and delete virtual \
