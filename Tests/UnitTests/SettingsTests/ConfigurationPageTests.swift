@@ -1,5 +1,6 @@
 import Foundation
 import Settings
+@_spi(Reflection) import Swift
 import Testing
 
 /// The page *Configuration* and the code know the same keys and defaults.
@@ -74,6 +75,16 @@ import Testing
         return "(\((mirror.displayStyle == .set ? parts.sorted() : parts).joined(separator: ", ")))"
     }
 
+    /// Reads the stored properties themselves, because the configuration's own mirror hides them.
+    private func text(ofFields configuration: ServerConfiguration) -> [String] {
+        var fields: [String] = []
+        _forEachFieldWithKeyPath(of: ServerConfiguration.self) { name, path in
+            fields.append("\(String(cString: name)): \(text(configuration[keyPath: path]))")
+            return true
+        }
+        return fields.filter { !$0.hasPrefix("has") }
+    }
+
     @Test func everyKeyIsOnThePageOnce() throws {
         let listed = try rows().map(\.key)
         let known = Set(ServerConfiguration.keys.map(general))
@@ -83,14 +94,16 @@ import Testing
     }
 
     @Test func theDefaultsAreTheCodes() throws {
-        let without = text(try ServerConfiguration([]))
+        let without = text(ofFields: try ServerConfiguration([]))
+        #expect(without.count > 20)
         let settings = try rows().compactMap { row in
             row.defaultValue.map { Setting(key: row.key, value: $0, origin: Self.path) }
         }
         #expect(settings.count > 30)
         for setting in settings {
             let configuration = try ServerConfiguration([setting])
-            #expect(text(configuration) == without, "\(setting.key) = \(setting.value) is not the default")
+            let changed = text(ofFields: configuration).filter { !without.contains($0) }
+            #expect(changed == [], "\(setting.key) = \(setting.value) is not the default")
         }
     }
 }
