@@ -1,11 +1,10 @@
-/// The channels of a connection by their numbers. Clients count up from 1 and find theirs in an array; those that
-/// choose high numbers do not pay for all the numbers below.
+/// The channels of a connection by number. Low numbers index an array, because clients count up from 1. High numbers
+/// are stored separately, so that they do not enlarge the array.
 struct ChannelTable {
     private static let arrayLimit = 2_048
 
     private var low: [ClientChannel?] = []
     private var high: [UInt16: ClientChannel] = [:]
-    /// How many are open.
     private(set) var count = 0
 
     subscript(number: UInt16) -> ClientChannel? {

@@ -3,7 +3,7 @@ import Gateway
 import Messages
 import Primitives
 
-// From the frames of a publish to the channel's publisher, and its answers back.
+// Passes the frames of a publish to the channel's publisher, and writes its confirms and returns.
 extension ClientChannel {
     func confirmSelect(_ select: ConfirmSelect) throws(AMQPError) {
         guard gateway.transaction == nil else {
@@ -26,7 +26,7 @@ extension ClientChannel {
         if publisher.mustSuspend { suspend() }
     }
 
-    /// Keeps the message's content back, and with it the channel's later frames.
+    /// Defers the message's content and the channel's later frames.
     private func suspend() {
         let token = begin(BasicPublish.id)
         publisher.whenResumed { [self] in finish(token) { () throws(AMQPError) in } }
@@ -72,13 +72,13 @@ extension ClientChannel {
         }
     }
 
-    /// Keeps the channel's next frames back until the publisher is ready for them.
+    /// Defers the channel's next frames until the publisher is ready for them.
     private func awaitPublisher() {
         let token = begin(BasicPublish.id)
         publisher.whenReady { [self] in finish(token) { () throws(AMQPError) in } }
     }
 
-    /// What follows on the channel waits.
+    /// The channel's later frames are deferred meanwhile.
     private func finishAfterMetadataSync(_ body: Bytes) {
         let token = begin(BasicPublish.id)
         publisher.finishAfterMetadataSync(body) { [self] refusal in
@@ -107,7 +107,6 @@ extension ClientChannel {
         connection.markDirty()
     }
 
-    /// Writes the acks and nacks that are due.
     func writeConfirms() {
         guard !hasEnded && gateway.transaction == nil else { return }
         publisher.takeConfirms { answer in

@@ -22,7 +22,7 @@ extension ClientChannel {
         } reply: { [self] queue in
             recentQueue = queue.record.name
             guard !declare.noWait else { return }
-            // The answer has the name as it was asked for: some libraries wait for that.
+            // The reply repeats the name exactly as requested, because some libraries wait for that name.
             let name = gateway.access.plain(queue: declare.queue) == recentQueue ? declare.queue : recentQueue
             send(
                 .queueDeclareOk(
@@ -55,7 +55,7 @@ extension ClientChannel {
         _ exchange: String, to name: String, _ key: String, _ arguments: FieldTable, method: MethodID
     ) throws(AMQPError) -> Binding {
         let queue = try expand(name, method: method)
-        // An empty name and an empty key stand for the queue declared last, twice.
+        // If the queue name and the key are both empty, both default to the last declared queue's name.
         return binding(exchange, to: .queue(queue), queue != name && key.isEmpty ? queue : key, arguments)
     }
 

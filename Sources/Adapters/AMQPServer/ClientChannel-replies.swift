@@ -8,7 +8,7 @@ import Topology
 
 /// Direct reply-to: see `ReplyAddress`.
 extension ClientChannel {
-    /// Bytes of replies that may wait for a client that does not read: what comes beyond them is dropped.
+    /// The most bytes of replies that may wait for a client that does not read. Further replies are dropped.
     private static let replyBacklog = 64 << 20
 
     func consumeReplies(_ consume: BasicConsume) throws(AMQPError) {
@@ -46,7 +46,7 @@ extension ClientChannel {
         output.didWrite()
     }
 
-    /// There is no queue where the reply could wait for somebody else.
+    /// A direct reply has no queue, so it cannot be kept for another consumer.
     private func logLostReply(_ reply: MessageView) {
         broker.logger.warning(
             "dropped a direct reply: its headers exceed the requester's frame_max",
@@ -56,7 +56,7 @@ extension ClientChannel {
             ])
     }
 
-    /// `queue.declare` of the pseudo-queue, or of a requester's name: says whether it is there.
+    /// Handles `queue.declare` of the pseudo-queue or of a requester's name by reporting whether it exists.
     func declareReplies(_ declare: QueueDeclare) {
         let name = declare.queue
         let token = begin(QueueDeclare.id)

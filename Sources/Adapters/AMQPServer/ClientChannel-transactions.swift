@@ -1,7 +1,6 @@
 import AMQP
 import Gateway
 
-/// The methods of the `tx` class.
 extension ClientChannel {
     func txSelect() throws(AMQPError) {
         guard publisher.mode != .confirming else {

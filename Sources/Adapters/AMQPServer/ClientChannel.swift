@@ -4,10 +4,10 @@ import Logging
 import Primitives
 import QuorumQueue
 
-/// One AMQP channel: its publishes, consumers, acknowledgements and the operation it waits for.
+/// One AMQP channel: its publishes, consumers, acknowledgements and pending operation.
 ///
-/// Methods are done strictly in order. One that has to wait, for the topology or for a queue's leader, keeps the frames
-/// behind it back until it is answered; deliveries and confirms go on meanwhile.
+/// Methods are executed strictly in order. While one waits for the topology or for a queue's leader, later frames are
+/// deferred. Deliveries and confirms continue meanwhile.
 final class ClientChannel {
     private struct DeferredFrame {
         var type: FrameType
@@ -23,16 +23,15 @@ final class ClientChannel {
     let output: ConnectionOutput
     let broker: GatewayLoop
 
-    /// Our `channel.close` is out: frames are thrown away until its answer.
+    /// The broker has sent `channel.close`, and discards frames until the client replies.
     private(set) var isClosing = false
-    /// The channel holds nothing any more.
     private(set) var hasEnded = false
 
     // Publishing
     var content = ContentProgress()
     /// The beginning of a body that comes in several frames.
     var body = ByteWriter()
-    /// What a link has said about its next message.
+    /// The mark that a shovel or federation link has sent for its next message.
     var linkMark: (fingerprint: UInt64, mayRepeat: Bool)?
 
     /// The queue that an empty name stands for.
@@ -53,7 +52,7 @@ final class ClientChannel {
     private var deferred = Ring<DeferredFrame>()
     private var deferredBytes = 0 { didSet { gateway.connection.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
-    /// When the frame came that is being replayed.
+    /// When the frame that is being replayed arrived.
     private(set) var replayedAge: MetadataAge?
     /// Tags of consumers that ended during this channel's own `queue.delete`; nil at other times. They are announced
     /// after `delete-ok`, because py-amqp fails a call that is answered with `basic.cancel`.
@@ -74,7 +73,6 @@ final class ClientChannel {
 
     // MARK: Frames
 
-    /// Takes the next frame of the channel.
     @inline(__always)
     func receive(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         if operation == 0 && !isClosing && deferred.isEmpty {
@@ -183,7 +181,7 @@ final class ClientChannel {
 
     // MARK: Operations that wait
 
-    /// Keeps the frames that follow back until `finish` with the token given.
+    /// Starts an operation. Later frames are deferred until `finish` is called with the returned token.
     func begin(_ method: MethodID) -> UInt64 {
         precondition(operation == 0)
         lastOperation += 1
@@ -193,12 +191,12 @@ final class ClientChannel {
         return operation
     }
 
-    /// Something that the client has sent is not done yet.
+    /// Whether an operation or a deferred frame is pending.
     var isBusy: Bool { (operation != 0 || !deferred.isEmpty) && !isClosing && !hasEnded }
 
     func isCurrent(_ token: UInt64) -> Bool { operation == token && !hasEnded }
 
-    /// Ends the operation: `answer` says what the client hears. Does nothing for an operation that is over.
+    /// Ends the operation and calls `answer` to write the reply. Does nothing if the operation has already ended.
     func finish(_ token: UInt64, _ answer: () throws(AMQPError) -> Void) {
         guard isCurrent(token) else { return }
         operation = 0
@@ -210,7 +208,7 @@ final class ClientChannel {
         replay()
     }
 
-    /// Performs the frames that were kept back, until one has to wait or the client is behind on its answers.
+    /// Executes the deferred frames, until one has to wait or the client has too many unread replies.
     func replay() {
         guard !isReplaying else { return }
         isReplaying = true
@@ -236,7 +234,7 @@ final class ClientChannel {
         deferredBytes = 0
     }
 
-    /// Has the gateway do what a method asks for, and ends the operation with `reply` or the refusal.
+    /// Runs a method as a gateway operation, which ends with `reply` or with a refusal.
     func ask<Value>(
         _ method: MethodID, _ start: (Operations, @escaping Operations.Answer<Value>) -> Void,
         reply: @escaping (Value) -> Void
@@ -251,7 +249,7 @@ final class ClientChannel {
 
     // MARK: Ending
 
-    /// Closes whatever the error is about.
+    /// Closes the channel or the connection, depending on the error's scope.
     func report(_ error: AMQPError) {
         if error.scope == .channel { fail(error) } else { connection.fail(error) }
     }
@@ -261,19 +259,19 @@ final class ClientChannel {
         broker.logger.info(
             "channel closed: \(error.replyText)",
             metadata: ["connection": "\(connection.endpoints.name)", "channel": "\(number)"])
-        // Confirms for what was stored before go out first.
+        // Confirms of messages that are already stored must precede the close.
         writeConfirms()
         let isLeaving = isClosedByClient
         end()
         isClosing = true
         send(.channelClose(error.channelClose))
-        // Its own close has come already, and it waits for the answer to that.
+        // A client that has already sent its own `channel.close` waits for the reply.
         guard isLeaving else { return }
         send(.channelCloseOk(ChannelCloseOk()))
         connection.forget(self)
     }
 
-    /// The client's `channel.close` is among the frames kept back.
+    /// Whether the client's `channel.close` is among the deferred frames.
     private var isClosedByClient: Bool {
         (0..<deferred.count).contains { index in
             deferred[index].type == .method
@@ -281,7 +279,7 @@ final class ClientChannel {
         }
     }
 
-    /// Gives everything back that the channel holds. Idempotent.
+    /// Releases everything that the channel holds. Idempotent.
     func end(isOrderly: Bool = false) {
         guard !hasEnded else { return }
         hasEnded = true

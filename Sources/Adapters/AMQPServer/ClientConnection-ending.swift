@@ -3,11 +3,8 @@ import Gateway
 import Logging
 import Primitives
 
-/// How a connection ends: by its client, by an error, with the node or with its socket.
 extension ClientConnection {
-    /// Closes the connection for a reason.
-    ///
-    /// - Parameter isOrderly: the broker closes it through no fault of the client.
+    /// - Parameter isOrderly: the broker closes the connection through no fault of the client.
     package func fail(_ error: AMQPError, isOrderly: Bool = false) {
         guard stage != .closed, stage != .closing, stage != .leaving else { return }
         guard !output.hasLostSocket else { return release() }
@@ -18,14 +15,14 @@ extension ClientConnection {
         sendFinal(.connectionClose(error.connectionClose), isOrderly: isOrderly)
     }
 
-    /// The client has closed the connection or its socket. What it sent before is done first. Once it hears that all
-    /// is done, it may declare its exclusive queues again.
+    /// Handles the client's close of the connection or its socket. Its earlier frames are executed first. Once it gets
+    /// `connection.close-ok`, it may declare its exclusive queues again.
     func leave() {
         if openChannels.contains(where: \.isBusy) {
             gateway.deadlines.heartbeatAfter = nil
             gateway.deadlines.silenceLimit = nil
             guard let leavingSince else { return leavingSince = broker.now }
-            // Publishes that are held back get more time: while the client is there, or while they make progress.
+            // Blocked publishes get more time while the client is connected, or while they make progress.
             if hasWaitingPublisher && !output.hasLostSocket { return self.leavingSince = broker.now }
             let since = openChannels.reduce(leavingSince) { max($0, $1.publisher.lastProgress) }
             guard broker.now - since > broker.configuration.closeTimeout else { return }
@@ -37,17 +34,17 @@ extension ClientConnection {
         tearDown(to: .leaving, isOrderly: true) { [self] in if stage == .leaving { confirmClose() } }
     }
 
-    /// The client may close its connection. It closes the socket, too, and is given `closeTimeout` for that: one that
-    /// reads the socket's end before it has acted on the answer takes the connection for lost.
+    /// Sends `connection.close-ok`, and gives the client `closeTimeout` to close the socket. A client that sees the
+    /// socket close before it has handled the reply treats the connection as lost.
     func confirmClose() { sendFinal(.connectionCloseOk(ConnectionCloseOk()), isOrderly: true) }
 
-    /// What is left is the client's answer or the end of its socket. The time for it runs from the first such word on:
-    /// closing again does not put off the end.
+    /// Sends the last method, and waits for the client to reply or close its socket. The timeout runs from the first
+    /// call, so closing again does not extend it.
     private func sendFinal(_ method: Method, isOrderly: Bool) {
         if stage != .closing { closingSince = broker.now }
         tearDown(to: .closing, isOrderly: isOrderly)
         send(method, channel: 0)
-        // The rest has to be read.
+        // The remaining input must be read even during an alarm.
         gateway.alarmCleared()
     }
 
@@ -61,7 +58,7 @@ extension ClientConnection {
 
     private var hasWaitingPublisher: Bool { openChannels.contains { $0.publisher.isWaiting } }
 
-    /// Gives back everything of a connection whose socket is gone.
+    /// Releases the resources of a connection whose socket is gone.
     private func release() {
         tearDown(to: .closed)
         gateway.disconnected()

@@ -3,7 +3,7 @@ import Gateway
 import Primitives
 import Topology
 
-/// From `connection.start` to `connection.open`: what the handshake machine leaves to be checked.
+/// The checks between `connection.start` and `connection.open` that `Handshake` leaves to its caller.
 extension ClientConnection {
     func handleHandshake(_ method: Method) throws(AMQPError) {
         if case .connectionClose = method { return confirmClose() }

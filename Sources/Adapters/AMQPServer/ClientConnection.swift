@@ -14,7 +14,7 @@ package final class ClientConnection: ProtocolAdapter {
         case open
         /// The client's `connection.close` is answered once its exclusive queues are gone.
         case leaving
-        /// Our `connection.close` or `connection.close-ok` is out: only the answer or the end of the socket matters.
+        /// The broker has sent `connection.close` or `connection.close-ok`, and awaits the reply or a disconnect.
         case closing
         case closed
     }
@@ -30,10 +30,10 @@ package final class ClientConnection: ProtocolAdapter {
     package internal(set) var stage = Stage.header
     var handshake: Handshake
     var parser = FrameParser()
-    /// The stream can no longer be cut into frames: what still comes is thrown away.
+    /// The input can no longer be split into frames, so the rest is discarded.
     private var hasLostFraming = false
     var closingSince = Instant.zero
-    /// When the client closed the connection or its socket while channels had something to do.
+    /// When the client closed the connection or its socket while channels had pending work.
     var leavingSince: Instant?
 
     var tuning: ConnectionTuning { didSet { gateway.propertiesLimit = tuning.propertiesLimit } }
@@ -141,7 +141,7 @@ package final class ClientConnection: ProtocolAdapter {
             return
         }
         guard stage == .open else { throw .channel("frame on channel \(frame.channel) before connection.open") }
-        // A late answer to a close of ours that crossed one of the client's.
+        // A late reply to the broker's `channel.close`, after both sides closed the channel at the same time.
         if frame.type == .method && MethodID.peek(payload) == ChannelCloseOk.id { return }
         guard frame.type == .method, MethodID.peek(payload) == ChannelOpen.id else {
             throw .channel("expected 'channel.open' on channel \(frame.channel)")
@@ -200,7 +200,6 @@ package final class ClientConnection: ProtocolAdapter {
         markDirty()
     }
 
-    /// Makes sure that the next flush looks at this connection.
     @inline(__always)
     func markDirty() {
         if !gateway.isDirty { gateway.markDirty() }
@@ -241,7 +240,7 @@ package final class ClientConnection: ProtocolAdapter {
 
     // MARK: Ending
 
-    /// Gives everything back that the connection holds, and goes on to a stage behind `open`.
+    /// Releases everything that the connection holds, and enters a stage after `open`.
     ///
     /// - Parameter done: called when its exclusive queues are gone.
     func tearDown(to next: Stage, isOrderly: Bool = false, done: @escaping () -> Void = {}) {

@@ -2,22 +2,22 @@ package import AMQP
 package import Gateway
 import Primitives
 
-/// What the two sides agreed on.
+/// The negotiated limits of a connection.
 package struct ConnectionTuning: Hashable, Sendable {
-    /// Bytes of a whole frame.
+    /// In bytes, including the framing.
     package var frameMax: UInt32
     package var channelMax: UInt16
     /// Seconds; 0 for none.
     package var heartbeat: UInt16
 }
 
-/// What a client says it can do.
+/// The capabilities that a client announces in its properties.
 package struct ClientCapabilities: Hashable, Sendable {
-    /// It wants a `connection.close` when its credentials are refused.
+    /// The client wants a `connection.close` when its credentials are refused.
     package var authenticationFailureClose = false
-    /// It wants a `basic.cancel` when its consumer ends.
+    /// The client wants a `basic.cancel` when its consumer ends.
     package var consumerCancelNotify = false
-    /// It wants to hear when the broker stops reading from it.
+    /// The client wants `connection.blocked` and `connection.unblocked`.
     package var connectionBlocked = false
     /// The client is a shovel or a federation link of Warren, and understands ``AMQP/LinkFrame``.
     package var links = false
@@ -33,16 +33,14 @@ package struct ClientCapabilities: Hashable, Sendable {
     }
 }
 
-/// The opening of a connection, from `connection.start` to `connection.open` (AMQP 0-9-1, section 2.2.4): a pure
-/// machine.
+/// The pure state machine for the steps from `connection.start` to `connection.open` (AMQP 0-9-1, section 2.2.4).
 package struct Handshake: Sendable {
-    /// What to do next.
     package enum Action: Sendable {
-        /// Check the credentials; then call `authenticated` or give up.
+        /// Check the credentials; then call `authenticated` or close the connection.
         case authenticate(Credentials)
-        /// The same for whom the client's certificate names.
+        /// As `authenticate`, for the user that the client's certificate names.
         case authenticateByCertificate
-        /// Nothing until the client goes on.
+        /// Wait for the client's next method.
         case tuned(ConnectionTuning)
         /// Check the virtual host and the permission to enter it; then the connection is open.
         case open(vhost: String)
@@ -59,7 +57,6 @@ package struct Handshake: Sendable {
     private var state = State.startOk
     private let offer: ConnectionTuning
     private let mechanisms: [AuthenticationMechanism]
-    /// What the client said of itself.
     package private(set) var clientProperties = FieldTable()
     package private(set) var capabilities = ClientCapabilities()
     package private(set) var mechanism = ""
@@ -69,7 +66,7 @@ package struct Handshake: Sendable {
         self.mechanisms = mechanisms
     }
 
-    /// Whether a `connection.close` makes sense to the client: RabbitMQ sends none before the credentials are accepted.
+    /// Whether a failure may be reported with `connection.close`. A failed login needs the client's capability.
     package var mayExplain: Bool {
         switch state {
         case .startOk: false
@@ -78,8 +75,6 @@ package struct Handshake: Sendable {
         }
     }
 
-    /// The first method of the dialogue.
-    ///
     /// - Parameter federationName: the cluster's name in federation, which Warren's links prefer to `cluster_name`.
     package func start(configuration: BrokerConfiguration, cluster: String, federationName: String? = nil)
         -> ConnectionStart
@@ -109,9 +104,9 @@ package struct Handshake: Sendable {
             mechanisms: Bytes(mechanisms.map(\.rawValue).joined(separator: " ")), locales: Bytes("en_US"))
     }
 
-    /// Takes the next method of channel 0.
+    /// Handles the next method on channel 0.
     ///
-    /// - Throws: 503 for a method out of turn, 403 for credentials that cannot be read, 530 for values out of range.
+    /// - Throws: 503 for an unexpected method, 403 for malformed credentials, 530 for values out of range.
     package mutating func receive(_ method: Method) throws(AMQPError) -> Action {
         switch (state, method) {
         case (.startOk, .connectionStartOk(let startOk)):
@@ -132,7 +127,7 @@ package struct Handshake: Sendable {
         }
     }
 
-    /// The credentials hold: gives the offer.
+    /// Records that the credentials were accepted, and returns the limits to offer.
     package mutating func authenticated() -> ConnectionTune {
         state = .tuneOk
         return ConnectionTune(channelMax: offer.channelMax, frameMax: offer.frameMax, heartbeat: offer.heartbeat)

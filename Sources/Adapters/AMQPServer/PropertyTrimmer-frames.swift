@@ -3,10 +3,10 @@ import Gateway
 import Primitives
 
 extension PropertyTrimmer {
-    /// Flags and list for the client that has published them: without the broker's headers as far as it takes, or
-    /// without any, as it would lose the connection with a frame that it cannot read.
+    /// The property flags and list of a returned message. Removes the broker's headers, or else all headers, as needed
+    /// to fit, because an oversized frame would make the client lose its connection.
     static func returned(_ properties: UnsafeRawBufferPointer, maxSize: Int) -> Bytes {
-        // Some clients fill a frame's payload alone up to the limit; who does reads such frames, too.
+        // Some clients apply the frame limit to the payload alone. They also accept frames of that size.
         let maxSize = maxSize + FrameFormat.overhead
         if properties.count <= maxSize { return Bytes(copying: properties) }
         if let shorter = shorten(properties, to: maxSize) { return shorter }
@@ -17,6 +17,6 @@ extension PropertyTrimmer {
 }
 
 extension ConnectionTuning {
-    /// Most octets of flags and properties in a header frame.
+    /// The maximum size in bytes of the property flags and list in a header frame.
     var propertiesLimit: Int { frameMax == 0 ? .max : Int(frameMax) - FrameFormat.overhead - 12 }
 }

@@ -45,7 +45,7 @@ package struct BackendConfiguration: Sendable {
 
     package static func owns(_ key: String) -> Bool { keyPrefixes.contains(where: key.hasPrefix) }
 
-    /// What would become of a setting if its backend were in use.
+    /// The outcome that a setting would have if its backend were in use.
     package static func outcome(of key: String, _ value: String) -> KeyOutcome {
         var trial = BackendConfiguration()
         for (position, name) in knownNames.enumerated() { trial.chain[UInt(position)] = Entry(authentication: name) }

@@ -2,7 +2,6 @@ package import Gateway
 package import Logging
 import Primitives
 
-/// What became of one setting of a backend.
 package enum KeyOutcome: Hashable, Sendable {
     case applied
     /// The value is wrong. The text completes "expected …".

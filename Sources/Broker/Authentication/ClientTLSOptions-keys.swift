@@ -14,7 +14,7 @@ extension ClientTLSOptions {
             }
             verifiesPeer = value == "verify_peer"
         case "sni", "server_name_indication":
-            // In Erlang, turning the indication off also turns the check of the name off.
+            // In Erlang, disabling SNI also disables host name verification.
             if value == "none" { verifiesHostName = false } else { serverName = value }
         case "hostname_verification":
             // RabbitMQ's `none` only leaves wildcards out. Warren always accepts them.

@@ -15,7 +15,6 @@ package enum ProposeFailure: Error, Hashable, Sendable {
 /// The gateway never holds exclusive access to its own state across one of these calls, so an implementation may call
 /// back into `GatewayLoop` synchronously.
 package protocol BrokerNode: AnyObject {
-    /// This node's configured number.
     var nodeID: NodeID { get }
     /// Identifies this run of the node. Sessions and transient queues of earlier incarnations are no longer valid.
     var incarnation: Incarnation { get }
@@ -53,7 +52,6 @@ package protocol BrokerNode: AnyObject {
     func setNeedsFlush()
     /// Reports that the latest commands for a queue that this node leads contain a traced message.
     func trace(_ trace: String, in group: GroupID)
-    /// Reports that an alarm of this node was raised or cleared.
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool)
     /// The current monotonic time. `GatewayLoop.now` is the time of the last tick.
     var instant: Instant { get }

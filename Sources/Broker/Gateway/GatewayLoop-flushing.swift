@@ -18,7 +18,7 @@ struct Flushing {
     var turn = TurnBudget()
     /// The bytes of large bodies that may still be copied to sockets before the next flush ends.
     var sliceAllowance = Flushing.sliceLimit
-    /// Publishers that wait for their turn or for room, in order.
+    /// Publishers that wait for their turn or for memory, in order.
     var pausedPublishers: [Publisher] = []
     var isResumptionScheduled = false
     /// When cached routes will be dropped, because answers of a login backend expire.

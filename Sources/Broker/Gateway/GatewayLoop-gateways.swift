@@ -8,7 +8,6 @@ final class GatewayOutbox {
     var writer = ByteWriter()
 }
 
-/// The state of this gateway's communication with other gateways.
 package struct GatewayMessaging {
     /// The messages to send at the next flush, by destination.
     fileprivate var outboxes: [GatewayID: GatewayOutbox] = [:]

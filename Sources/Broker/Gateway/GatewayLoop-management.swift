@@ -1,7 +1,6 @@
 import AMQP
 package import Topology
 
-/// Management operations other than snapshots.
 extension GatewayLoop {
     /// The type of queues that are declared in a virtual host without one.
     package func defaultQueueType(in vhost: String) -> QueueType { configuredQueueType(in: vhost) ?? .quorum }
@@ -73,7 +72,6 @@ extension GatewayLoop {
         return max(node.members.count, configuration.queueDefaults.groupSize)
     }
 
-    /// Returns the target number of replicas of a queue.
     package func targetReplicaCount(of queue: QueueRecord) -> Int {
         if queue.type == .stream { return streamReplicaCount(node.topology.effectiveArguments(of: queue)) }
         if case .int(let size)? = queue.arguments["x-quorum-initial-group-size"] { return Int(clamping: size) }

@@ -33,7 +33,6 @@ package final class GatewayLoop {
     package let connectionCount: ConnectionCount
     /// The counts that are checked against the limits of users and virtual hosts.
     var usage: UsageCount { connectionCount.usage }
-    /// The client connections, by ID.
     var connections: [UInt64: GatewayConnection] = [:]
     var schedule: ConnectionSchedule
     /// The open channels, by serial number.

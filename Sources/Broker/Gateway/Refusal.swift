@@ -42,7 +42,6 @@ package enum Refusal: Error, Hashable, Sendable {
                 + "connection or the exclusive property value does not match that of the original declaration.")
     }
 
-    /// A human-readable, single-line description.
     package var text: String {
         switch self {
         case .forbidden(let text), .reserved(let text), .notFound(let text), .locked(let text), .invalid(let text),

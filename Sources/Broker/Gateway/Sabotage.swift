@@ -10,7 +10,7 @@
         case drop
         /// A message is delivered twice, both times as if for the first time.
         case duplicate
-        /// Two consecutive messages change places.
+        /// Two consecutive messages are delivered in reverse order.
         case swap
     }
 

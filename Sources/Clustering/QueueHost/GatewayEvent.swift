@@ -4,35 +4,34 @@ package import QueueClient
 package import Replication
 package import Topology
 
-/// What a node tells its event loops, in the order in which it learned it.
+/// An event from a node to its event loops. Events arrive in the order in which the node saw them.
 package enum GatewayEvent: Sendable {
-    /// Some time has passed.
     case tick(Instant)
-    /// A group has another leader, or none that is known.
+    /// The node is nil if no leader is known.
     case leaderChanged(GroupID, NodeID?, Term)
     /// For the queue client of one event loop, or of all when `loop` is nil.
     case leaderMessage(LeaderMessage, group: GroupID, from: NodeID, loop: UInt16?)
-    /// How the topology changed, for those who keep a copy; `topologyApplied` follows.
+    /// The topology changes, for event loops that keep a copy. `topologyApplied` follows.
     case topologyStepped([TopologyStep])
     case topologyApplied([TopologyApplied])
     /// The change that this node proposed under this counter found no leader in time.
     case topologyExpired(UInt64)
-    /// What `MetadataQueries` was asked is so, or was not known in time.
+    /// The result of a request to `MetadataQueries`. `isConfirmed` is false if it was not confirmed in time.
     case metadataAnswer(requestID: UInt64, isConfirmed: Bool)
     /// Another node waits for `MetadataQueries.answer`, which says that all event loops have applied the topology.
     case metadataSyncRequest(MetadataSyncRequest)
-    /// From the broker of an event loop, here or on another node.
+    /// From the gateway of an event loop, here or on another node.
     case gatewayMessage(Bytes, from: NodeID, loop: UInt16)
-    /// A queue led here has dead letters that nobody takes.
+    /// A queue led by this node has dead letters and no dead-letter publisher.
     case deadLettersWait(GroupID)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
-    /// The peer link to a node is gone, with its data. Nothing of the next one comes before this, but what the
-    /// lost one brought in the same tick comes behind it.
+    /// The peer link to a node was lost, with the data in flight. This event precedes all messages of the next peer
+    /// link, but messages that the lost one delivered in the same tick follow it.
     case peerLinkReset(NodeID)
-    /// The peer link to a node can take more again.
+    /// The peer link to a node is no longer congested.
     case peerLinkDrained(NodeID)
-    /// The node log begins or ceases to lack space.
+    /// The node log has run out of disk space, or has recovered.
     case logSpaceChanged(LogSpace)
 
     package init(_ event: NodeEvent) {

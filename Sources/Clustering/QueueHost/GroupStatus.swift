@@ -2,7 +2,6 @@ package import Primitives
 package import QuorumQueue
 import Replication
 
-/// What this node knows of one group.
 package struct GroupStatus: Hashable, Sendable {
     package var group: GroupID
     /// The leader, as far as this node knows.
@@ -11,30 +10,28 @@ package struct GroupStatus: Hashable, Sendable {
     package var members: [NodeID]
     package var term: Term
     package var lastIndex: LogIndex
-    /// The last index that it knows to be committed.
+    /// The last index that this node knows to be committed.
     package var commit: LogIndex
-    /// The last index that its state machine has seen.
     package var applied: LogIndex
-    /// Of a queue, as far as applied here.
+    /// As of this replica's applied index.
     package var messagesReady: Int
-    /// Messages that consumers hold.
     package var messagesUnacknowledged: Int
-    /// Messages that wait for their time.
+    /// Messages whose delivery time has not come yet.
     package var messagesDelayed: Int
     /// Dead letters: to be published elsewhere, or kept because they failed too often.
     package var messagesDead: Int
     package var consumers: Int
-    /// How often a message may fail; nil for ever.
+    /// The limit on a message's failed deliveries; nil for no limit.
     package var deliveryLimit: Int?
-    /// Messages that came and went, as far as applied here and since this node started.
+    /// The message counters of the entries that this replica has applied since the node started.
     package var traffic: QueueTraffic
-    /// The same a second, lately.
+    /// The recent rates of `traffic`, per second.
     package var rates: QueueRates
     /// The last index that is on this node's disk.
     package var durable: LogIndex
     /// The last index that the newest snapshot covers.
     package var snapshot: LogIndex
-    /// How long the last entry took to its commit that was timed; zero on followers.
+    /// The commit latency of the last sampled entry; zero on followers.
     package var commitTime: Interval
 }
 

@@ -83,7 +83,7 @@ extension HostedQueue {
         self.image?.lastUse = host.now
         switch result {
         case .success(let entries): for entry in entries { reading.entries[entry.index] = entry }
-        // Other members are asked for what is damaged; what has moved is found when it is asked for again.
+        // Damaged entries are fetched from other members. Relocated entries are found by the next request.
         case .failure(.damaged(let location)): replica.reportDamage(at: location)
         case .failure: break
         }

@@ -100,7 +100,7 @@ extension HostedQueue {
         }
     }
 
-    /// Takes the followers' answer to `confirmLeadership`; `index` is nil if the request has failed.
+    /// Handles the followers' answer to `confirmLeadership`; `index` is nil if the request has failed.
     func leadershipAnswered(_ id: UInt64, index: LogIndex?) {
         guard leadership?.lease?.claim == .asked(id) else { return }
         // An unapplied entry may attach a consumer.

@@ -30,7 +30,7 @@ extension HostedQueue {
     }
 
     /// Makes the machine agree with the state of a node: closes the sessions of a process that has ended, suspends
-    /// those of a node that is not heard, and resumes those of a node that is back.
+    /// those of a silent node, and resumes those of a node that is back.
     func reconcileSessions(of gateway: NodeID) {
         guard host.isUp(gateway) else { return suspendSessions(of: gateway) }
         leadership?.takeovers[gateway] = nil
@@ -43,8 +43,7 @@ extension HostedQueue {
         if hasChanged { propose { $0.gatewayUp(gateway, current) } }
     }
 
-    /// Stops deliveries to a node that is not heard, and sets the timers that replace its consumers and close its
-    /// sessions.
+    /// Stops deliveries to a silent node, and sets the timers that replace its consumers and close its sessions.
     private func suspendSessions(of gateway: NodeID) {
         guard let leadership else { return }
         leadership.port.peerLinkReset(gateway)
@@ -79,7 +78,7 @@ extension HostedQueue {
     /// is set.
     func sessionTimerFired(of gateway: NodeID) {
         guard replica.isServing, let leadership else { return }
-        // A node that this process has never heard may have fallen silent just before this leader was elected.
+        // A node that this process has never heard from may have fallen silent just before this leader was elected.
         let since = host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
         let isExpired = since.map { host.now - $0 >= disconnectedTimeout(of: gateway) } ?? false
         if let time = leadership.takeovers[gateway], time <= host.now || isExpired {
@@ -112,7 +111,7 @@ extension HostedQueue {
         mayBeOpening(gateway) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
-    /// How long the consumers of a node that is not heard keep their messages.
+    /// How long the consumers of a silent node keep their messages.
     private func disconnectedTimeout(of gateway: NodeID) -> Interval {
         if host.hasEnded(gateway) { return .zero }
         guard let record,

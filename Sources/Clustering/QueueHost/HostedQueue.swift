@@ -186,7 +186,7 @@ final class HostedQueue: HostedMachine {
             return
         }
         if case .demand(let gateway, let requestID) = message {
-            // A stale answer only makes a link start or stop late, so no quorum confirms it.
+            // A stale answer only makes a federation link start or stop late, so no quorum confirms it.
             return service.deliver([(gateway, .demand(requestID: requestID, of: machine))], group: replica.group)
         }
         let service = service
@@ -206,8 +206,8 @@ final class HostedQueue: HostedMachine {
         proposePortCommands(leadership)
     }
 
-    /// Sends the deliveries and answers that the port has collected, as far as the bodies are in memory and the links
-    /// have room.
+    /// Sends the deliveries and answers that the port has collected, as far as the bodies are in memory and the peer
+    /// links have capacity.
     func flush() -> Bool {
         guard let leadership else { return false }
         if leadership.port.needsFlush {

@@ -4,7 +4,7 @@ import QuorumQueue
 import StreamLog
 
 extension ClientMessage {
-    /// About what the encoding takes, so that a buffer is made once.
+    /// The approximate encoded size in bytes, so that the buffer is allocated once.
     var sizeHint: Int {
         guard case .commands(let commands) = self else { return 512 }
         return commands.batch.headers.count + commands.batch.bodies.count + 128
@@ -12,7 +12,7 @@ extension ClientMessage {
 }
 
 extension LeaderMessage {
-    /// About what the encoding takes, so that a buffer is made once.
+    /// The approximate encoded size in bytes, so that the buffer is allocated once.
     var sizeHint: Int {
         if case .stream(let answer) = self { return answer.reply.sizeHint }
         guard case .events(let batch) = self else { return 256 }

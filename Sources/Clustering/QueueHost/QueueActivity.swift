@@ -2,7 +2,7 @@ package import Primitives
 package import QuorumQueue
 import Replication
 
-/// A copy of a queue at one moment, for whoever keeps its history.
+/// A sample of a queue replica's counters, for recording them over time.
 package struct QueueActivity: Sendable {
     package enum Role: Sendable {
         case follower, leader
@@ -10,9 +10,9 @@ package struct QueueActivity: Sendable {
 
     package var group: GroupID
     package var role: Role
-    /// Counted since this node started, with what the start has replayed.
+    /// Counted since this node started, including the entries replayed at startup.
     package var traffic: QueueTraffic
-    /// The same before the queue last became busy, or five to ten seconds ago; nil if it has rested since the start.
+    /// `traffic` before the queue last became busy, or five to ten seconds ago; nil if it has been idle since startup.
     package var earlierTraffic: QueueTraffic?
     package var ready: Int
     package var unacknowledged: Int

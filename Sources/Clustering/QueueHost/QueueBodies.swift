@@ -4,7 +4,7 @@ import QueueClient
 import QuorumQueue
 import Replication
 
-/// Finds message bodies in the entries in memory, and has the other entries read.
+/// Finds message bodies in cached entries, and requests disk reads for the others.
 struct QueueBodies: MessageBodySource {
     let queue: HostedQueue
 

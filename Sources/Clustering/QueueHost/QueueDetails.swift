@@ -11,7 +11,7 @@ package struct QueueDetails: Sendable {
     package var consumerCapacity: Double
     /// When the queue was last used, if that was some seconds ago; zero if it was before this node started.
     package var idleSince: Instant?
-    /// The oldest message without its body. While it is read from the disk, it is the former one.
+    /// The oldest message without its body. The previous value stays while the new one is read from disk.
     package var head: Bytes?
     /// The head has to be read, which begins with the next flush.
     package var isReading: Bool

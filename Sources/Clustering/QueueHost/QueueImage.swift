@@ -1,20 +1,18 @@
 package import Primitives
 import QuorumQueue
 
-/// The answer to a request for an image.
 package enum QueueImageAnswer: Sendable {
-    /// The image is there, with so many messages.
+    /// The new image's ID and its number of messages.
     case opened(UInt64, messages: Int)
     case part(QueueImagePart)
     /// The part cannot be read now.
     case unreadable
-    /// This node does not lead the queue, or has the image no more.
+    /// This node does not lead the queue, or no longer has the image.
     case gone
 }
 
-/// Messages of an image.
 package struct QueueImagePart: Sendable {
-    /// A message as the queue keeps it.
+    /// A message in its stored format.
     package struct Message: Sendable {
         package let body: Bytes
         /// See `LiveRange.due`.
@@ -23,17 +21,17 @@ package struct QueueImagePart: Sendable {
 
     /// In the order in which they were published.
     package var messages: [Message] = []
-    /// Where the next part begins; nil behind the last.
+    /// Where the next part begins; nil after the last part.
     package var next: Int?
 }
 
-/// The messages of a queue as they were at one moment. While somebody reads it, the queue goes on, and no snapshot of
-/// this replica gives up the entries that hold them.
+/// A point-in-time view of a queue's messages. The queue keeps running while the image is read, and this replica's
+/// snapshots do not release the entries that hold those messages.
 struct QueueImage {
     /// The ID of the request that this part answers.
     let id: UInt64
     let ranges: [LiveRange]
-    /// Bytes of the replica's log when it was taken.
+    /// The size in bytes of the replica's log when the image was taken.
     let logSize: Int
     var lastUse: Instant
     var reading: Reading?
@@ -47,10 +45,10 @@ struct QueueImage {
         var entries: [LogIndex: Entry]
     }
 
-    /// An image that nobody has read from for so long is given up.
+    /// An image that is not read for this long is discarded.
     static let idleTimeout = Interval.seconds(30)
-    /// An image is given up when the log has grown by so many bytes since: a slow reader must not fill the disk.
+    /// An image is discarded once the log has grown by this many bytes, so that a slow reader cannot fill the disk.
     static let growthLimit = 4 << 30
-    /// Bytes of entries in one part, and one entry.
+    /// The bytes of entries in one part. The last entry may exceed this limit.
     static let partSize = 1 << 20
 }

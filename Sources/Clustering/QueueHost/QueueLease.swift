@@ -1,42 +1,42 @@
 import Primitives
 import Topology
 
-/// When a queue goes by itself.
+/// Tracks when a queue is to be deleted automatically.
 struct QueueLease {
-    /// It goes with its last consumer, once it had one.
+    /// The queue is deleted when its last consumer leaves.
     let isAutoDelete: Bool
-    /// It goes when it was not used for so long (`x-expires`, or a policy's `expires`).
+    /// The queue is deleted after being unused for this long (`x-expires`, or a policy's `expires`).
     let expiry: Interval?
-    /// The last use that has ended: of consumers, by a get, by a declaration.
+    /// When the last use by consumers, a get or a declaration ended.
     var lastUse: Instant
-    /// It had consumers when it was last looked at.
+    /// Whether the queue had consumers at the last check.
     var hadConsumers = false
-    /// Since when only its dead letters keep a queue that its last consumer has left.
+    /// Since when only pending dead letters have delayed the deletion after the last consumer left.
     var deadLettersSince: Instant?
-    /// When it is looked at next; `QueueTimers.leases` has it.
+    /// The time of the next check, which is scheduled in `QueueTimers.leases`.
     var nextCheck: Instant?
     var end = End.open
-    /// Whether the queue is still this node's to end.
+    /// Whether this node is confirmed to be the leader, and may therefore delete the queue.
     var claim = Claim.assumed
 
     enum End {
         case open
-        /// The queue is asked whether it has consumers, by a command in its log.
+        /// A command in the queue's log checks whether the queue has consumers.
         case sealing
-        /// The metadata are asked to delete it.
+        /// The deletion has been proposed to the metadata.
         case deleting
     }
 
     enum Claim: Equatable {
         /// Another node may lead the queue, and have clients.
         case assumed
-        /// The followers are being asked; the read's number.
+        /// The followers are confirming the leadership, through the read with this number.
         case asked(UInt64)
         case confirmed
     }
 
-    /// Nil for a queue that stays until somebody deletes it.
-    /// - Parameter isSealed: somebody has, on a condition that held.
+    /// Nil for a queue that is never deleted automatically.
+    /// - Parameter isSealed: a conditional deletion has sealed the queue.
     init?(of record: QueueRecord, _ arguments: TopologyArguments, isSealed: Bool, now: Instant) {
         isAutoDelete = record.autoDelete
         if case .int(let milliseconds)? = arguments["expires"], milliseconds > 0 {
@@ -48,19 +48,19 @@ struct QueueLease {
         guard isAutoDelete || expiry != nil || isSealed else { return nil }
     }
 
-    /// A change of policies is no use of the queue. Only a new expiry starts from now.
+    /// A policy change does not count as a use of the queue. Only a new expiry restarts the timer.
     mutating func continueUse(of former: QueueLease) {
         if expiry == former.expiry { lastUse = former.lastUse }
         hadConsumers = former.hadConsumers
         deadLettersSince = former.deadLettersSince
     }
 
-    /// Whoever declares an auto-delete queue again waits for its end, and takes it for there after two seconds: dead
-    /// letters may keep it for less.
+    /// How long dead letters may delay an auto-delete. It must be less than the two seconds that a redeclaration
+    /// waits for the deletion before it assumes that the queue exists.
     static let deadLetterTimeout = Interval.seconds(1)
-    /// How often a queue is looked at whose dead letters are on their way.
+    /// The interval between checks of a queue with dead letters in flight.
     static let deadLetterCheckInterval = Interval.milliseconds(50)
 
-    /// Milliseconds: what is longer is for ever.
+    /// In milliseconds. Longer expiries are clamped to this value.
     private static let longestExpiry: Int64 = 1 << 42
 }

@@ -24,7 +24,7 @@ extension QueueRules {
         if queue.hasClassicRules {
             deliveryLimit = nil
             delayedRetry = .disabled
-            // Nodes of an older release do not know it.
+            // Nodes of an older release do not know the rules of classic queues.
             isClassic = queue.followsType
             let highest = UInt8(clamping: number("max-priority") ?? 0)
             maxPriority = isClassic && highest == 0 ? nil : highest
@@ -36,7 +36,7 @@ extension QueueRules {
         }
         if case .int(let limit)? = arguments["delivery-limit"] {
             deliveryLimit = limit < 0 ? nil : UInt32(clamping: limit)
-            // Whoever wants no end of retries wants them at once.
+            // A queue with unlimited retries redelivers without a delay by default.
             if limit < 0 { delayedRetry = .disabled }
         }
         dropsFailed = text("delivery-limit-action") == "drop"

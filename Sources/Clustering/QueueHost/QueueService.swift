@@ -156,7 +156,7 @@ package final class QueueService: MachineService {
         switch change {
         // After a start, a queue may have a leader before the metadata has replayed its declaration.
         case .queueCreated(let record): queues[record.group]?.renewLease()
-        // The main shard tells the gateways, so that they hear it together with the change of the metadata.
+        // The main shard notifies the gateways, so that they get this together with the metadata change.
         case .queueDeleted(let record) where host.hosts(.topology):
             output.leaderMessages.append((record.group, host.node, nil, .groupGone))
         case .policySet(let policy), .policyCleared(let policy): policiesChanged(in: policy.vhost)

@@ -1,7 +1,6 @@
 import Primitives
 import Replication
 
-/// The timers of all queues of a shard.
 struct QueueTimers {
     /// When the sessions of a silent node are suspended or closed.
     var sessions = DeadlineQueue<(group: GroupID, node: NodeID)>() { didSet { update() } }

@@ -1,7 +1,7 @@
 package import Primitives
 package import QuorumQueue
 
-/// Messages a second that came and went in a queue, over the last five to ten seconds.
+/// A queue's message rates per second, over the last five to ten seconds.
 package struct QueueRates: Hashable, Sendable {
     private var earlier = QueueSample()
     private var later = QueueSample()
@@ -15,12 +15,11 @@ package struct QueueRates: Hashable, Sendable {
         self.time = time
     }
 
-    /// The rate of one of the counts.
     package func of(_ count: (QueueTraffic) -> UInt64) -> Double { rate { Int64(bitPattern: count($0.traffic)) } }
 
-    /// By how much the number of ready messages grew.
+    /// The growth of the number of ready messages, per second.
     package var ready: Double { rate { Int64($0.ready) } }
-    /// By how much the number of messages that consumers hold grew.
+    /// The growth of the number of unacknowledged messages, per second.
     package var unacknowledged: Double { rate { Int64($0.unacknowledged) } }
 
     private func rate(_ count: (QueueSample) -> Int64) -> Double {
@@ -28,7 +27,7 @@ package struct QueueRates: Hashable, Sendable {
     }
 }
 
-/// What a queue has had so far, and has.
+/// A queue's cumulative traffic and its current message counts.
 package struct QueueSample: Hashable, Sendable {
     package var traffic: QueueTraffic
     package var ready: Int
@@ -41,7 +40,7 @@ package struct QueueSample: Hashable, Sendable {
     }
 }
 
-/// What a queue had had at two moments. They are taken while something happens: a queue at rest costs no time.
+/// Two samples of a queue's counters. They are taken only during activity, so an idle queue costs no time.
 package struct TrafficSamples {
     private static let interval = Interval.seconds(5)
 
@@ -67,7 +66,7 @@ package struct TrafficSamples {
         return capacity + ((isBacklogged ? 0 : 1) - capacity) * weight
     }
 
-    /// Something happens in the queue. The other arguments describe it as it was before.
+    /// Records activity in the queue. The other arguments describe its state before that activity.
     package mutating func noteActivity(
         at now: Instant, isBacklogged: Bool = false, _ queue: @autoclosure () -> QueueSample
     ) {
@@ -80,7 +79,7 @@ package struct TrafficSamples {
         newer = sample
     }
 
-    /// What it had had when it last came out of its rest, or five to ten seconds ago if it has been busy for longer.
+    /// The sample from when the queue last became busy, or from five to ten seconds ago if it has been busy for longer.
     var earlier: QueueSample { older.queue }
 
     func isAtRest(at now: Instant) -> Bool { now - lastActivity >= TrafficSamples.interval }

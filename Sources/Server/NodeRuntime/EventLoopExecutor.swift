@@ -3,7 +3,7 @@ package import NIOCore
 package import Primitives
 import Replication
 
-/// Runs a broker on one of NIO's event loops, with the system's clocks and entropy.
+/// Runs a gateway on one of NIO's event loops, with the system's clocks and entropy.
 package struct EventLoopExecutor: LoopExecutor {
     private let eventLoop: any EventLoop
 
@@ -25,6 +25,6 @@ package struct EventLoopExecutor: LoopExecutor {
 /// One of a node's event loops, with its gateway.
 struct LoopHandle: Sendable {
     let eventLoop: any EventLoop
-    /// Returns the broker, or nil while the node is being initialized. Must be called on `eventLoop`.
+    /// Returns the gateway, or nil while the node is being initialized. Must be called on `eventLoop`.
     let broker: @Sendable () -> GatewayLoop?
 }

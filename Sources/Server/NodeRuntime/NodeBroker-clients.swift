@@ -4,7 +4,6 @@ package import NIOCore
 import Primitives
 import Replication
 
-/// The clients of the node, on all of its event loops.
 extension NodeBroker {
     /// The delay between attempts to reopen a listener.
     private static let listeningRetry = TimeAmount.milliseconds(100)
@@ -93,7 +92,7 @@ extension NodeBroker {
         }
     }
 
-    /// Runs `body` on each event loop with its broker, and collects the results. The main loop's result is first.
+    /// Runs `body` on each event loop with its gateway, and collects the results. The main loop's result is first.
     package func mapLoops<Value: Sendable>(
         _ body: @escaping @Sendable (GatewayLoop) -> Value
     ) -> EventLoopFuture<[Value]> {

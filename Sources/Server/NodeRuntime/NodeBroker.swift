@@ -20,7 +20,7 @@ package final class NodeBroker {
     package private(set) var wiring: NodeWiring!
     var brokers: GatewayLoops? { wiring?.brokers }
     let loops: any EventLoopGroup
-    /// All event loops with their brokers, the main one first.
+    /// All event loops with their gateways, the main one first.
     private(set) var loopHandles: [LoopHandle] = []
     /// The node is out of service: see `drain`.
     package internal(set) var isDrained = false
@@ -147,9 +147,7 @@ extension NodeBroker: ReplicationNodeDelegate {
         wiring.handle(GatewayEvent(event))
     }
 
-    /// Ends the process through `onFailure`.
     package func failed(_ reason: String) { onFailure(reason) }
 
-    /// Restarts the process through `onRestart`.
     package func restart(_ reason: String) { onRestart(reason) }
 }

@@ -99,11 +99,11 @@ private struct CachedPolicy: AccessPolicy {
     struct Key: Hashable {
         let login: [UInt8]
         let request: PermissionRequest
-        /// The client's address is part of the question about a virtual host.
+        /// The client's address is part of a virtual host check.
         let address: String?
     }
 
-    /// Larger questions are not cached, which bounds the cache in bytes too.
+    /// Larger requests are not cached, which bounds the cache in bytes too.
     private static let sizeLimit = 1_024
 
     let policy: any AccessPolicy

@@ -101,7 +101,6 @@ final class HTTPBackend: Authenticator {
     }
 }
 
-/// The permissions of a user of the HTTP backend. Each is a request.
 private struct HTTPPolicy: AccessPolicy {
     let backend: HTTPBackend
     let user: String

@@ -62,7 +62,6 @@ final class LDAPBackend: Authenticator {
     }
 }
 
-/// The permissions of a user of the LDAP backend.
 private struct LDAPPolicy: AccessPolicy {
     let backend: LDAPBackend
     let login: LDAPLogin

@@ -129,7 +129,6 @@ final class LDAPPool: Sendable {
         return value
     }
 
-    /// Closes the connections that have been idle for too long.
     private func sweep(at time: NIODeadline) {
         BackendLoop.eventLoop.scheduleTask(deadline: time) { [self] in
             let next = state.withLock { state in

@@ -10,7 +10,7 @@ struct BackendFailure: Error, Hashable, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// The thread on which all backends do their I/O and their TLS handshakes, so that no broker's event loop does.
+/// The thread on which all backends do their I/O and TLS handshakes, to keep that work off the gateways' event loops.
 enum BackendLoop {
     static let eventLoop: any EventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
 }

@@ -122,7 +122,6 @@ package final class ConnectionOutput {
     /// The output that the socket has not accepted, if the socket is not keeping up.
     package var waitingBytes: Int { socket.isWritable ? 0 : socket.waitingBytes + bytes.count }
 
-    /// Hands the buffer to the transport.
     func spill() {
         guard !bytes.isEmpty else { return }
         if !hasLostSocket { bytes.withUnsafeBytes { socket.write($0, partsEndingAt: partEnds) } }

@@ -88,7 +88,6 @@ package final class GatewayConnection {
         heldInput = HeldInput(self)
     }
 
-    /// Creates the adapter that serves the connection's socket.
     package func attach<Adapter: ProtocolAdapter>(_ kind: Adapter.Type) -> Adapter {
         precondition(adapter == nil, "a connection has one adapter")
         clientProtocol = Adapter.clientProtocol

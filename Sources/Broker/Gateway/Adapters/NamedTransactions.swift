@@ -49,7 +49,6 @@ package final class NamedTransactions {
 
     package func isOpen(_ name: Bytes) -> Bool { open[name] != nil }
 
-    /// The number of messages that an open transaction has recorded.
     package func messageCount(of name: Bytes) -> Int { open[name]?.messageCount ?? 0 }
 
     /// Returns the tags in a range that open transactions are going to remove.

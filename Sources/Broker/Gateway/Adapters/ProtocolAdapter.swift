@@ -16,7 +16,6 @@ package protocol AdapterConnection: AnyObject {
     /// Tells the client, if the protocol can, that an alarm or the lack of a majority blocks the connection. `reason`
     /// is nil when neither does any more.
     func alarmChanged(to reason: String?)
-    /// Adds the fields that only the adapter knows.
     func describe(_ snapshot: inout ConnectionSnapshot)
 }
 
@@ -95,7 +94,6 @@ package protocol AdapterChannel: AnyObject {
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer)
     /// Delivers a direct reply, which is in the format that it was published in.
     func receiveReply(_ reply: MessageView)
-    /// Adds the fields that only the adapter knows.
     func describe(_ snapshot: inout ChannelSnapshot)
 }
 

@@ -39,7 +39,6 @@ package final class SerialInput {
     /// Whether the adapter may execute the next frame.
     package var isReady: Bool { pausedSince == nil && !isClosed && !connection.output.isBehindOnReplies }
 
-    /// Whether an operation is pending.
     package var isPaused: Bool { pausedSince != nil }
 
     /// Whether every complete frame has been executed. It is meaningful just after `receive`.

@@ -132,7 +132,7 @@ package final class Transaction {
         forgetSettlements()
     }
 
-    /// Goes on with the commit once all queues have answered its publishes.
+    /// Continues the commit once all queues have answered its publishes.
     func continueCommit() {
         guard let done = completion else { return }
         channel.publisher.takeConfirms { if !$0.isAck { isPartial = true } }

@@ -11,7 +11,6 @@ struct ChunkRecords {
     }
 
     let chunk: StreamChunk
-    /// The offset of the next record.
     private(set) var offset: UInt64
     /// Where the next record or entry starts in the chunk's data.
     private var position = 0

@@ -98,7 +98,6 @@ package struct UnackedRing: Sendable {
 
     package func source(of tag: UInt64) -> UInt32? { isOutstanding(tag) ? self[held: tag] : nil }
 
-    /// Whether any delivery in a range of tags is outstanding.
     package func hasOutstanding(in tags: ClosedRange<UInt64>) -> Bool {
         let end = min(tags.upperBound, next - 1) + 1
         guard tags.lowerBound < end else { return false }

@@ -12,7 +12,6 @@ struct DeadLetter {
     var time: UInt64
     /// The properties including the death headers, for exchanges that route by headers.
     private(set) var properties: BasicProperties
-    /// The headers that the broker sets.
     private var brokerHeaders = FieldTable()
     /// The routing keys that the message was published with, including those of its `CC` header.
     private let keys: [Bytes]

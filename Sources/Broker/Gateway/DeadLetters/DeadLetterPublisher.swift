@@ -23,7 +23,7 @@ final class DeadLetterPublisher {
     /// A queue that requests a consumer this long after its last delivery has dropped the existing one.
     private static let timeout = Interval.milliseconds(500)
 
-    /// Stands for the topic bridge among a letter's queues.
+    /// A placeholder for the topic bridge among a letter's target queues.
     private static let bridge = GroupID.topology
 
     unowned let broker: GatewayLoop
@@ -65,7 +65,6 @@ final class DeadLetterPublisher {
         sources[group] = source
     }
 
-    /// Handles a delivery of dead letters from a queue.
     func receive(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory, of source: DeadLetterSource) {
         guard isCurrent(source) else { return }
         source.lastUse = broker.now

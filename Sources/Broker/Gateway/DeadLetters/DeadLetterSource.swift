@@ -61,7 +61,6 @@ final class DeadLetterSource {
     /// Records a trace ID, and returns whether it was new.
     func isNew(_ trace: String, _ number: UInt64) -> Bool { traces.updateValue(number, forKey: trace) == nil }
 
-    /// Stores a delivered letter and queues it for routing.
     func add(_ message: Bytes, number: UInt64, _ history: MessageHistory) {
         let known = letters.updateValue(UnsettledLetter(message, history), forKey: number)
         precondition(known == nil, "the queue client lets each delivery through once")
@@ -152,7 +151,7 @@ final class DeadLetterSource {
         handle.markDirty()
     }
 
-    /// Has blocked letters routed again, after asking the queue for those that are not in memory.
+    /// Routes blocked letters again, after fetching those that are not in memory from the queue.
     func beginFetch(of numbers: [UInt64], for target: GroupID?) {
         var fetch = BacklogFetch(target: target, startedAt: handle.broker.now, numbers: Set(numbers))
         var absent = RangeSet<UInt64>()

@@ -2,7 +2,6 @@ import Messages
 import Primitives
 import QuorumQueue
 
-/// A dead letter that has not been settled with its source queue.
 struct UnsettledLetter {
     /// A letter below this size is copied, because as a slice it would keep its whole log entry in memory.
     private static let copiedSize = 512 << 10
@@ -11,7 +10,6 @@ struct UnsettledLetter {
     let history: MessageHistory
     /// The number of outstanding answers from target queues, plus one while the letter is being routed.
     var open = 1
-    /// The target queues that have stored the letter.
     var storedIn: [GroupID] = []
     /// A queue was left out of its route because of a cycle.
     var hasCycle = false

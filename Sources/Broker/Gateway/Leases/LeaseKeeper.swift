@@ -65,7 +65,7 @@ final class LeaseKeeper {
         }
     }
 
-    /// Ends a tick. Only now have the brokers been told of everything that the shard has applied.
+    /// Ends a tick. Only at this point have the gateways been notified of everything that the shard has applied.
     func flushed() {
         guard hasWork else { return }
         let now = node.instant

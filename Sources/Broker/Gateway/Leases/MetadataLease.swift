@@ -38,7 +38,7 @@ package struct MetadataLease {
 
     private let node: NodeID
     private let incarnation: Incarnation
-    /// The state of a peer that this process has not heard. An earlier process may have given it a grant.
+    /// The state of a peer that this process has not heard from. An earlier process may have given it a grant.
     private let unheardPeer: Peer
     private var peers: [NodeID: Peer] = [:]
     private var openBarriers = Ring<OpenBarrier>()

@@ -4,7 +4,6 @@ package struct Listener {
     /// The configured address. The wildcard address has one listener for each address family.
     package let configured: ListenAddress
     package let kind: ListenerKind
-    /// Stops accepting clients.
     let close: () -> Void
 
     package init(address: ListenAddress, configured: ListenAddress, kind: ListenerKind, close: @escaping () -> Void) {

@@ -44,7 +44,6 @@ package struct TrustStoreOptions: Hashable, Sendable {
 /// Keeps the password of the key file out of logs.
 extension TLSOptions: CustomStringConvertible, CustomReflectable {
     package var description: String { "\(section): \(certificateFile ?? "no certificate")" }
-    /// Hides all fields from reflection.
     package var customMirror: Mirror { Mirror(self, children: []) }
 }
 
@@ -55,7 +54,6 @@ package enum TLSVersionName: String, CaseIterable, Comparable, Sendable {
     case tls12 = "tlsv1.2"
     case tls13 = "tlsv1.3"
 
-    /// Older versions sort first.
     package static func < (a: TLSVersionName, b: TLSVersionName) -> Bool { a.rawValue < b.rawValue }
 }
 

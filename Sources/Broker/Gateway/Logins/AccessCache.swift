@@ -19,7 +19,7 @@ package struct AccessCache {
     private static let gracePeriod = Interval.seconds(300)
     /// How long expired answers are used after a failure, so that a client does not wait for a timeout on each of them.
     private static let renewalDelay = Interval.seconds(5)
-    /// How long after a failed renewal the failures on other questions go on delaying the next one. It covers an
+    /// How long after a failed renewal other failed requests keep delaying the next renewal. It covers an
     /// operation's wait for a new answer, after which the operation needs its expired answers again.
     private static let delayLimit = Interval.seconds(30)
     private static let countLimit = 4_096
@@ -27,7 +27,7 @@ package struct AccessCache {
     private static let sizeLimit = 2 << 20
 
     private var answers: [PermissionRequest: (decision: AccessDecision, time: Instant)] = [:]
-    /// The questions in `answers`, oldest first.
+    /// The keys of `answers`, oldest first.
     private var order = Ring<PermissionRequest>()
     private var size = 0
     /// When to ask about expired answers again; nil unless the last attempt to renew one has failed.
@@ -61,7 +61,7 @@ package struct AccessCache {
             return decision == .allowed ? now + AccessCache.allowedLifetime : nil
         }
         if isRenewal { lastFailedRenewal = now } else { store(decision, on: request, now: now) }
-        // A failure on a new question alone prolongs nothing, because a client may be able to provoke one.
+        // A failure on a new request alone prolongs nothing, because a client may be able to provoke one.
         guard isRenewal || (nextRenewal != nil && now < lastFailedRenewal + AccessCache.delayLimit) else {
             return nil
         }

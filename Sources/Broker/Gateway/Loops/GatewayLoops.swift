@@ -8,7 +8,7 @@ package final class GatewayLoops {
     /// The gateway of the main loop. That loop also hosts replicas.
     package let main: GatewayLoop
     private let mainLoop: any LoopExecutor
-    /// The links to the other loops. Loop N is at index N - 1.
+    /// The channels to the other loops. Loop N is at index N - 1.
     let channels: [LoopChannel]
     package let connectionCount = ConnectionCount()
     /// The alarm reason that was last sent to the other loops.
@@ -85,7 +85,6 @@ package final class GatewayLoops {
 
     // MARK: Node events
 
-    /// Dispatches an event to the loops that it concerns.
     package func receive(_ event: GatewayEvent) {
         switch event {
         case .leaderMessage(_, _, _, let loop?):

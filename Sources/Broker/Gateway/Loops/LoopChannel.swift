@@ -2,7 +2,7 @@ import Logging
 import Primitives
 import QueueHost
 
-/// The main loop's side of the link to one client loop. It executes that loop's requests and sends it node events.
+/// The main loop's end of the channel to a client loop. It executes that loop's requests and sends it node events.
 final class LoopChannel {
     private unowned let node: any BrokerNode
     /// Holds nil until the client loop is initialized.
@@ -41,7 +41,7 @@ final class LoopChannel {
         }
     }
 
-    /// Returns the client loop's broker, and must be called on that loop.
+    /// Returns the client loop's gateway, and must be called on that loop.
     var accessor: @Sendable () -> GatewayLoop? { { [client] in client.value?.broker } }
 
     // MARK: Events

@@ -1,9 +1,8 @@
 package import Primitives
 
-/// An event loop as the brokers of a node need it: a serial queue of tasks, with clocks and entropy. A server has NIO's
-/// event loops behind it, and the simulator has virtual ones.
+/// The event loop on which a gateway runs: a serial queue of tasks, with clocks and entropy. The server uses NIO's
+/// event loops, and the simulator uses virtual ones.
 package protocol LoopExecutor: Sendable {
-    /// Whether the caller runs on this loop.
     var isCurrent: Bool { get }
     /// Runs a task on this loop, after the tasks that were submitted before. It can be called from any thread.
     func execute(_ task: @escaping @Sendable () -> Void)
@@ -14,7 +13,7 @@ package protocol LoopExecutor: Sendable {
     var wallTime: WallTime { get }
     /// See ``BrokerNode/newSecret()``.
     func newSecret() -> String
-    /// Returns a seed for the names that a broker generates.
+    /// Returns a seed for the names that a gateway generates.
     func newSeed() -> UInt64
 }
 

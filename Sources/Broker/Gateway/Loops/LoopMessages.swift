@@ -44,7 +44,7 @@ typealias PeerLinkEpoch = UInt32
 enum OutboundMessage: Sendable {
     /// For the leader of a queue.
     case client(ClientMessage, group: GroupID)
-    /// For the broker of the node's event loop with this number.
+    /// For the gateway of the node's event loop with this number.
     case gateway(Bytes, loop: UInt16)
 
     /// Bytes of commands and bodies.

@@ -14,9 +14,7 @@ package struct MetadataWork {
     package var observer: (any TopologyObserver)?
 }
 
-// Applies the effects of metadata changes to the clients.
 extension GatewayLoop {
-    /// Handles changes that were applied to the local copy of the topology.
     package func topologyChanged(_ changes: [TopologyChange]) {
         freshness.topologyGeneration += 1
         metadataWork.filters.topologyChanged(changes)

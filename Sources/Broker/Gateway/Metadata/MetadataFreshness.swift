@@ -34,7 +34,6 @@ struct MetadataFreshness {
     /// Whether a metadata check that started after `age` has succeeded.
     func covers(_ age: MetadataAge) -> Bool { confirmed > age.startedChecks }
 
-    /// Returns the number of a new metadata check.
     fileprivate mutating func beginCheck() -> UInt64 {
         startedChecks += 1
         return startedChecks

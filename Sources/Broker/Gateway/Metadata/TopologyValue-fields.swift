@@ -2,7 +2,6 @@ package import AMQP
 package import Topology
 
 extension TopologyArguments {
-    /// The arguments of a declaration or binding.
     package init(_ table: FieldTable) { self.init(table.fields.map { ($0.name, TopologyValue($0.value)) }) }
 }
 

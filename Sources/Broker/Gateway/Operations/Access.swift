@@ -92,7 +92,7 @@ package struct Access {
         try require(decision(kind, .queue, name), kind, .queue(name, vhost: vhost))
     }
 
-    /// Goes on after a failed check, so that a login backend is asked about all queues together.
+    /// Continues after a failed check, so that a login backend is asked about all queues together.
     func check(_ kinds: [PermissionKind], queues names: [String]) throws(Refusal) {
         var first: Refusal?
         for name in names {

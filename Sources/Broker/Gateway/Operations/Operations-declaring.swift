@@ -28,7 +28,6 @@ package struct QueueRequest: Sendable {
     }
 }
 
-/// The result of a successful queue declaration or lookup.
 package struct DeclaredQueue: Sendable {
     package let record: QueueRecord
     /// All zero if the queue did not respond in time.

@@ -25,7 +25,6 @@ package struct ExchangeRequest: Sendable {
 extension Operations {
     // MARK: Exchanges
 
-    /// Succeeds if the exchange exists.
     package func findExchange(_ name: String, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             let name = try ownName(exchange: name)

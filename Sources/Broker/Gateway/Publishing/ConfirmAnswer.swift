@@ -1,5 +1,4 @@
 package enum PublishOutcome: Hashable, Sendable {
-    /// Why a message was refused.
     package enum Reason: UInt8, Hashable, Sendable, CaseIterable, CustomStringConvertible {
         /// A target queue is at its length limit and rejects publishes.
         case queueFull = 1
@@ -47,7 +46,6 @@ package struct ConfirmAnswer: Hashable, Sendable {
     /// A protocol that knows only cumulative acks and nacks can skip this answer.
     package var isCoveredByNext = false
 
-    /// The last publish number of the range.
     package var tag: UInt64 { tags.upperBound }
     package var isAck: Bool { outcome.isAck }
 }

@@ -24,12 +24,10 @@ package struct ConfirmLedger: Sendable {
 
     package init() {}
 
-    /// The number that the next publish gets.
     package var next: UInt64 { base + UInt64(pending.count) }
     package var unconfirmed: Int { pending.count }
     /// Every publish below this number is answered.
     package var oldest: UInt64 { base }
-    /// Whether `drain` has answers to emit.
     package var hasAnswers: Bool { frontCompleted || !completed.isEmpty }
 
     /// Records a publish routed to `targets` queues and returns its number. Without targets it is complete immediately.

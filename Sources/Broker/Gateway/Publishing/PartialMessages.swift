@@ -9,7 +9,7 @@ package struct PartialMessages {
 
     package init() {}
 
-    /// Counts another part of a message. From `LargeBodies.least` bytes on, the channel reserves memory for large
+    /// Counts another part of a message. From `LargeBodies.minSize` bytes on, the channel reserves memory for large
     /// messages, which may pause reading until memory is available.
     ///
     /// - Throws: if the incomplete messages would exceed the limit. The part is then not counted.

@@ -7,7 +7,6 @@ extension Publisher {
     /// Finishes a publish that has to wait. It calls its argument when the next message may follow, or with a refusal.
     package typealias Continuation = (@escaping (Refusal?) -> Void) -> Void
 
-    /// The publish number that the next message gets.
     package var nextNumber: UInt64 { ledger.next }
 
     /// Every publish below this number has been confirmed or refused, and its answer has been taken.

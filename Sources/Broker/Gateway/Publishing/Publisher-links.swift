@@ -23,7 +23,7 @@ extension Publisher {
             linkRound.link, fingerprint: isIdentified ? fingerprint : 0, mayRepeat: mayRepeat && isIdentified)
     }
 
-    /// Has the link's next message stored as if it had been published with this exchange and routing key.
+    /// Stores the link's next message as if it had been published with this exchange and routing key.
     package func setOrigin(exchange: Bytes, key: Bytes) throws(Refusal) {
         // Consumers may rely on topic permissions for what a routing key says about the publisher.
         guard connection.principal.hasTag("impersonator", broker.node.topology) else {

@@ -93,13 +93,12 @@ final class QueueHandle {
         markDirty()
     }
 
-    /// Makes sure that the next flush looks at this queue.
     @inline(__always)
     func markDirty() {
         if !isDirty { broker.enlist(self) }
     }
 
-    /// Brings the broker's sum of unanswered bytes up to date.
+    /// Brings the gateway's sum of unanswered bytes up to date.
     func noteUnanswered() {
         let bytes = client.unansweredBytes
         guard bytes != countedBytes else { return }
@@ -183,7 +182,6 @@ final class QueueHandle {
 
     var hasCountRequests: Bool { !countRequests.isEmpty }
 
-    /// Answers overdue count requests with a timeout.
     func expireCounts(now: Instant) {
         for (request, waiting) in countRequests.sorted(by: { $0.key < $1.key }) where waiting.deadline <= now {
             countRequests[request] = nil

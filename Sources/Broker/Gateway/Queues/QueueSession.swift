@@ -5,7 +5,6 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// The interface through which a queue session calls a consumer.
 protocol QueueConsumer: AnyObject {
     /// Delivers envelopes with consecutive delivery numbers, starting at `firstNumber`.
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)

@@ -8,13 +8,11 @@ import Topology
 struct Alarms {
     /// Why publishers have to wait.
     fileprivate(set) var reason: String?
-    /// This node's memory and disk.
     var monitor: ResourceMonitor
     /// Keeps slow clients from raising a memory alarm.
     let clientBudget: ClientBudget
     /// The last resource report of each reachable peer.
     var peerResources: [NodeID: NodeResources] = [:]
-    /// When this node last reported its resources to its peers.
     var lastReport = Instant.zero
     /// When blocked transactions are next considered; nil while this node has no memory alarm.
     var nextRelief: Instant?

@@ -1,7 +1,6 @@
 package import LogStore
 package import Replication
 
-/// The set of resources for which a node has an alarm.
 package struct ResourceAlarms: OptionSet, Hashable, Sendable {
     package let rawValue: UInt8
     /// The process has reached its memory limit.
@@ -52,7 +51,6 @@ package struct NodeResources: Hashable, Sendable {
 /// that a value near the limit does not repeatedly block and unblock publishers. While the node log lacks space, the
 /// disk alarm is raised regardless of the measurements.
 package struct ResourceMonitor: Sendable {
-    /// The last measurements and the alarms that follow.
     package private(set) var state: NodeResources
     private var isDiskLow = false
     private var logSpace = LogSpace.sufficient

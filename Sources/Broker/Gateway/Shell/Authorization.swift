@@ -59,15 +59,15 @@ package final class Authorization: Hashable, Sendable {
     /// Whether the policy denies the access without asking its backend.
     func revokes(_ request: PermissionRequest) -> Bool { policy.decision(on: request, for: client) == false }
 
-    /// Why the backend last failed to answer a question, if it has.
+    /// Why the backend last failed to answer a request, if it has.
     package var lastFailure: LoginRefusal? { state.withLock { $0.lastFailure } }
 
-    /// Whether the backend was unavailable for any question since the login.
+    /// Whether the backend was unavailable for any request since the login.
     package var hasBeenUnavailable: Bool { state.withLock { $0.hasBeenUnavailable } }
 
     var hasUndecided: Bool { state.withLock { !$0.undecided.isEmpty } }
 
-    /// Asks the backend the questions that checks have noted.
+    /// Sends the backend the requests that permission checks could not decide.
     ///
     /// - Parameters:
     ///   - mayWait: whether to ask again after a failure for which no earlier answer can stand in.

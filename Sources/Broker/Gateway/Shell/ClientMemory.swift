@@ -7,7 +7,6 @@ final class ClientMemory: Sendable {
     private let held = Atomic<Int>(0)
     private let alarm = Atomic<Bool>(false)
 
-    /// The bytes of open transactions.
     var transactionBytes: Int { transactions.load(ordering: .relaxed) }
 
     /// The bytes of returns and other answers that clients have not read.

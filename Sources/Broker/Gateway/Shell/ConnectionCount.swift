@@ -5,7 +5,6 @@ package final class ConnectionCount: Sendable {
     private let count = Atomic<Int>(0)
     /// The open connections and channels, by user and virtual host.
     let usage = UsageCount()
-    /// The memory that the node holds for its clients.
     let memory = ClientMemory()
     /// Tracks failed logins to throttle password guessing.
     let logins = Mutex(LoginThrottle())

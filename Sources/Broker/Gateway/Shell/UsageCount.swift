@@ -40,7 +40,6 @@ package final class UsageCount: Sendable {
 
     func total(_ usage: Usage) -> Int { state.withLock { $0.total(usage) } }
 
-    /// Decrements this node's count by `count`.
     package func leave(_ usage: Usage, _ count: Int = 1) {
         guard count > 0 else { return }
         state.withLock { state in

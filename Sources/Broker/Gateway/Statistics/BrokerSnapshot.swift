@@ -28,7 +28,6 @@ package struct ConnectionSnapshot: Sendable {
     package init(client: ClientIdentity) { self.client = client }
 }
 
-/// The MQTT-specific details of a connection, for management.
 package struct MQTTClientSnapshot: Hashable, Sendable {
     package var clientID = ""
     /// Whether its session outlives the connection.
@@ -43,7 +42,6 @@ package struct MQTTClientSnapshot: Hashable, Sendable {
     package init() {}
 }
 
-/// The bytes that a connection has carried so far.
 package struct ConnectionBytes: Sendable {
     package var endpoints: ConnectionEndpoints
     package var vhost: String
@@ -58,9 +56,7 @@ package struct ChannelSnapshot: Sendable {
     /// The most unacknowledged deliveries for each consumer; 0 leaves the limit to the queue.
     package var prefetch: UInt32 = 0
     package var consumers = 0
-    /// Deliveries that the client has not acknowledged.
     package var unacknowledged = 0
-    /// Publishes that the broker has not confirmed.
     package var unconfirmed = 0
     /// The messages since the channel was opened.
     package var traffic = MessageTraffic()
@@ -149,7 +145,6 @@ extension GatewayLoop {
         connections.values.filter { filter.matches($0) }.sorted { $0.id < $1.id }.map(\.snapshot)
     }
 
-    /// The bytes of all connections so far.
     package func connectionBytes() -> [ConnectionBytes] {
         connections.values.map {
             ConnectionBytes(
@@ -166,7 +161,6 @@ extension GatewayLoop {
         channelsInOrder(filter).map(\.snapshot)
     }
 
-    /// The consumers of streams and histories.
     package func streamConsumerSnapshots() -> [ConsumerSnapshot] {
         channels.values.flatMap { channel in
             channel.subscriptions.consumers.filter { $0.feed != nil }.map(\.snapshot)

@@ -2,15 +2,12 @@ package import Topology
 
 /// Counts the deliveries and acknowledgements for queues of one type.
 package struct DeliveryTraffic: Hashable, Sendable {
-    /// Deliveries to consumers with manual acknowledgement.
     package var toConsumers: UInt64 = 0
-    /// Deliveries to consumers with automatic acknowledgement.
     package var toAutoAckConsumers: UInt64 = 0
     /// Messages fetched by `basic.get` with manual acknowledgement.
     package var gets: UInt64 = 0
     /// Messages fetched by `basic.get` with automatic acknowledgement.
     package var autoAckGets: UInt64 = 0
-    /// `basic.get` requests that found no message.
     package var emptyGets: UInt64 = 0
     /// The part of `delivered` that had been delivered before.
     package var redelivered: UInt64 = 0
@@ -91,7 +88,6 @@ package struct MessageTraffic: Hashable, Sendable {
         set { self[queue.effectiveType] = newValue }
     }
 
-    /// The deliveries from queues of all types.
     package var deliveries: DeliveryTraffic { QueueType.allCases.reduce(into: DeliveryTraffic()) { $0 += self[$1] } }
 
     package static func += (sum: inout MessageTraffic, more: MessageTraffic) {

@@ -4,7 +4,6 @@ import QuorumQueue
 package import StreamLog
 package import Topology
 
-/// Why a part of a stream's backup was not read or restored.
 package enum StreamBackupFailure: Error, Sendable {
     case streamDeleted
     /// The stream did not answer. The same request can be repeated.

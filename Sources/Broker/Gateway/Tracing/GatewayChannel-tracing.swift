@@ -38,7 +38,6 @@ struct TracedMessages {
     }
 }
 
-// Records the steps of traced messages in the trace journal.
 extension GatewayChannel {
     /// Starts tracing the current publish.
     ///

@@ -78,7 +78,6 @@ extension GatewayChannel {
         }
     }
 
-    /// Publishes an event for a consumer that was created or deleted.
     func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
         broker.announce(event) {
             let consumer = consumer()

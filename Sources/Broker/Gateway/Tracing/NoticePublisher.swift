@@ -58,6 +58,5 @@ final class NoticePublisher {
         targets.target(group, broker).publish(head, body)
     }
 
-    /// Closes idle sessions with target queues.
     func tick(now: Instant) { targets.endIdle(now: now) }
 }

@@ -1,4 +1,3 @@
-/// Why the definition of a shovel or a federation upstream is refused.
 package struct InvalidDefinition: Error, Hashable, CustomStringConvertible {
     /// One line for the user. It never contains a URI or a part of one, because that might be a credential.
     package let description: String

@@ -106,7 +106,7 @@ package struct BindingPropagation {
         return nil
     }
 
-    /// Has a downstream binding sent again, in case the upstream has lost it.
+    /// Sends a downstream binding again, in case the upstream has lost it.
     package mutating func resend(_ binding: Binding) {
         let key = Key(routingKey: binding.routingKey, arguments: binding.arguments)
         toResend.insert(key)

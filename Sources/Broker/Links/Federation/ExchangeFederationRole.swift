@@ -6,8 +6,7 @@ import Topology
 /// The link of a federated exchange. It keeps a queue on the upstream that is bound as the downstream exchange is, and
 /// publishes that queue's messages to the downstream exchange.
 final class ExchangeFederationRole: LinkRole {
-    /// An upstream exchange that is deleted loses its bindings, and tells nobody. So the link regularly sends some of
-    /// them again.
+    /// A deleted upstream exchange loses its bindings without any notification, so the link regularly resends some.
     private static let refreshInterval = Interval.seconds(60)
     private static let refreshCount = 100
 

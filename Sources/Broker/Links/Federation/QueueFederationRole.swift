@@ -20,7 +20,7 @@ final class QueueFederationRole: LinkRole {
     /// The last answer of the local queue; nil if it gave none.
     private var demand: QueueCounts?
     private var interval = QueueFederationRole.shortestInterval
-    /// When to ask next; nil while a question is unanswered.
+    /// When to ask next; nil while a request is unanswered.
     private var nextPoll: Instant? = .zero
 
     init(_ id: LinkID, _ definition: UpstreamDefinition, _ context: LinkContext) {

@@ -1,9 +1,9 @@
 import Primitives
 import StreamProtocol
 
-/// Asks RabbitMQ's stream listener which chunk of messages comes first from some place of a stream on.
+/// Asks RabbitMQ's stream listener for the first chunk of messages at or after a position in a stream.
 ///
-/// It reads only the beginning of each chunk, and answers one question at a time.
+/// It reads only the beginning of each chunk, and handles one request at a time.
 final class ChunkFinder {
     struct Chunk {
         var offsets: Range<Int64>

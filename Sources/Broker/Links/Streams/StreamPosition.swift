@@ -9,11 +9,11 @@ struct StreamPosition: Equatable {
     var epoch: UInt64
     /// A random number for one pass through one stream. With an offset, it identifies a record to a Warren target.
     var pass: UInt64
-    /// The start in seconds since 1970, until an offset is known; nil if the definition names a fixed place.
+    /// The start in seconds since 1970, until an offset is known; nil if the definition names a fixed position.
     var since: UInt64?
     /// The target has confirmed every record before this offset.
     var next: Int64?
-    /// What a Warren source calls the stream; 0 for other brokers.
+    /// A Warren source's ID for the stream; 0 for other brokers.
     var stream: UInt64 = 0
     /// The record at `next` or the one before it. It shows whether another broker still has the same stream.
     var landmark: StreamRecord?

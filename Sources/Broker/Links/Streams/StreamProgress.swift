@@ -126,7 +126,7 @@ final class StreamProgress {
         }
     }
 
-    /// The source has accepted the consumer. This may fail the connection, to subscribe again at another place.
+    /// The source has accepted the consumer. This may fail the connection, to subscribe again at another position.
     func began(on connection: any EndConnection) {
         reading.connection = connection
         reading.repeats = Int(reach)

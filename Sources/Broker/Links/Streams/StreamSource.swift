@@ -17,9 +17,9 @@ struct StreamSource: Hashable {
     let hasFilter: Bool
     /// Whether the definition itself says that the source is a stream.
     let isDeclared: Bool
-    /// How many milliseconds before the shovel's start it begins to read; nil if the definition names a fixed place.
+    /// How many milliseconds before the shovel's start it begins to read; nil if the definition has a fixed start.
     let lookBack: UInt64?
-    /// The fixed place that the definition names.
+    /// The fixed start position in the definition.
     let fixedStart: StreamGaps.Start?
 
     /// Nil for a shovel from an exchange.

@@ -2,8 +2,8 @@ import Gateway
 import Primitives
 import Topology
 
-/// Tells the frequent changes of `LinkState`s from changes of definitions, and has the metadata leader remove the
-/// states of links that are gone.
+/// Distinguishes the frequent changes of `LinkState`s from changes of definitions. On the metadata leader, it removes
+/// the states of deleted links.
 final class LinkStateSweeper {
     private var definitions: [GlobalParameter] = []
     private var hasParameterChanged = true

@@ -21,7 +21,7 @@ package struct LinkID: Hashable, Sendable, Codable {
 
     /// Whether the link is a shovel from the configuration.
     package var isStatic: Bool { vhost == StaticShovel.vhost }
-    /// RabbitMQ's word for that.
+    /// RabbitMQ's name for the kind of shovel.
     package var shovelType: String { isStatic ? "static" : "dynamic" }
 
     package init(_ kind: Kind, vhost: String, name: String, upstream: String = "") {

@@ -7,7 +7,7 @@ package import Topology
 ///
 /// It is confined to the node's main event loop. In a cluster without links it has no timer.
 package final class LinkSupervisor {
-    /// A link that this node is responsible for, or is still getting rid of.
+    /// A link that this node runs or is still stopping.
     private final class Entry {
         let plan: LinkPlan
         let epoch: UInt64
@@ -84,7 +84,7 @@ package final class LinkSupervisor {
         return true
     }
 
-    /// Stops all links in order, because the node is stopping.
+    /// Stops all links gracefully, because the node is stopping.
     package func stop(then done: @escaping () -> Void) {
         isStopped = true
         let links = order.compactMap { entries[$0]?.link }

@@ -4,7 +4,7 @@ import Primitives
 
 /// Keeps a link's status, and logs its changes without repeating itself.
 struct LinkReporter {
-    /// A link that keeps failing for the same reason says so at most this often.
+    /// The minimum interval between log messages about the same failure.
     private static let repeatAfter = Interval.seconds(60)
 
     var status: LinkStatus

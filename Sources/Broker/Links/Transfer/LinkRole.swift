@@ -21,7 +21,6 @@ package protocol LinkRole: AnyObject {
     /// Called several times a second, and whenever the metadata have changed.
     func update(_ link: Link, topologyChanged: Bool)
 
-    /// Whether `cleanUp` has anything to do.
     var needsCleanUp: Bool { get }
     /// Removes what the link has left at its source, over a new connection.
     func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void)

@@ -23,7 +23,7 @@ final class SourceKeepAlive {
     /// The link's connection and its queue; nil while there is nothing to keep.
     private var kept: (source: LinkConnection, queue: String)?
     private var nextProbe = Instant.zero
-    /// The connection that owes an answer.
+    /// The connection with an unanswered request.
     private var asked: LinkConnection?
     /// Asks in place of a source connection that is not being read.
     private var substitute: (connection: LinkConnection, isOpen: Bool)?
@@ -220,7 +220,7 @@ extension FieldTable {
 }
 
 extension EndConnection {
-    /// Closes the connection in order, and gives up on a broker that does not answer.
+    /// Closes the connection gracefully, and gives up on a broker that does not answer.
     fileprivate func leave(_ context: LinkContext) {
         close {}
         context.broker.node.schedule(after: .seconds(2)) { [weak self] in self?.abort() }

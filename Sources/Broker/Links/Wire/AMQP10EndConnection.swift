@@ -4,7 +4,7 @@ import Gateway
 import Messages
 import Primitives
 
-/// An AMQP 1.0 end of a shovel: a connection with one session and one link.
+/// An AMQP 1.0 end of a shovel: a connection with one session and one AMQP 1.0 link.
 ///
 /// A source's credit is the prefetch count less the unsettled messages. A target's `accepted` is a confirm, and any
 /// other outcome is a refusal.
@@ -19,7 +19,7 @@ final class AMQP10EndConnection: EndConnection {
 
     let uri: LinkURI
     private let address: String
-    /// The name of the link. It is unique, so that a broker does not take it for the resumption of another.
+    /// Unique, so that a broker does not treat the AMQP 1.0 link as the resumption of another.
     private let linkName: String
     private let context: LinkContext
     private let client: AMQP10Client

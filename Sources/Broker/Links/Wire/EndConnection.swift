@@ -71,7 +71,7 @@ protocol EndConnection: AnyObject {
     ///
     /// - Parameter reason: one line for an operator, without credentials.
     func fail(_ reason: String)
-    /// Closes the connection in order, and calls `done` when the broker has agreed or the socket has failed.
+    /// Closes the connection gracefully, and calls `done` when the broker has agreed or the socket has failed.
     func close(then done: @escaping () -> Void)
     /// Closes a prepared source once the broker has taken the last acknowledgement.
     func closeSource(then done: @escaping () -> Void)

@@ -12,7 +12,6 @@ struct PrefetchCount {
     var withheldTag: UInt64?
 }
 
-// The methods of AMQP 0-9-1 with which a link consumes and publishes.
 extension LinkConnection: EndConnection {
     /// Only Warren applies a new prefetch count to an existing consumer of any queue.
     var control: LinkIntake.Control { !supportsLinks ? .fixedPrefetch : uri.host == nil ? .localCredit : .prefetch }
@@ -66,7 +65,7 @@ extension LinkConnection: EndConnection {
         }
     }
 
-    /// RabbitMQ counts no consumers for a stream, while any other queue now has at least one. The question shares the
+    /// RabbitMQ counts no consumers for a stream, while any other queue now has at least one. The request shares the
     /// consumer's channel, so that a cancellation cannot overtake it.
     func detectStream(_ queue: String, done: @escaping (Bool?) -> Void) {
         guard !supportsLinks, serverProperties.rabbitMQVersion != nil else { return done(nil) }

@@ -21,7 +21,7 @@ package struct LinkMessage: Sendable {
     package var receivedAt = Instant.zero
     /// The exchange and the routing key that the target stores in place of those that it routes by.
     var origin: (exchange: Bytes, key: Bytes)?
-    /// What a Warren source calls the message, also when it delivers it again.
+    /// A Warren source's ID for the message, which stays the same in a redelivery.
     var identity: UInt64?
     /// What a Warren target recognizes the message by.
     package var fingerprint: UInt64 = 0

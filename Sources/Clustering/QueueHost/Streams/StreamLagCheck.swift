@@ -5,8 +5,8 @@ import StreamLog
 
 /// Finds out whether a follower's readers wait because the stream is idle, or because this replica gets no entries.
 ///
-/// The follower cannot tell from its own log, because a leader stops sending to a stalled disk and a cut link brings
-/// nothing. It therefore asks the leader where the stream ends.
+/// The follower cannot tell from its own log, because a leader stops sending to a stalled disk and a broken peer link
+/// delivers nothing. It therefore asks the leader where the stream ends.
 final class StreamLagCheck {
     /// How long readers wait without a new record before the leader is asked, and how long it may take to answer.
     private static let interval = Interval.seconds(1)

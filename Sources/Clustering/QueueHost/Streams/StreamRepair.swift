@@ -8,7 +8,7 @@ import Topology
 /// Fetches the records that a replica's files lack from the other replicas: damaged ones, and those that a leader's
 /// snapshot covers. Committed records never change, so any replica that has them will do, and so will its own log.
 final class StreamRepair {
-    /// The number of the event loop in whose name replicas ask one another. No real loop has it.
+    /// The event loop number in requests between replicas. No real loop has it.
     static let loop = UInt16.max
     /// The most streams of a node that fetch at once.
     private static let concurrency = 4

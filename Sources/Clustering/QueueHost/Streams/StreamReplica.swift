@@ -224,7 +224,7 @@ final class StreamReplica {
     /// The leadership or the policies have changed.
     func setNeedsReview() { wake(at: host.now) }
 
-    /// Has `timerFired` called at that time, or earlier. Each part then asks again for what it still waits for.
+    /// Schedules `timerFired` for that time or earlier. Each component must then request its next deadline again.
     func wake(at deadline: Instant) {
         guard deadline < timerDeadline else { return }
         timerDeadline = deadline

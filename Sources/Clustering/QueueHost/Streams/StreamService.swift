@@ -68,7 +68,7 @@ package final class StreamService {
         queues.output.streamJobs.append(job)
     }
 
-    /// Takes the result of an item of `QueueOutput.streamJobs`.
+    /// Handles the result of an item of `QueueOutput.streamJobs`.
     package func finished(_ id: UInt64, _ result: StreamJob.Result, now: Instant) {
         host.now = now
         completions.removeValue(forKey: id)?(result)

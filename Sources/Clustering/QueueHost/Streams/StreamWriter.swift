@@ -81,7 +81,7 @@ final class StreamWriter {
         advance()
     }
 
-    /// Gives up everything in memory.
+    /// Releases everything in memory.
     func release() {
         account(unwritten: -unwrittenBytes, written: -writtenBytes)
         waiting = Ring()
