@@ -1,16 +1,13 @@
 /// Why a measurement could not be made. It says nothing about the broker's answers: those are in the reports.
 package enum BenchError: Error, Hashable, Sendable {
-    /// An option with a value it does not take.
     case invalidOption(String)
     /// Declaring, connecting or the other preparations failed.
     case setupFailed(String)
     /// A command given as an option failed; its output is in the text.
     case commandFailed(String)
-    /// The fault could not be made.
     case faultFailed(String)
     /// Another node has taken the lead of a trial's queue: the fault would hit one that does not lead.
     case leaderMoved(String)
-    /// A report could not be written.
     case fileFailed(String)
 }
 

@@ -1,6 +1,5 @@
 /// A set of small numbers, one bit each. It grows to the largest.
 package struct BitSet: Hashable, Sendable {
-    /// The bits, 64 a word.
     package private(set) var words: [UInt64] = []
     package private(set) var count: UInt64 = 0
 

@@ -3,7 +3,7 @@ package import NIOCore
 package import Primitives
 
 extension Instant {
-    /// The monotonic clock, the same one the event loops go by.
+    /// The monotonic clock that the event loops use.
     package static func now() -> Instant { Instant(nanoseconds: NIODeadline.now().uptimeNanoseconds) }
 }
 
@@ -20,8 +20,8 @@ extension WallClock {
     }
 }
 
-/// Waits until `condition` holds on the event loop; false when it did not within `seconds`. Looks every few
-/// milliseconds: whatever is measured takes its time where it happens.
+/// Polls `condition` on the event loop every few milliseconds; returns false on timeout. Measurements take their own
+/// timestamps, so polling does not affect them.
 ///
 /// - Throws: `CancellationError`.
 package func wait(

@@ -52,7 +52,6 @@ extension ComparisonReport {
 
     private var servers: [String] { rows.first?.reports.map { $0.last?.server.text ?? "" } ?? [] }
 
-    /// The report for a terminal: the result, then a table for each load.
     package var text: String {
         var parts = [TerminalText.wrap(result)]
         for row in rows {
@@ -83,7 +82,6 @@ extension ComparisonReport {
     /// The throughput of each load as an SVG document.
     package var svg: String { Chart.document(heading: result, throughput) }
 
-    /// The report as a self-contained HTML page.
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
         page.heading("Summary")

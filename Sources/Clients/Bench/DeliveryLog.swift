@@ -1,6 +1,6 @@
 /// What was delivered of one publisher's messages, on any number of subscriptions.
 package struct DeliveryLog: Sendable {
-    /// Numbers further ahead than this of the highest seen are not taken for a message's: memory follows the highest.
+    /// Sequence numbers further than this above the highest seen are rejected, to bound memory.
     static let maximumJump: UInt64 = 1 << 24
     /// How many late messages are remembered one by one; more are only counted.
     static let maximumLate = 1 << 16
@@ -11,7 +11,6 @@ package struct DeliveryLog: Sendable {
     private var seenUnflagged = BitSet()
     /// Further deliveries without the flag, by message; few.
     package private(set) var repeatedUnflagged: [UInt64: UInt64] = [:]
-    /// All deliveries.
     package private(set) var count: UInt64 = 0
     /// Those with the redelivered flag.
     package private(set) var flaggedCount: UInt64 = 0
@@ -19,7 +18,7 @@ package struct DeliveryLog: Sendable {
     package private(set) var late: [UInt64] = []
     /// Late ones beyond `maximumLate`.
     package private(set) var lateBeyond: UInt64 = 0
-    /// First deliveries with the redelivered flag behind a later message: the order of what was given back is free.
+    /// Out-of-order first deliveries with the redelivered flag. Requeued messages may arrive in any order.
     package private(set) var lateFlagged: UInt64 = 0
     /// By subscription: all first deliveries had numbers below it.
     private var ends: [UInt64] = []

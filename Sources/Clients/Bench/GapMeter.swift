@@ -2,7 +2,6 @@ package import Primitives
 
 /// The longest time between two events, phase by phase. A gap belongs to the phase in which it ends.
 package struct GapMeter: Hashable, Sendable {
-    /// A time without an event.
     package struct Gap: Hashable, Sendable {
         package var length = Interval.zero
         /// The event before it.

@@ -8,7 +8,6 @@ package struct Integrity: Hashable, Sendable {
     package var resent: UInt64 = 0
     package var confirmed: UInt64 = 0
     package var unconfirmed: UInt64 = 0
-    /// Deliveries of any kind.
     package var deliveries: UInt64 = 0
     /// Messages confirmed and never delivered: the broker lost them.
     package var lost: UInt64 = 0
@@ -26,14 +25,13 @@ package struct Integrity: Hashable, Sendable {
     package var reorderedFlagged: UInt64 = 0
     /// Bodies that are not what was sent.
     package var corrupt: UInt64 = 0
-    /// Intact messages of somebody else.
+    /// Intact messages that do not belong to this run.
     package var foreign: UInt64 = 0
     /// The offset checks; nil without streams. The counts above include each offset of a stream only once.
     package var offsets: OffsetFindings?
 
     package init() {}
 
-    /// The broker kept its promises.
     package var isClean: Bool {
         lost == 0 && duplicatesUnexplained == 0 && reordered == 0 && corrupt == 0 && offsets?.isClean != false
     }
@@ -59,7 +57,6 @@ package struct Integrity: Hashable, Sendable {
         return text
     }
 
-    /// The counts of two publishers together.
     package static func + (a: Integrity, b: Integrity) -> Integrity {
         var sum = a
         sum.sent += b.sent

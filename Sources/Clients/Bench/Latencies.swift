@@ -33,11 +33,8 @@ package struct LatencySummary: Hashable, Sendable {
     package var count: UInt64 = 0
     package var mean = Interval.zero
     package var p50 = Interval.zero
-    /// 90 % are at most this.
     package var p90 = Interval.zero
-    /// 99 % are at most this.
     package var p99 = Interval.zero
-    /// 99.9 % are at most this.
     package var p999 = Interval.zero
     package var maximum = Interval.zero
 
@@ -75,7 +72,7 @@ extension Interval {
     /// That many seconds, none below zero.
     package init(inSeconds seconds: Double) { self.init(nanoseconds: UInt64(max(0, min(seconds, 1e9)) * 1e9)) }
 
-    /// Milliseconds with as many digits as tell something.
+    /// Milliseconds, with two decimals below 10 and one otherwise.
     package var text: String { inMilliseconds.fixed(inMilliseconds < 10 ? 2 : 1) }
     package var json: JSON { .rounded(inMilliseconds) }
 }

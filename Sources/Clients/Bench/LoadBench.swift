@@ -33,7 +33,7 @@ package struct LoadBench: Sendable {
 }
 
 private final class LoadRun: @unchecked Sendable {
-    /// What is read of both sides at one time.
+    /// A snapshot of the publishers' and consumers' counters.
     private struct Counts: Sendable {
         var published: UInt64 = 0
         var confirmed: UInt64 = 0
@@ -45,7 +45,7 @@ private final class LoadRun: @unchecked Sendable {
         var areReadersCaughtUp = true
         var failure: String?
 
-        /// What rates are told of.
+        /// The count from which rates are computed.
         func accepted(_ options: LoadOptions) -> UInt64 { options.confirmWindow == 0 ? published : confirmed }
     }
 
@@ -100,7 +100,7 @@ private final class LoadRun: @unchecked Sendable {
         return report
     }
 
-    /// How long after the last declaration memory is looked at, in seconds.
+    /// Seconds between the last declaration and the memory sample.
     private static let settling = 30.0
 
     private func declare() async throws {
@@ -118,7 +118,7 @@ private final class LoadRun: @unchecked Sendable {
 
     // MARK: Preparation
 
-    /// The queues of one of `count`: every queue has one, and everybody has one, so that some are shared.
+    /// Assigns queues to one of `count` clients. Every queue gets a client and every client a queue, shared if needed.
     private func share(of index: Int, among count: Int) -> [String] {
         count >= queues.count
             ? [queues[index % queues.count]] : stride(from: index, to: queues.count, by: count).map { queues[$0] }
@@ -249,7 +249,7 @@ private final class LoadRun: @unchecked Sendable {
         report.drainRate = Double(drainedCount) / max((Instant.now() - drained).inSeconds, 1e-9)
     }
 
-    /// Waits until something is so, a client has failed, or nothing has come for long.
+    /// Waits until `isDone` holds, a client fails, or progress stalls.
     private func progress(
         until isDone: (Counts) -> Bool, of figure: (Counts) -> UInt64
     ) async throws -> Counts {
@@ -268,7 +268,7 @@ private final class LoadRun: @unchecked Sendable {
         }
     }
 
-    /// Lets time pass; false when a client failed meanwhile. With a start, what every second brought is noted.
+    /// Waits, and returns false if a client failed meanwhile. With `start`, it samples the counters every second.
     private func pass(_ seconds: Double, sampling start: Counts? = nil) async throws -> Bool {
         let end = Instant.now() + Interval(inSeconds: seconds)
         var previous = start
@@ -294,7 +294,7 @@ private final class LoadRun: @unchecked Sendable {
         report.deliverRate = Double(last.delivered - first.delivered) / seconds
     }
 
-    /// Waits for what is under way, as long as something comes.
+    /// Waits for messages in flight until progress stalls.
     private func drain() async throws -> Counts {
         let options = options
         return try await progress(

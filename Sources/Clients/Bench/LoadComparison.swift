@@ -2,17 +2,13 @@ package import AMQPClient
 
 /// A broker that is measured beside another.
 package struct ComparedBroker: Sendable {
-    /// Its nodes' AMQP addresses.
     package let addresses: [ClientSettings]
-    /// Its STOMP addresses, if the load uses STOMP.
     package let stompAddresses: [ClientSettings]
-    /// Its stream protocol addresses, if the load uses that protocol.
     package let streamAddresses: [ClientSettings]
-    /// Its MQTT addresses, if the load uses MQTT.
     package let mqttAddresses: [ClientSettings]
     package let processes: [Int32]
 
-    /// A broker; without processes nothing is said of CPU and memory.
+    /// Without processes, CPU and memory are not reported.
     package init(
         addresses: [ClientSettings], stompAddresses: [ClientSettings] = [], streamAddresses: [ClientSettings] = [],
         mqttAddresses: [ClientSettings] = [], processes: [Int32] = []
@@ -25,8 +21,7 @@ package struct ComparedBroker: Sendable {
     }
 }
 
-/// Runs loads several times against one broker, or against two in turn, so that whatever else the machine does
-/// meanwhile meets both.
+/// Runs loads repeatedly against one broker, or alternates between two so that background noise affects both.
 package struct LoadComparison: Sendable {
     private let brokers: [ComparedBroker]
     private let scenarios: [LoadScenario]
@@ -55,11 +50,8 @@ package struct LoadComparison: Sendable {
         return options
     }
 
-    /// The number of runs of all loads on all brokers.
     package var runCount: Int { scenarios.count * runs * brokers.count }
 
-    /// Runs every load.
-    ///
     /// - Parameter progress: is called after each run.
     /// - Throws: as `LoadBench.run`.
     package func run(progress: @Sendable (LoadReport) -> Void) async throws -> ComparisonReport {

@@ -6,7 +6,7 @@ import Primitives
 final class ConsumerSide: @unchecked Sendable {
     let run: UInt32
     let body: MessageBody
-    /// Events before it are warm-up.
+    /// False during the warm-up.
     var isMeasuring = false
     var delivered: UInt64 = 0
     /// Messages delivered at least once.
@@ -20,7 +20,7 @@ final class ConsumerSide: @unchecked Sendable {
     /// By stream; empty for queues.
     var streams: [OffsetChecker] = []
     var subscriptionCount = 0
-    /// Why a connection ended that should not have.
+    /// Why a connection ended unexpectedly.
     var failure: String?
 
     init(run: UInt32, body: MessageBody, publishers: Int) {

@@ -4,7 +4,7 @@ import NIOCore
 
 /// A load: how many clients, what they send, for how long.
 package struct LoadOptions: Hashable, Sendable {
-    /// The nodes' AMQP addresses. Queue, publisher and consumer i use the i-th, round and round.
+    /// The nodes' AMQP addresses, assigned round-robin to queues, publishers and consumers.
     package var addresses: [ClientSettings]
     /// Where publishers connect, if elsewhere.
     package var publisherAddresses: [ClientSettings] = []
@@ -53,27 +53,23 @@ package struct LoadOptions: Hashable, Sendable {
     package var seconds = 10.0
     /// Seconds before them, left out of rates, latencies and CPU; not out of the integrity counts.
     package var warmup = 2.0
-    /// How long nothing may come, at the end, before what is missing is taken for lost, in seconds.
+    /// After this many seconds without progress in the final drain, missing messages count as lost.
     package var drainTimeout = 15.0
-    /// Server processes whose CPU and memory are told.
+    /// Server processes whose CPU and memory are reported.
     package var processes: [Int32] = []
-    /// Said again in the report.
+    /// Copied to the report.
     package var label = ""
 
-    /// The required option; the rest are properties.
     package init(addresses: [ClientSettings]) { self.addresses = addresses }
 
-    /// Returns where a publisher or consumer connects if the load uses STOMP.
     func stompAddress(of client: Int) -> ClientSettings? {
         stompAddresses.isEmpty ? nil : stompAddresses[client % stompAddresses.count]
     }
 
-    /// Returns where a publisher or consumer connects if the load uses the stream protocol.
     func streamAddress(of client: Int) -> ClientSettings? {
         streamAddresses.isEmpty ? nil : streamAddresses[client % streamAddresses.count]
     }
 
-    /// Connects a publisher or consumer if the load uses MQTT.
     func mqttClient(_ number: Int, named name: String, on eventLoop: any EventLoop) async throws -> MQTTClient? {
         guard usesMQTT else { return nil }
         let address = mqttAddresses[number % mqttAddresses.count]
@@ -112,8 +108,6 @@ package struct LoadOptions: Hashable, Sendable {
         return parts.joined(separator: ", ")
     }
 
-    /// Checks the options.
-    ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         guard !addresses.isEmpty else { throw .invalidOption("no AMQP address was given") }

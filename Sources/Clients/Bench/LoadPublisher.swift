@@ -3,7 +3,7 @@ import Primitives
 
 /// What all publishers of a load count together, on their event loop.
 final class PublisherSide: @unchecked Sendable {
-    /// Events before it are warm-up.
+    /// False during the warm-up.
     var isMeasuring = false
     var isStopped = false
     /// The time that open-loop messages are due from.
@@ -16,7 +16,7 @@ final class PublisherSide: @unchecked Sendable {
     /// How late, at most, a due message was written.
     var worstLag = Interval.zero
     var blockedCount = 0
-    /// Why a connection ended that should not have.
+    /// Why a connection ended unexpectedly.
     var failure: String?
 }
 

@@ -85,7 +85,6 @@ extension LoadReport {
         consumers, no delivery is owed.
         """
 
-    /// The report as a self-contained HTML page.
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
         page.heading("Figures")

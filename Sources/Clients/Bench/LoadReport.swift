@@ -3,36 +3,30 @@ package import Primitives
 
 package struct LoadReport: Sendable {
     package let options: LoadOptions
-    /// The broker's product, version and kind of build.
     package var server = ServerIdentity()
     package var measured = Interval.zero
-    /// Published per second of it.
+    /// Rates are in messages per second of the measured period.
     package var publishRate = 0.0
-    /// Confirmed per second of it.
     package var confirmRate = 0.0
-    /// Delivered per second of it.
     package var deliverRate = 0.0
     /// Deliveries per second while a complete backlog was consumed. For streams, this is the sum over all readers.
     package var drainRate: Double?
     /// Of queues declared one by one: milliseconds for each.
     package var declareMilliseconds: Double?
-    /// Bytes that each of them takes in a server process; nil without processes.
+    /// Per server process; nil without processes.
     package var residentBytesPerQueue: Double?
     /// Bytes resident in the server processes before the run's first message; nil without processes.
     package var idleResidentBytes: UInt64?
-    /// Confirmed in each of its seconds; published, without confirms.
+    /// Counts published messages if confirms are off.
     package var confirmedPerSecond: [UInt64] = []
-    /// Delivered in each of its seconds.
     package var deliveredPerSecond: [UInt64] = []
     /// From sent (with a rate: from due) to confirmed.
     package var confirmLatency = LatencySummary()
     /// From sent (with a rate: from due) to delivered.
     package var deliveryLatency = LatencySummary()
-    /// The longest time without a confirm.
     package var longestConfirmGap = Interval.zero
-    /// The longest time without a delivery.
     package var longestDeliveryGap = Interval.zero
-    /// How late, at most, this program wrote a due message: above the latencies it measures, they are its own.
+    /// The longest delay of this client in sending a due message. If it exceeds the latencies, the client caused them.
     package var worstLag = Interval.zero
     /// User and system seconds of the server processes, from the end of the warm-up until all was consumed; nil
     /// without processes.
@@ -46,7 +40,7 @@ package struct LoadReport: Sendable {
     /// The counts, warm-up included. Losses are judged only with consumers.
     package var integrity = Integrity()
     package var nacked: UInt64 = 0
-    /// How often it sent `connection.blocked`.
+    /// The number of `connection.blocked` notifications.
     package var blockedCount = 0
     /// Why the run ended early.
     package var failure: String?
@@ -56,7 +50,6 @@ package struct LoadReport: Sendable {
     /// Nothing was lost, invented, reordered or left unconfirmed, and nothing broke.
     package var isClean: Bool { failure == nil && integrity.isClean && integrity.unconfirmed == nacked }
 
-    /// All of it as a JSON document on one line.
     package var json: String { document.description }
 
     var document: JSON {

@@ -1,7 +1,7 @@
 package struct LoadScenario: Sendable {
     /// One word.
     package let name: String
-    /// What it is, in a table.
+    /// The description in tables.
     package let title: String
     private let change: @Sendable (inout LoadOptions) -> Void
 
@@ -35,7 +35,6 @@ package struct LoadScenario: Sendable {
         return options
     }
 
-    /// The names of the suite's loads.
     package static var names: String { suite.map(\.name).joined(separator: ", ") }
 
     /// One queue and many, small and large windows and bodies, clients elsewhere than the leader, an open loop, a

@@ -5,7 +5,6 @@ package import Primitives
 package struct MessageStamp: Hashable, Sendable {
     /// Chosen for each run, so that leftovers of another are recognized.
     package var run: UInt32
-    /// Which publisher of the run.
     package var publisher: UInt32
     /// Its number with that publisher, from 0.
     package var sequence: UInt64

@@ -30,7 +30,7 @@ package struct PublishLog: Sendable {
         if behind || sequence < endOfConfirmed { sentBehind.insert(sequence) }
     }
 
-    /// The broker took a message over; false when that was known.
+    /// Returns false if the message was already confirmed.
     package mutating func confirm(_ sequence: UInt64) -> Bool {
         precondition(sequence < count)
         guard confirmed.insert(sequence) else { return false }
@@ -39,14 +39,11 @@ package struct PublishLog: Sendable {
         return true
     }
 
-    /// Messages sent and not confirmed.
     package var unconfirmedCount: UInt64 { count - confirmed.count }
 
-    /// How often a message was sent.
     package func sends(of sequence: UInt64) -> UInt64 {
         sequence < count ? 1 + (resendsByMessage[sequence] ?? 0) : 0
     }
 
-    /// The message was sent again behind later ones.
     package func wasSentBehind(_ sequence: UInt64) -> Bool { sentBehind.contains(sequence) }
 }

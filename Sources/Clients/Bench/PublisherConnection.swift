@@ -19,8 +19,6 @@ protocol PublisherConnection: Sendable {
 }
 
 extension LoadOptions {
-    /// Connects publisher `number` to its node.
-    ///
     /// - Throws: `ClientError` or `BenchError`.
     func connectPublisher(
         _ number: Int, queues: [String], on eventLoop: any EventLoop

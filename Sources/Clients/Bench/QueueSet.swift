@@ -9,7 +9,7 @@ package struct QueueSet: Sendable {
     let addresses: [ClientSettings]
     /// Empty for none.
     let type: String
-    /// Of some of them, by name.
+    /// By queue name.
     package var arguments: [String: FieldTable]
 
     package init(
@@ -43,7 +43,7 @@ package struct QueueSet: Sendable {
             share: 0, on: eventLoop)
     }
 
-    /// Declares each of them whose turn it is at one address.
+    /// Declares the queues assigned to one address.
     private func declare(share index: Int, on eventLoop: any EventLoop) async throws -> ServerIdentity {
         let common: FieldTable = type.isEmpty ? [:] : ["x-queue-type": .string(type)]
         do {
@@ -94,7 +94,7 @@ package struct QueueSet: Sendable {
         }
     }
 
-    /// Messages in all of them together that nobody holds.
+    /// The total number of ready messages.
     ///
     /// - Throws: `setupFailed`.
     package func messageCount(on eventLoop: any EventLoop) async throws(BenchError) -> UInt64 {
@@ -110,7 +110,7 @@ package struct QueueSet: Sendable {
         }
     }
 
-    /// Deletes them at the first node that does it; those that do not exist are no obstacle.
+    /// Deletes the queues through the first node that succeeds. Missing queues are ignored.
     package func delete(on eventLoop: any EventLoop) async {
         var rest = names[...]
         for address in addresses where !rest.isEmpty {

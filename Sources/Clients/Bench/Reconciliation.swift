@@ -1,4 +1,4 @@
-/// Compares all that one publisher was confirmed with all that arrived.
+/// Compares one publisher's confirmed messages with the deliveries.
 package struct Reconciliation: Sendable {
     package var publishes: PublishLog
     package var deliveries: DeliveryLog
@@ -8,8 +8,6 @@ package struct Reconciliation: Sendable {
         self.deliveries = deliveries
     }
 
-    /// The counts.
-    ///
     /// - Parameter withoutConfirms: nothing was to be confirmed; whatever was sent should have arrived.
     package func integrity(withoutConfirms: Bool = false) -> Integrity {
         var counts = Integrity()
@@ -43,7 +41,7 @@ package struct Reconciliation: Sendable {
     }
 
     private func judgeRepetitions(into counts: inout Integrity) {
-        // Only sums leave the dictionary's order.
+        // The loop only computes sums, so the dictionary's order does not matter.
         for (sequence, repetitions) in deliveries.repeatedUnflagged {
             counts.duplicatesUnflagged += repetitions
             let delivered = 1 + repetitions
@@ -51,7 +49,7 @@ package struct Reconciliation: Sendable {
             if delivered > sends { counts.duplicatesUnexplained += delivered - max(sends, 1) }
         }
         counts.duplicatesFlagged = deliveries.count - deliveries.seen.count - counts.duplicatesUnflagged
-        // What nobody sent cannot have been delivered.
+        // Deliveries of messages that were never sent are violations too.
         counts.duplicatesUnexplained += inventedCount
     }
 

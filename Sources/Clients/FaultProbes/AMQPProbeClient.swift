@@ -2,21 +2,19 @@ import AMQPClient
 import Bench
 import NIOCore
 
-/// A measuring client's way into the cluster: a new channel on each connection, since the ledgers tell connections
-/// apart. Whatever goes wrong with the channel makes it go to the next address. It lives on its event loop.
+/// An AMQP 0-9-1 client that moves to the next address on any channel error. It lives on its event loop. Each
+/// connection gets a new channel, because the ledgers track connections separately.
 final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     static let tickInterval = TimeAmount.milliseconds(20)
 
     private let connection: RecoveringConnection
-    /// What still comes from another one is out of date.
+    /// Events from any other channel are stale.
     private(set) var channel: AMQPChannel?
 
     private(set) var losses = 0
-    /// What the broker did that the protocol does not allow.
+    /// A protocol violation by the broker.
     private(set) var violation: String?
-    /// Confirms that repeated an earlier one.
     private(set) var repeatedConfirms: UInt64 = 0
-    /// Why the last connection or attempt failed.
     private(set) var lastError: String?
 
     var onOpen: (AMQPChannel) -> Void = { _ in }
@@ -33,8 +31,6 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
         }
     }
 
-    /// Of a storm's client.
-    ///
     /// - Parameter first: the index of the first address to try, modulo the number of addresses.
     convenience init(storm addresses: [ClientSettings], first: Int, name: String, eventLoop: any EventLoop) {
         let rotated = Self.rotated(addresses, first: first, name: name)
@@ -75,7 +71,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
         }
     }
 
-    /// A completion for a call on the present channel: a failure drops it, and `next` is for as long as it holds.
+    /// Returns a completion that drops the connection on failure, and calls `next` if the channel is still current.
     func then<Value>(_ next: @escaping () -> Void = {}) -> Completion<Value> {
         { [channel] result in
             guard channel === self.channel else { return }
@@ -83,7 +79,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
         }
     }
 
-    /// Consumes for as long as the present channel holds.
+    /// Consumes until the current channel ends.
     func consume(
         _ queue: String, options: ConsumeOptions = ConsumeOptions(), prefetch: UInt16,
         deliver: @escaping (Delivery) -> Void, started: @escaping () -> Void = {}
@@ -121,7 +117,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
 
     func close() { close { _ in } }
 
-    /// Closes the connection in order; `completion` says whether there was one to close.
+    /// Closes the connection gracefully. `completion` receives whether a connection was open.
     func close(_ completion: @escaping (Bool) -> Void) {
         guard !isClosed else { return completion(false) }
         let wasOpen = connection.current?.isOpen ?? false

@@ -5,13 +5,13 @@ import Primitives
 
 /// A command run to its end, with what it printed.
 package struct ChildCommand: Sendable {
-    /// Its exit status; 128 and the signal's number when it was killed.
+    /// The exit status, or 128 plus the signal number if the command was killed.
     package let status: Int32
     /// Standard output and standard error.
     package let output: String
 
     private static let maximumOutput = 1 << 20
-    /// Descriptors of ours that the command must not inherit lie below it: sockets would stay open in what it starts.
+    /// Descriptors below this are closed in the child, so that its descendants do not keep our sockets open.
     private static let firstUnlikelyDescriptor: Int32 = 1024
 
     /// Runs `arguments`, the first of which is looked up on the PATH, without a shell. It is killed after `seconds`.
@@ -26,13 +26,13 @@ package struct ChildCommand: Sendable {
         guard pipe(&ends) == 0 else { throw .commandFailed("cannot create a pipe: \(errorText(errno))") }
         defer { close(ends[0]) }
         let started = Result { () throws(BenchError) in try spawn(arguments, output: ends[1]) }
-        // The command alone holds this end now: its end shows.
+        // Close our copy of the write end, so that the command's exit causes EOF.
         close(ends[1])
         return collect(try started.get(), from: ends[0], deadline: .now() + Interval(inSeconds: seconds))
     }
 
-    /// Starts a command with these ends of pipes; without an input it reads nothing. A Ctrl-C at the terminal reaches
-    /// the probe alone, which sees to its commands itself.
+    /// Starts a command with these pipe ends; its input is empty if `input` is nil. The command has its own process
+    /// group, so Ctrl-C reaches only the probe, which then ends its commands.
     static func spawn(_ arguments: [String], input: Int32? = nil, output: Int32) throws(BenchError) -> pid_t {
         guard let program = arguments.first else { throw .commandFailed("no command was given") }
         var actions = posix_spawn_file_actions_t()
@@ -61,7 +61,7 @@ package struct ChildCommand: Sendable {
         return child
     }
 
-    /// Reads until the command has ended. What it left in the background may hold the pipe open: nobody waits for it.
+    /// Reads until the command exits. It does not wait for EOF, because a background process may hold the pipe open.
     private static func collect(_ child: pid_t, from end: Int32, deadline: Instant) -> ChildCommand {
         var output: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 4096)
@@ -84,7 +84,7 @@ package struct ChildCommand: Sendable {
             status: signal == 0 ? status >> 8 & 0xff : 128 + signal, output: String(decoding: output, as: UTF8.self))
     }
 
-    /// The last line that says something, for error messages.
+    /// The last non-empty line, for error messages.
     package var lastLine: String {
         output.split(separator: "\n").last.map(String.init) ?? "the command printed nothing"
     }

@@ -5,13 +5,10 @@ protocol ProbeClient: AnyObject, Sendable {
     /// Called every 20 milliseconds, if it is set before `start`.
     var onTick: (() -> Void)? { get set }
     var isClosed: Bool { get }
-    /// The number of connections that were lost.
     var losses: Int { get }
-    /// Why the last connection or attempt failed.
     var lastError: String? { get }
     /// The first protocol violation by the broker.
     var violation: String? { get }
-    /// The number of AMQP confirms that repeated an earlier one.
     var repeatedConfirms: UInt64 { get }
 
     func start()

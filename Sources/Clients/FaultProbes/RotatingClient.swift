@@ -35,7 +35,6 @@ class RotatingClient: @unchecked Sendable {
 
     final func opened() { isOpen = true }
 
-    /// A connection or an attempt has ended.
     final func ended(_ reason: String) {
         lastError = reason
         if isOpen {

@@ -9,12 +9,10 @@ final class StreamReader: @unchecked Sendable {
     private var nextOffset: UInt64?
     let probeClient: any ProbeClient
 
-    /// Called whenever a subscription has started.
     var onStart: () -> Void = {}
     /// Called with the offset and the body of each message.
     var onMessage: (UInt64, UnsafeRawBufferPointer) -> Void = { _, _ in }
 
-    /// Creates a reader that uses AMQP 0-9-1.
     init(stream: String, probeClient: AMQPProbeClient, prefetch: UInt16) {
         self.probeClient = probeClient
         probeClient.onOpen = { channel in
@@ -30,7 +28,6 @@ final class StreamReader: @unchecked Sendable {
         }
     }
 
-    /// Creates a reader that uses the stream protocol.
     init(stream: String, probeClient: StreamProbeClient) {
         self.probeClient = probeClient
         probeClient.onOpen = { client in

@@ -1,6 +1,5 @@
 import Glibc
 
-/// Why a command on the local cluster could not act.
 package enum LocalFailure: Error, CustomStringConvertible {
     /// The text is one line.
     case failed(String)
@@ -8,7 +7,6 @@ package enum LocalFailure: Error, CustomStringConvertible {
     case notReady(String, log: [String])
     case interrupted(signal: Int32)
 
-    /// A system call has failed.
     static func system(_ action: String, _ code: Int32 = errno) -> LocalFailure {
         .failed("cannot \(action): \(strerror(code).map { String(cString: $0) } ?? "error \(code)")")
     }

@@ -1,6 +1,5 @@
 import Glibc
 
-/// The ports of a local cluster.
 package struct Ports: Sendable {
     package static let offsets = 0...30_000
 

@@ -81,7 +81,6 @@ package struct ClusterReport: Sendable {
 
     private func nodes(_ state: NodeState) -> [String] { nodes.filter { view.state(of: $0) == state }.map(\.nodeName) }
 
-    /// Whether the node that was asked reaches all others.
     package var reachesAllNodes: Bool { view.unreachable.isEmpty }
 
     /// A sentence that says whose view this is, if the node that was asked is cut off from the majority.
@@ -96,7 +95,6 @@ package struct ClusterReport: Sendable {
         }
     }
 
-    /// The names of a node's alarms.
     static func alarms(_ node: JSON) -> [String] {
         [("mem_alarm", "memory"), ("disk_free_alarm", "disk")].filter { node[$0.0]?.bool == true }.map(\.1)
     }

@@ -4,7 +4,7 @@ import ManagementFormat
 enum ClusterTrends {
     private static let step = 15
 
-    /// What `/api/overview` is asked with for it.
+    /// The query parameters for `/api/overview`.
     static var query: String { Sparkline.query("lengths", step: step) + "&" + Sparkline.query("msg_rates", step: step) }
 
     /// Nil where the node keeps no history.

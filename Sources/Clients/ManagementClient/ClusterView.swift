@@ -17,7 +17,6 @@ struct ClusterView: Sendable {
         names = NodeNames(nodes)
     }
 
-    /// The nodes that the observer does not reach.
     var unreachable: [String] { nodes.filter { !$0.isRunning }.map(\.nodeName) }
 
     /// Whether the observer has lost peers and cannot serve, so that the others may know better.

@@ -12,7 +12,6 @@ struct HTTPExchange: Sendable {
     var body: ByteBuffer
     var contentType = "application/json"
 
-    /// How long a connection may take to open.
     static let connectTimeout = TimeAmount.seconds(1)
     /// The largest answer taken, in bytes.
     static let answerLimit = 256 << 20
@@ -60,13 +59,12 @@ struct HTTPExchange: Sendable {
 
 /// Why a node did not answer. The text follows the node's address.
 enum HTTPExchangeFailure: Error, CustomStringConvertible {
-    /// It does not take the connection, or not in time.
+    /// The connection was refused or timed out.
     case notAccepted(String)
-    /// It was never asked.
+    /// The request was never sent.
     case notAsked(String)
     case silent(TimeAmount)
     case closed
-    /// Whoever asked has stopped waiting.
     case cancelled
     case tooLong
     case broken(String)
@@ -99,7 +97,7 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
         }
     }
 
-    /// Whether it may have done what it was asked for.
+    /// Whether the node may have executed the request.
     var mayBeDone: Bool {
         switch self {
         case .notAccepted, .notAsked: false

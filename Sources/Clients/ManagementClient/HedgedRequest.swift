@@ -5,10 +5,9 @@ import Networking
 /// A node that does not accept is passed over. While one that has accepted is silent, the next is asked as well: the
 /// first may be slow or stand still, and only an answer tells.
 struct HedgedRequest: Sendable {
-    /// Asks one node.
     var ask: @Sendable (NodeAddress) async throws(HTTPExchangeFailure) -> HTTPResponse
-    /// How long one node is waited for before the next is asked as well. Nil for what must not be done twice: a node
-    /// that has accepted is the only one then.
+    /// The delay before the next node is also asked. Nil for a non-idempotent request, which goes only to the first
+    /// node that accepts the connection.
     var hedgeDelay: Duration?
     /// Told of the nodes that have not answered after a while.
     var onSilence: (@Sendable ([NodeAddress]) -> Void)?
@@ -28,7 +27,7 @@ struct HedgedRequest: Sendable {
         case silent
     }
 
-    /// When whoever waits is told so.
+    /// The delay before `onSilence` is called.
     private static let silence = Duration.seconds(5)
 
     /// Asks the nodes in their order.

@@ -1,7 +1,6 @@
 import Foundation
 package import ManagementFormat
 
-/// Shovels, federation upstreams and federation links as tables.
 package enum LinkListing {
     /// - Parameter shovels: the answer to `/api/shovels`.
     package static func shovels(_ shovels: [JSON]) -> String {

@@ -7,7 +7,6 @@ import Networking
 import Primitives
 package import StreamLog
 
-/// Why a node's management API did not do what was asked.
 package enum ManagementFailure: Error, CustomStringConvertible {
     /// No node answered; one line for each with the reason.
     case unreachable([String])
@@ -15,7 +14,7 @@ package enum ManagementFailure: Error, CustomStringConvertible {
     case unauthorized(NodeAddress)
     /// Another status than 2xx: the reason as the node gave it.
     case refused(status: Int, reason: String)
-    /// The answer is not what the API says.
+    /// The response does not have the expected format.
     case malformed(String)
 
     package var description: String {
@@ -43,18 +42,16 @@ package actor ManagementClient {
     /// One thread for all clients of the process.
     private static let loop: any EventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
 
-    /// How long a node that has accepted may be silent unless told: one that is busy takes its time, and one that takes
-    /// definitions in makes thousands of changes.
+    /// The default response timeout. It is long, because a node may be busy and an import makes thousands of changes.
     package static let silenceLimit = Duration.seconds(600)
     private let silenceLimit: Duration
     private let onSilence: (@Sendable ([NodeAddress]) -> Void)?
 
-    /// What a request does to the cluster.
     private enum Effect {
         case none, change
-        /// A change that takes as long as it is large.
+        /// An import, whose duration grows with its size.
         case definitions
-        /// What must not be done by two nodes.
+        /// A non-idempotent request, which must reach only one node.
         case once
 
         /// How long a node is silent before the next is asked as well. A change may have to wait for an election.
@@ -69,11 +66,11 @@ package actor ManagementClient {
     }
 
     /// - Parameters:
-    ///   - nodes: in the order in which they are asked; not empty.
+    ///   - nodes: in the order in which they are tried; not empty.
     ///   - token: sent instead of the user and the password.
-    ///   - trust: whose certificates are believed, where a node speaks HTTPS.
-    ///   - silenceLimit: how long a node that has accepted may be silent.
-    ///   - onSilence: told when these nodes have accepted and not answered for some seconds.
+    ///   - trust: the server certificates to accept for HTTPS.
+    ///   - silenceLimit: how long a node may be silent after accepting the connection.
+    ///   - onSilence: called with the nodes that have accepted but not answered for some seconds.
     package init(
         nodes: [NodeAddress], user: String, password: String, token: String? = nil, trust: ServerTrust = .system,
         silenceLimit: Duration = ManagementClient.silenceLimit, onSilence: (@Sendable ([NodeAddress]) -> Void)? = nil
@@ -98,14 +95,12 @@ package actor ManagementClient {
         onSilence = nil
     }
 
-    /// What a path holds.
-    ///
-    /// - Parameter query: behind the question mark, percent-encoded; empty for none.
+    /// - Parameter query: percent-encoded, without the question mark; empty for none.
     package func get(_ path: [String], query: String = "") async throws(ManagementFailure) -> JSON {
         try await ManagementClient.decode(getData(path, query: query))
     }
 
-    /// What a path holds; nil where it names nothing, as in an older release.
+    /// Returns nil if the path does not exist, for example in an older release.
     func getIfThere(_ path: [String]) async throws(ManagementFailure) -> JSON? {
         do {
             return try await get(path)
@@ -114,7 +109,7 @@ package actor ManagementClient {
         }
     }
 
-    /// What a path holds, as the node sent it.
+    /// Returns the raw response body.
     package func getData(_ path: [String], query: String = "") async throws(ManagementFailure) -> [UInt8] {
         try await ask(.GET, path, query: query, .none)
     }
@@ -125,12 +120,12 @@ package actor ManagementClient {
         return String(decoding: try await run(exchange, .none), as: UTF8.self)
     }
 
-    /// What a list holds. It is read in pages, so that the node does other things in between.
+    /// Reads a list in pages, so that the node can do other work in between.
     package func list(_ path: [String]) async throws(ManagementFailure) -> [JSON] {
         for _ in 0..<3 {
             if let items = try await pages(of: path) { return items }
         }
-        // It never stands still: in one piece it is that of one moment.
+        // The list keeps changing, so read a consistent snapshot in one request.
         return try await get(path).array ?? []
     }
 
@@ -156,18 +151,15 @@ package actor ManagementClient {
         }
     }
 
-    /// The largest that there is.
+    /// The API's maximum.
     private static let pageSize = 500
 
-    /// Creates what a path names.
     package func put(_ path: [String], _ body: JSON) async throws(ManagementFailure) {
         _ = try await ask(.PUT, path, body: "\(body)", .change)
     }
 
-    /// Has a path do what it says.
-    ///
-    /// - Parameter isOnce: what one node may have done is asked of no other.
-    /// - Returns: the answer, null for none.
+    /// - Parameter isOnce: do not retry on another node if the request may have been executed.
+    /// - Returns: the response, or null if it is empty.
     @discardableResult
     package func post(
         _ path: [String], _ body: JSON = [:], query: String = "", isOnce: Bool = false
@@ -176,12 +168,10 @@ package actor ManagementClient {
         return answer.isEmpty ? .null : try ManagementClient.decode(answer)
     }
 
-    /// Deletes what `body` says of a path.
     package func delete(_ path: [String], _ body: JSON, query: String) async throws(ManagementFailure) {
         _ = try await ask(.DELETE, path, query: query, body: "\(body)", .change)
     }
 
-    /// Deletes what a path names, or what `body` says of it.
     package func delete(_ path: [String], _ body: JSON? = nil) async throws(ManagementFailure) {
         _ = try await ask(.DELETE, path, body: body.map { "\($0)" } ?? "", .change)
     }
@@ -225,12 +215,10 @@ package actor ManagementClient {
         nodes.map { ManagementClient($0, user, authorization, trust, silenceLimit: min(limit, silenceLimit)) }
     }
 
-    /// Has a cluster, or one virtual host, take in definitions.
+    /// Imports definitions into the cluster or one virtual host.
     ///
-    /// - Parameters:
-    ///   - definitions: a document.
-    ///   - skipsUnsupported: whether to leave out what cannot be taken, and take the rest.
-    /// - Returns: lines for people on what has no effect, and on what was left out.
+    /// - Parameter skipsUnsupported: whether to skip unsupported items and import the rest.
+    /// - Returns: descriptions of the items that have no effect, and of those that were skipped.
     @discardableResult
     package func take(
         _ definitions: [UInt8], into vhost: String?, skipsUnsupported: Bool = false
@@ -241,7 +229,7 @@ package actor ManagementClient {
                 ["definitions"] + [vhost].compactMap { $0 }, query: "\(Queries.skipping)=\(skipsUnsupported)"),
             headers: ["authorization": authorization], body: ByteBuffer(bytes: definitions))
         let answer = try await run(exchange, .definitions)
-        // Earlier releases have nothing to say.
+        // Earlier releases return an empty body.
         let report = answer.isEmpty ? .null : try ManagementClient.decode(answer)
         func lines(_ name: String) -> [String] { report[name]?.array?.compactMap(\.string) ?? [] }
         return (lines("kept"), lines("skipped"))
@@ -300,8 +288,6 @@ package actor ManagementClient {
         }
     }
 
-    /// Deletes what a path names on a condition.
-    ///
     /// - Parameter query: the condition, such as `if-unused=true`; as for `get`.
     /// - Returns: the answer, null for none.
     @discardableResult
@@ -364,7 +350,7 @@ package actor ManagementClient {
         case .failed(let reasons): throw .unreachable(reasons)
         case .answered(let node, let answer, let mayBeRepeated):
             prefer(node)
-            // What another node has deleted before its answer came is what was asked for.
+            // If another node may already have executed this DELETE, a 404 counts as success.
             if mayBeRepeated && exchange.method == .DELETE && answer.status == 404 { return [] }
             return try ManagementClient.content(of: answer, from: node, to: exchange)
         }
@@ -376,7 +362,7 @@ package actor ManagementClient {
         let bytes = answer.body
         if (200..<300).contains(answer.status) { return bytes }
         let reason = ManagementClient.reason(in: bytes)
-        // The same status stands for what a user may not do.
+        // The API also returns 401 for missing permissions.
         if answer.status == 401 && (reason.isEmpty || reason == "Login failed") {
             guard exchange.headers.contains(where: { $0.1.hasPrefix("Bearer ") }) else { throw .unauthorized(node) }
             throw .refused(status: 401, reason: "\(node) refuses the token; the node's log says why")

@@ -6,7 +6,6 @@ package struct NodeAddress: Hashable, Sendable, CustomStringConvertible {
     package let host: String
     /// By default 15672, or 15671 for HTTPS: the ports of RabbitMQ's management API.
     package let port: Int
-    /// Whether the port speaks HTTPS.
     package let isEncrypted: Bool
 
     package init?(_ text: some StringProtocol) {

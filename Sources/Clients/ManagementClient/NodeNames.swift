@@ -11,7 +11,6 @@ package struct NodeNames: Sendable {
         if Set(short.values).count < short.count { short = [:] }
     }
 
-    /// The display name of a node.
     package subscript(name: String) -> String { (short[name] ?? name).printable }
 
     /// An enumeration such as "a, b and c".

@@ -26,7 +26,6 @@ enum NodeState: Hashable {
         }
     }
 
-    /// The text in a table's state column.
     var text: String {
         switch self {
         case .up: "up"

@@ -1,7 +1,6 @@
 import Foundation
 package import ManagementFormat
 
-/// Objects of the API as a table.
 package enum ObjectListing {
     /// A row for each object, with these members.
     package static func table(_ objects: [JSON], _ members: [String]) -> String {
@@ -17,7 +16,7 @@ package enum ObjectListing {
 }
 
 extension JSON {
-    /// The value that a text stands for (RFC 8259); nil when it is none.
+    /// Parses JSON (RFC 8259); nil if the text is invalid.
     package init?(text: String) {
         guard let value = try? JSONText.value(in: Data(text.utf8)) else { return nil }
         self = value

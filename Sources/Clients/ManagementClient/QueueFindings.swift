@@ -3,14 +3,10 @@ package import ManagementFormat
 
 /// What `warren queue why` shows: why messages pile up in a queue or vanish from it.
 package struct QueueFindings: Sendable {
-    /// The API's answer.
     package let json: JSON
 
-    /// - Parameter json: the API's answer.
     package init(_ json: JSON) { self.json = json }
 
-    /// Asks the API.
-    ///
     /// - Parameter path: that of the queue.
     /// - Throws: 404 only where there is no such queue.
     package init(_ client: ManagementClient, queue path: [String]) async throws(ManagementFailure) {
@@ -18,7 +14,7 @@ package struct QueueFindings: Sendable {
             json = answer
             return
         }
-        // A node that does not know the question answers as for a queue that is not there.
+        // A node without this route also returns 404, so check whether the queue exists.
         _ = try await client.get(path)
         throw .refused(
             status: 501, reason: "this node runs an older release that cannot diagnose queues; ask an upgraded node")

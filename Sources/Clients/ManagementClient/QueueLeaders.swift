@@ -1,8 +1,7 @@
 import ManagementFormat
 
-/// Who leads how many of all queues, and which have nobody.
+/// The number of queues that each node leads, and the queues without a leader.
 struct QueueLeaders: Sendable {
-    /// All queues.
     let count: Int
     /// By the names of the nodes.
     let leads: [String: Int]

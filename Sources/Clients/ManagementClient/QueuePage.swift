@@ -1,29 +1,27 @@
 package import ManagementFormat
 
-/// Some of a cluster's queues, each with the course of its length.
+/// A page of queues, each with its length history.
 package struct QueuePage: Sendable {
-    /// Which page is asked for.
     package struct Paging: Hashable, Sendable {
         /// The most that the API puts on a page.
         package static let largestSize = 500
 
-        /// From 1; one behind the last stands for the last.
+        /// From 1. A number beyond the last page selects the last page.
         package var number: Int
         package var size: Int
-        /// Nil for that of virtual hosts and names.
+        /// Nil sorts by virtual host and name.
         package var order: TopView.Order?
 
-        /// - Parameter size: is brought within what the API takes.
+        /// - Parameter size: clamped to the range that the API accepts.
         package init(number: Int, size: Int, order: TopView.Order? = nil) {
             self.number = max(1, number)
             self.size = min(max(1, size), Paging.largestSize)
             self.order = order
         }
 
-        /// How many pages so many queues take; no queues take one.
+        /// At least 1.
         func pages(for queues: Int) -> Int { max(1, (queues + size - 1) / size) }
 
-        /// Behind the question mark.
         package var query: String {
             var parts = ["page=\(number)", "page_size=\(size)", Sparkline.query("lengths", step: QueuePage.step)]
             if let first = order?.members.first {
@@ -38,21 +36,18 @@ package struct QueuePage: Sendable {
         }
     }
 
-    /// The seconds that a character of a queue's course stands for.
+    /// Seconds per character of a queue's sparkline.
     static let step = 30
 
     let queues: [JSON]
     /// Which page it is; nil for all queues at once.
     let paging: Paging?
 
-    /// - Parameter paging: which page it is; nil for all queues at once.
     package init(_ queues: [JSON], paging: Paging? = nil) {
         self.queues = queues
         self.paging = paging
     }
 
-    /// Asks the API.
-    ///
     /// - Parameter total: how many queues there were a moment ago.
     static func ask(_ client: ManagementClient, _ wish: Paging, of total: Int) async throws(ManagementFailure) -> Self {
         var wish = wish
@@ -87,7 +82,7 @@ package struct QueuePage: Sendable {
 }
 
 extension TopView.Order {
-    /// The members of a queue whose sum it goes by.
+    /// The JSON members whose sum is the sort key.
     fileprivate var members: [String] {
         switch self {
         case .rate: ["message_stats.publish_details.rate", "message_stats.deliver_get_details.rate"]

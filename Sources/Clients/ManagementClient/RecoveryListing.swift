@@ -2,7 +2,6 @@ package import ManagementFormat
 
 /// What `warren status --recovery` shows: what the last start of a node read, and how long it took.
 package struct RecoveryListing: Sendable {
-    /// The API's answer.
     package let json: JSON
 
     /// - Parameter json: what `/api/nodes/NAME/recovery` answered.

@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Which server certificates a client accepts.
 package enum ServerTrust: Hashable, Sendable {
     /// Those signed by an authority that the system trusts.
     case system

@@ -1,6 +1,6 @@
 package import ManagementFormat
 
-/// The course of a figure in one line of text, from the samples that the API has of it.
+/// A metric's samples as one line of text.
 package struct Sparkline: Sendable {
     /// How far back the command line looks, in seconds.
     static let age = 600
@@ -28,7 +28,7 @@ package struct Sparkline: Sendable {
             guard back < Double(values.count) else { continue }
             var value = sample.value
             if isCounter {
-                // One that began anew says nothing of that step.
+                // Skip a step in which the counter was reset.
                 guard index > 0, samples[index - 1].value <= value, samples[index - 1].time < sample.time else {
                     continue
                 }

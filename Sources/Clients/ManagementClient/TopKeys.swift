@@ -1,6 +1,5 @@
 /// Reads what is typed at `warren top`, byte by byte: letters, and the sequences that terminals send for other keys.
 package struct TopKeys: Sendable {
-    /// What a key asks for.
     package enum Command: Hashable, Sendable {
         case quit, sort, nextPage, previousPage, firstPage, lastPage
     }

@@ -20,8 +20,6 @@ package struct TopSample: Sendable {
         self.time = time
     }
 
-    /// Asks the API.
-    ///
     /// - Parameter wish: nil for all queues, without their history.
     package init(
         _ client: ManagementClient, _ wish: QueuePage.Paging?, clock: ContinuousClock.Instant
@@ -51,7 +49,6 @@ struct TopRates {
     private var time = 0.0
     private var node: JSON?
 
-    /// Notes the counters of a sample.
     mutating func record(_ sample: TopSample) {
         earlier = sample.node == node ? counters : [:]
         seconds = sample.time - time
@@ -70,15 +67,15 @@ struct TopRates {
         if let value = value?.integer { counters[key] = Double(value) }
     }
 
-    /// Nil before two samples know the counter, and when it began anew.
+    /// Nil until two samples have the counter, and after a counter reset.
     func rate(_ object: JSON, _ name: String) -> Double? {
         let key = TopRates.key(object, name)
         guard let now = counters[key], let before = earlier[key], now >= before, seconds > 0 else { return nil }
         return (now - before) / seconds
     }
 
-    /// Of messages. The node's own rate stands in for a queue that has just come onto the page, and for the overview,
-    /// whose counters leap when a node has missed a look.
+    /// The message rate. It uses the node's own rate for a queue that is new on the page, and for the overview, whose
+    /// counters jump when a node has missed a sample.
     func messages(_ object: JSON, _ name: String) -> Double? {
         rate(object, name) ?? object["message_stats"]?[name + "_details"]?["rate"]?.double
     }

@@ -3,26 +3,23 @@ import ManagementFormat
 /// What `warren top` shows: nodes, the cluster's last minutes, and a page of the queues in an order that the user
 /// chooses.
 package struct TopView: Sendable {
-    /// By what the queues are sorted: the most first, names ascending.
+    /// Numbers sort in descending order, and names in ascending order.
     package enum Order: String, CaseIterable, Sendable {
         case rate, ready, unacked, name
 
-        /// The one that follows, round and round.
+        /// Wraps around.
         package var next: Order {
             let all = Order.allCases
             return all[((all.firstIndex(of: self) ?? 0) + 1) % all.count]
         }
     }
 
-    /// A line of the screen.
     package struct Line: Hashable, Sendable {
         /// Not wider than the screen.
         package var text: String
-        /// It names the columns below it.
         package var isHeading = false
     }
 
-    /// By what the queues are sorted.
     package var order: Order
     /// Why the newest sample is missing; nil when it is there.
     package var lastError: String?
@@ -54,10 +51,10 @@ package struct TopView: Sendable {
         return fit(top, width, height - last.count) + rows + fit(last, width, height)
     }
 
-    /// The cluster's last minutes give way where they would leave fewer lines than these to the queues.
+    /// The trends are hidden if they would leave fewer rows than this for queues.
     private static let minimumRows = 8
 
-    /// What stands above the queues.
+    /// The lines above the queue table.
     private func head(_ sample: TopSample, height: Int) -> [Line] {
         let blank = [Line(text: "")]
         let caveat: [Line] = sample.view.caveat.map { [Line(text: $0 + ".")] } ?? []
@@ -95,7 +92,6 @@ package struct TopView: Sendable {
 
     private func pages(height: Int) -> Int { pageRequest(height: height).pages(for: sample?.leaders.count ?? 0) }
 
-    /// Does what a key asks for, on a screen of this height.
     package mutating func handle(_ command: TopKeys.Command, height: Int) {
         let number = pageRequest(height: height).number
         let last = pages(height: height)
@@ -228,6 +224,6 @@ package struct TopView: Sendable {
 }
 
 extension String {
-    /// Moved to the right end of a column of this width.
+    /// Right-aligns the text.
     fileprivate func right(_ width: Int) -> String { String(repeating: " ", count: max(0, width - count)) + self }
 }

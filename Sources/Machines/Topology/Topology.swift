@@ -48,7 +48,6 @@ extension Topology {
 // MARK: - Counters
 
 extension Topology {
-    /// The newest entry applied.
     package var lastApplied: LogIndex { box.state.lastApplied }
 
     /// Increases with every request that reports a change. Cached routes are valid while it is unchanged.
@@ -139,7 +138,6 @@ extension Topology {
         (box.state.hosts[Bytes(vhost)]?.queues.count ?? 0) - (mqttStore(vhost: vhost) == nil ? 0 : 1)
     }
 
-    /// The number of exchanges in a virtual host.
     package func exchangeCount(vhost: String) -> Int { box.state.hosts[Bytes(vhost)]?.exchanges.count ?? 0 }
 
     package var groupCount: Int { box.state.queueKeys.count }
@@ -172,7 +170,6 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.bindings(destination: destination) ?? []
     }
 
-    /// Whether `node` owns any transient (node-local) queues.
     package func hasTransientQueues(of node: NodeID) -> Bool { box.state.transients[node] != nil }
 
     /// The exclusive queues of a connection, sorted by id.
@@ -180,7 +177,6 @@ extension Topology {
         box.state.exclusives[owner, default: []].sorted().compactMap { box.state.queue(id: $0) }
     }
 
-    /// The number of replicated queues that prefer `node` as their leader.
     package func queueCount(preferring node: NodeID) -> Int { box.state.preferredLeaders[node] ?? 0 }
 
     /// Sorted by id.
@@ -217,7 +213,6 @@ extension Topology {
     /// All permissions, sorted by user, then virtual host.
     package var permissions: [Permissions] { box.state.sortedPermissions }
 
-    /// Whether the user may do this to the exchange or queue named `resource`.
     package func allows(user: String, vhost: String, _ kind: PermissionKind, _ resource: String) -> Bool {
         permissions(user: user, vhost: vhost)?.allows(kind, resource) ?? false
     }

@@ -15,9 +15,9 @@ package struct ClusterHistory: Sendable {
     /// The range of the byte budget per series: from a few points to more than a full day.
     private static let allowances = 128...32_768
 
-    /// The memory limit for all series, in bytes.
+    /// For all series, in bytes.
     package let limit: Int
-    /// The memory that all series use, in bytes.
+    /// In bytes.
     package private(set) var size = 0
     /// The time range that the history covers; nil before the first interval has ended.
     package var times: ClosedRange<Int>? { lastClose.map { began...$0 } }
@@ -140,7 +140,6 @@ package struct ClusterHistory: Sendable {
         if marks.count > ClusterHistory.markLimit { marks.removeFirst() }
     }
 
-    /// Removes the series of subjects that no longer exist.
     package mutating func forget(where isGone: (Subject) -> Bool) {
         for subject in series.keys.filter(isGone) { remove(subject) }
     }

@@ -37,7 +37,6 @@ package struct FailoverLog: Hashable, Sendable {
         return incidents
     }
 
-    /// Adds the records that this log lacks.
     package mutating func merge(_ other: FailoverLog) {
         records = Set(records).union(other.records).sorted { $0.precedes($1) }.suffix(FailoverLog.capacity)
     }

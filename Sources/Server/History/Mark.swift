@@ -12,7 +12,6 @@ package struct Mark: Hashable, Sendable {
     /// Seconds since 1970.
     package var time: Int
     package var kind: Kind
-    /// The affected node.
     package var node: NodeID?
     /// The virtual host, if the event concerns a policy.
     package var vhost: String

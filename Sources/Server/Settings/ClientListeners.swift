@@ -1,6 +1,5 @@
 package import Gateway
 
-/// A listener that the configuration asks for.
 package struct ConfiguredListener: Hashable, Sendable {
     package var address: ListenAddress
     package var clientProtocol: ClientProtocol

@@ -5,7 +5,6 @@ struct KeyPattern: ExpressibleByStringLiteral, Hashable, Sendable {
     init(_ text: String) { self.text = text }
     init(stringLiteral text: String) { self.text = text }
 
-    /// Whether the pattern has no wildcard.
     var isPlain: Bool { !text.contains("*") }
 
     func matches(_ key: String) -> Bool {

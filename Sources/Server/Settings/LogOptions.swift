@@ -4,7 +4,6 @@ package struct LogOptions: Hashable, Sendable {
     package var level = "info"
     /// `log.console`: standard error.
     package var console = LogOutput(isOn: true)
-    /// `log.file`.
     package var file = LogOutput(isOn: false)
     /// `log.dir`: the base directory for a relative `log.file`.
     package var directory: String?
@@ -26,12 +25,10 @@ package struct LogOptions: Hashable, Sendable {
     }
 }
 
-/// A log destination.
 package struct LogOutput: Hashable, Sendable {
     package var isOn: Bool
     /// `level`: overrides `log.level` for this destination.
     package var level: String?
-    /// `formatter`.
     package var format = LogFormat.plaintext
 }
 

@@ -12,7 +12,6 @@ package struct MetricsHosts: Hashable, Sendable {
 
     static let none = MetricsHosts(plain: [], secure: [])
 
-    /// The keys that `init` reads.
     static let keys = [
         "prometheus.tcp.ip", "prometheus.tcp.listener", "prometheus.ssl.ip", "prometheus.ssl.cacertfile",
         "prometheus.ssl.fail_if_no_peer_cert",

@@ -1,8 +1,6 @@
 package import Gateway
 
-/// Validation of settings, and resolution of conflicts between them.
 extension ServerConfiguration {
-    /// Returns every error in the settings.
     package static func problems(_ settings: [Setting], on machine: Machine = Machine()) -> [ConfigurationError] {
         checked(settings, on: machine).problems
     }

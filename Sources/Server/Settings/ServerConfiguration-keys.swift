@@ -5,7 +5,6 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The known keys, and how a setting is applied.
 extension ServerConfiguration {
     /// The keys for files, `--set` and the environment. Lists also accept higher numbers and other user names.
     package static var keys: [String] {

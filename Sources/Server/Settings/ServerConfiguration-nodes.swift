@@ -36,7 +36,6 @@ package struct Machine: Sendable {
 extension ServerConfiguration {
     static let nodePrefix = "cluster_formation.classic_config.nodes."
 
-    /// Whether `node.name` was given.
     var hasNodeName: Bool { hasOrigins["node.name"] != nil }
 
     static func nodeParser(_ key: String) -> Parser? {

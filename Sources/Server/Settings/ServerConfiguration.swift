@@ -35,7 +35,6 @@ package struct ServerConfiguration: Sendable {
     package var peerTLS = TLSOptions(mutual: "cluster.ssl_options")
     /// `default_user` and related keys: the first user of a new cluster.
     package var firstUser = FirstUser()
-    /// The `log` keys.
     package var log = LogOptions()
     /// `total_memory_available_override_value`: overrides the machine's detected memory, in bytes.
     package var memoryOverride: UInt64?

@@ -1,6 +1,5 @@
 import Gateway
 
-/// A key and value, with their origin.
 package struct Setting: Hashable, Sendable {
     /// The key, without the backslashes with which RabbitMQ's files escape dots within a name.
     package var key: String

@@ -1,5 +1,4 @@
 extension Chart {
-    /// One part of a bar.
     package struct Segment: Sendable {
         /// The name in the legend; empty for none.
         let name: String

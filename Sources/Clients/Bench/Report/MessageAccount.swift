@@ -1,6 +1,5 @@
 /// The fate of the messages of a run, as totals that are each the sum of their parts.
 package struct MessageAccount: Sendable {
-    /// How a line relates to the others.
     package enum Role: String, Sendable {
         /// The sum of the parts that follow it.
         case total
@@ -50,7 +49,6 @@ package struct MessageAccount: Sendable {
         if let rest { lines.append(Line(rest, total - min(total, parts.reduce(0) { $0 + $1.count }))) }
     }
 
-    /// Adds a count that belongs to no sum.
     package mutating func add(_ label: String, _ count: UInt64, isViolation: Bool = false) {
         lines.append(Line(label, count, role: .other, isViolation: isViolation))
     }
@@ -69,7 +67,6 @@ package struct MessageAccount: Sendable {
         add("Deliveries", counts.deliveries, parts)
     }
 
-    /// Adds the results of the order and checksum checks.
     package mutating func addChecks(_ counts: Integrity) {
         add("Delivered out of order", counts.reordered, isViolation: true)
         add("Corrupt bodies", counts.corrupt, isViolation: true)

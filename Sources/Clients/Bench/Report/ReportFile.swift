@@ -32,5 +32,4 @@ package enum ReportFile {
     }
 }
 
-/// Returns the description of an errno.
 package func errorText(_ code: Int32) -> String { strerror(code).map { String(cString: $0) } ?? "error \(code)" }

@@ -6,7 +6,6 @@ package struct ReportPage: Sendable {
     private let isClean: Bool
     private var body: Markup = ""
 
-    /// The most items that a list shows.
     private static let listLimit = 50
 
     package init(title: String, result: String, isClean: Bool) {
@@ -77,8 +76,6 @@ package struct ReportPage: Sendable {
         body.add("</table></div>\n")
     }
 
-    /// The finished document.
-    ///
     /// - Parameter facts: what was measured and under which load, for the last section.
     package func html(facts: [(name: String, value: String)], environment: RunEnvironment) -> String {
         var conditions: Markup = ""

@@ -2,7 +2,6 @@ import AMQP
 package import AMQPClient
 
 extension ConsumeOptions {
-    /// Returns the options that read a stream from an offset, or from its first message if the offset is nil.
     package static func stream(from offset: UInt64?) -> ConsumeOptions {
         ConsumeOptions(arguments: ["x-stream-offset": offset.map { .int64(Int64(clamping: $0)) } ?? .string("first")])
     }

@@ -1,6 +1,5 @@
 package import ManagementFormat
 
-/// The results of the offset checks on one or more streams.
 package struct OffsetFindings: Hashable, Sendable {
     /// Messages received by all readers together.
     package var reads: UInt64 = 0
@@ -12,7 +11,6 @@ package struct OffsetFindings: Hashable, Sendable {
     package var repeats: UInt64 = 0
     /// Times that a reader received a different message than another reader at the same offset.
     package var mismatches: UInt64 = 0
-    /// A description of the first violation.
     package var firstViolation: String?
 
     package init() {}

@@ -44,8 +44,6 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
         super.init(on: eventLoop)
     }
 
-    /// Connects and logs in.
-    ///
     /// - Throws: `setupFailed`.
     static func connect(_ settings: ClientSettings, on eventLoop: any EventLoop) async throws -> StreamClient {
         let client = StreamClient(settings: settings, on: eventLoop)

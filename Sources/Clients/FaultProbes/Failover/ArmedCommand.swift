@@ -3,9 +3,8 @@ package import Bench
 import NIOPosix
 import Primitives
 
-/// A command that makes a fault at a moment of our choosing. It prepares everything and prints `armed`; at the line
-/// that it is sent it makes the fault and prints `struck`; when its input ends it undoes the fault and exits with 0. So
-/// it heals even when the probe is killed.
+/// A command that injects a fault on demand. It prepares the fault and prints `armed`. When it reads a line, it injects
+/// the fault and prints `struck`. At EOF it undoes the fault and exits with 0, even if the probe was killed.
 ///
 /// For one caller at a time.
 package final class ArmedCommand: @unchecked Sendable {
@@ -15,7 +14,7 @@ package final class ArmedCommand: @unchecked Sendable {
     /// Our end of its standard output.
     private let output: Int32
     private var said: [UInt8] = []
-    /// It will say no more.
+    /// The command's output has ended.
     private var isSilent = false
 
     private static let armLimit = Interval.seconds(60)
@@ -69,7 +68,7 @@ package final class ArmedCommand: @unchecked Sendable {
         }
     }
 
-    /// Has the fault made. Takes microseconds: a line into an empty pipe.
+    /// Triggers the fault by writing a line to an empty pipe, which takes microseconds.
     ///
     /// - Throws: `faultFailed`.
     package func strike() throws(BenchError) {
@@ -78,14 +77,14 @@ package final class ArmedCommand: @unchecked Sendable {
         }
     }
 
-    /// Waits until the command says that the fault is made.
+    /// Waits until the command reports that it has injected the fault.
     ///
     /// - Throws: `faultFailed`.
     package func confirm() async throws { try await wait(for: "struck", limit: Self.strikeLimit) }
 
-    /// Has the fault undone and waits for the command's end; does nothing the second time.
+    /// Undoes the fault and waits for the command to exit. Idempotent.
     ///
-    /// - Throws: `faultFailed` when it does not end well.
+    /// - Throws: `faultFailed` if the command fails.
     package func end() async throws {
         guard input >= 0 else { return }
         close(input)
@@ -109,7 +108,7 @@ package final class ArmedCommand: @unchecked Sendable {
         }
     }
 
-    /// Reads what there is, or what comes within the time.
+    /// Reads the available output, waiting up to `milliseconds` for it.
     private func hear(milliseconds: Int32) -> Bool {
         var descriptor = pollfd(fd: output, events: Int16(POLLIN), revents: 0)
         guard poll(&descriptor, 1, milliseconds) > 0 else { return false }

@@ -1,4 +1,3 @@
-/// The node that leads a queue.
 package struct QueueLeader: Hashable, Sendable {
     /// The node's number, from 1.
     package let node: Int

@@ -1,15 +1,15 @@
-/// What a node tells of who is alive and who leads.
+/// A failure detector or election event from a node's journal.
 package struct BrokerEvent: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// The node of this name is given up, for this reason.
+        /// The reporting node suspects that `node` is down.
         case suspected(node: String, reason: String)
-        /// The node that tells it asks for votes for the queue.
+        /// The reporting node requested votes.
         case campaigned(queue: String)
-        /// The node that tells it leads the queue.
+        /// The reporting node became the leader.
         case elected(queue: String)
-        /// The first entry of its leadership is committed.
+        /// The reporting node committed the first entry of its term.
         case committed(queue: String)
-        /// So many queues that had lost their leaders have new ones.
+        /// All queues that had lost their leaders have new ones.
         case allLed(queues: Int)
     }
 
@@ -27,11 +27,10 @@ package struct BrokerEvent: Hashable, Sendable {
 package struct NodeEvents: Sendable {
     /// The node's name, as the events have it.
     package var node: String
-    /// The number of its last event.
     package var lastSequence: UInt64
-    /// Queues with a replica there that have lost their leader and know no other yet.
+    /// The number of queues with a replica on this node that have lost their leader and know no new one.
     package var leaderless: Int
-    /// Nothing that was asked for is missing: not even the oldest of it was forgotten.
+    /// False if the journal has already discarded some of the requested events.
     package var isComplete: Bool
     /// Oldest first.
     package var events: [BrokerEvent]
@@ -45,9 +44,9 @@ package struct NodeEvents: Sendable {
     }
 }
 
-/// Looks into the cluster, for what clients cannot see. The probe does without on brokers that tell nothing.
+/// Reads internal cluster state that clients cannot see. The probe also works without an observer.
 package protocol ClusterObserver: Sendable {
-    /// A node's events behind the one of this number; `.max` for none of them.
+    /// Returns a node's events after `sequence`. Pass `.max` to get no events.
     ///
     /// - Parameter node: its number, from 1.
     func events(of node: Int, after sequence: UInt64) async throws -> NodeEvents

@@ -9,14 +9,14 @@ actor EventWatch {
     private var lastSequences: [Int: UInt64] = [:]
     private var leaderName = ""
 
-    /// - Parameters: numbers from 1.
+    /// Node numbers start at 1.
     init(observer: any ClusterObserver, leader: Int, nodes: Int) {
         self.observer = observer
         self.leader = leader
         survivors = (1...nodes).filter { $0 != leader }
     }
 
-    /// Before the fault: what comes from here on counts.
+    /// Call before the fault. Earlier events are ignored.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func begin() async throws {

@@ -4,18 +4,17 @@ package import Bench
 package struct FailoverBaseline: Decodable, Sendable {
     /// Percentiles of a row, in milliseconds.
     package struct Figures: Decodable, Sendable {
-        /// Trials behind them.
+        /// The number of trials.
         package var n: Int
-        /// Half of the trials took at most this.
         package var p50: Double
         package var p99: Double
     }
 
     /// The rows that are compared.
     package struct Summary: Decodable, Sendable {
-        /// Of what clients saw; nil when no trial recovered.
+        /// Nil if no trial recovered.
         package var unavailability_ms: Figures?
-        /// Of the time until all queues were led; nil without observer.
+        /// The time until all queues had leaders; nil without an observer.
         package var all_led_ms: Figures?
     }
 
@@ -35,13 +34,12 @@ package struct FailoverBaseline: Decodable, Sendable {
 
     /// The run measured the cluster given by `--compare`. Older files lack this field.
     package var compared: Bool?
-    /// As `--fault` had it.
+    /// The value of `--fault`.
     package var fault: String
     /// The value of `--target`. Older files lack this field, and measured a queue.
     package var target: String?
-    /// As `--clients` had it.
+    /// The value of `--clients`.
     package var clients: String
-    /// Milliseconds between messages.
     package var interval_ms: Double
     /// Bytes of a body.
     package var size: Int
@@ -52,23 +50,22 @@ package struct FailoverBaseline: Decodable, Sendable {
 
 /// Two runs side by side.
 package struct FailoverComparison: Sendable {
-    /// What may be slower without being a regression: a part of the earlier figure, and a floor for what is so short
-    /// that the machine's noise is a large part of it. The 99th percentile, of few trials the worst of them, may move
-    /// twice as much, on a floor four times as high.
+    /// The slowdown that does not count as a regression: a percentage of the baseline, plus a floor that absorbs noise
+    /// in short times. The 99th percentile, or the worst of a few trials, gets twice the percentage and four times the
+    /// floor.
     package struct Tolerance: Hashable, Sendable {
         /// Percent of the earlier figure.
         package var percent: Double
         /// Milliseconds.
         package var floor: Double
 
-        /// A tolerance for the median.
         package init(percent: Double = 25, floor: Double = 5) {
             self.percent = percent
             self.floor = floor
         }
     }
 
-    /// One figure of both.
+    /// One metric of both runs.
     struct Line: Hashable, Sendable {
         let name: String
         let before: Double
@@ -153,7 +150,6 @@ package struct FailoverComparison: Sendable {
         ]
     }
 
-    /// No figure is beyond its limit.
     package var isFine: Bool { !lines.contains(where: \.isWorse) }
 
     /// The tolerance, and a line for each figure.

@@ -14,7 +14,6 @@ final class FailoverConsumer: @unchecked Sendable {
     private(set) var isReady = false
     /// The time of the last delivery, or of the start of the subscription.
     private var lastHeard = Instant.zero
-    /// The number of connections on which it subscribed.
     private(set) var connections = 0
 
     /// - Parameter isReplay: it reads a stream again after the trial, so its deliveries are checked but not timed.

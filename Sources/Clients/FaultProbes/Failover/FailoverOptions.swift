@@ -40,19 +40,18 @@ package enum FailoverFault: String, CaseIterable, Sendable {
     /// The node's process exits and has to be started again.
     var endsProcess: Bool { self == .kill || self == .stop }
 
-    /// No signal makes it: it takes a command.
+    /// Whether the fault is injected by a command instead of a signal.
     var takesCommand: Bool { self == .partition || self == .stall }
 }
 
 package enum ClientPlacement: String, CaseIterable, Sendable {
-    /// The publisher to one surviving node, the consumer to another: what the rest of the world sees.
+    /// The publisher connects to one surviving node, and the consumer to another.
     case survivor
-    /// Both to the leader's node. They lose their connections, connect to the next node, and send again what was
-    /// not confirmed.
+    /// Both connect to the leader's node. After the fault they move to the next node and resend unconfirmed messages.
     case leader
 }
 
-/// What the failover probe does. Durations are in seconds.
+/// Durations are in seconds.
 package struct FailoverOptions: Sendable {
     /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
     package var addresses: [ClientSettings]
@@ -60,24 +59,21 @@ package struct FailoverOptions: Sendable {
     package var streamAddresses: [ClientSettings] = []
     /// The nodes' MQTT addresses, in the same order.
     package var mqttAddresses: [ClientSettings] = []
-    /// What the clients publish to and read from.
     package var target = FailoverTarget.queue
-    /// What happens to the leader.
     package var fault = FailoverFault.kill
     package var clients = ClientPlacement.survivor
-    /// How often; 1 to 1,000.
+    /// 1 to 1,000.
     package var trials = 1
-    /// Idle queues declared besides, whose elections take place at the same time; 0 to 100,000.
+    /// Additional idle queues, whose elections run concurrently; 0 to 100,000.
     package var idleQueues = 0
     /// Prints `N PID`, the node that leads the queue whose name follows as the last argument, and its process.
     package var leaderCommand: [String]
     /// Brings a node back: its number and `start` follow as the last arguments. Returns when the node serves.
     package var restartCommand: [String]
-    /// Makes the faults `partition` and `stall`, whose name and the node's number follow as the last arguments:
-    /// prepares, prints `armed`, makes the fault when it is sent a line, prints `struck`, and undoes it when its input
-    /// ends.
+    /// Injects `partition` and `stall`. The fault's name and the node's number are appended as arguments. The command
+    /// prepares, prints `armed`, injects the fault when it reads a line, prints `struck`, and undoes the fault at EOF.
     package var faultCommand: [String] = []
-    /// Looks into the nodes; nil for a broker that tells nothing.
+    /// Nil for a broker that does not report its internal events.
     package var observer: (any ClusterObserver)?
     /// Finds the leader in place of `leaderCommand`.
     package var directory: (any ClusterDirectory)?
@@ -86,11 +82,11 @@ package struct FailoverOptions: Sendable {
     /// This is the cluster to compare with. Its restart command runs only for a node whose process has exited.
     package var isCompared = false
 
-    /// One message is due each of these.
+    /// The time between messages.
     package var interval = Interval.milliseconds(1)
     /// Bytes of a body; at least 32.
     package var bodySize = 64
-    /// Messages that may wait for their confirm; due ones wait beyond. Their latency counts from when they were due.
+    /// Further messages are held back. Their latency still counts from when they were due.
     package var maximumUnconfirmed = 10_000
     /// Unacknowledged messages at the consumer; 0 is no limit.
     package var prefetch: UInt16 = 500
@@ -98,20 +94,19 @@ package struct FailoverOptions: Sendable {
     package var warmup = 2.0
     /// Traffic after recovery, before the fault ends.
     package var tail = 1.0
-    /// How long the fault lasts at least. A node whose disk stalls serves on until its peers take its leaderships.
+    /// The minimum duration of the fault. A node with a stalled disk keeps serving until its peers take over.
     package var hold = 0.0
-    /// Clients on the leader that have messages due and hear nothing for so long take the next address.
+    /// Clients on the leader move to the next address if they receive nothing for this long while messages are due.
     package var silenceTimeout = 1.0
     /// Traffic after the node is back.
     package var afterRestart = 2.0
-    /// How long an outage may be before the trial is given up.
+    /// The trial is abandoned after an outage of this length.
     package var maximumOutage = 60.0
-    /// How long nothing may come, at the end, before what is missing is taken for lost.
+    /// After this long without progress in the final drain, missing messages count as lost.
     package var drainTimeout = 15.0
-    /// Rest between trials.
+    /// The pause between trials.
     package var settle = 0.5
 
-    /// The required options; the rest are properties.
     package init(addresses: [ClientSettings], leaderCommand: [String], restartCommand: [String]) {
         self.addresses = addresses
         self.leaderCommand = leaderCommand
@@ -129,7 +124,6 @@ package struct FailoverOptions: Sendable {
     /// The name of this series of trials in reports: the fault, and the target unless it is a queue.
     var title: String { fault.rawValue + (target == .queue ? "" : " (\(target.rawValue))") }
 
-    /// A description of the load, for reports.
     var loadDescription: String {
         let idle = idleQueues > 0 ? ", beside \(idleQueues.counted("idle queue"))" : ""
         let placement = clients == .leader ? "the leader" : "surviving nodes"
@@ -147,8 +141,6 @@ package struct FailoverOptions: Sendable {
             """
     }
 
-    /// Checks the options.
-    ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         func require(_ condition: Bool, _ message: String) throws(BenchError) {

@@ -8,8 +8,6 @@ package struct FailoverProbe: Sendable {
     private let options: FailoverOptions
     private let progress: @Sendable (FailoverProgress) -> Void
 
-    /// A probe.
-    ///
     /// - Parameter progress: receives each step, a row for each trial, and a warning if a node is left down.
     /// - Throws: as `FailoverOptions.validate`.
     package init(

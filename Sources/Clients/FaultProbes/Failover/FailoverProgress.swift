@@ -1,4 +1,3 @@
-/// What the failover probe reports while it runs.
 package enum FailoverProgress: Sendable {
     /// What the probe is doing now. The next step replaces it.
     case step(String)

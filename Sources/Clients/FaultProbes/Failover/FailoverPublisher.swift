@@ -9,7 +9,7 @@ final class TrialBoard: @unchecked Sendable {
     var ledger: TrialLedger
     let body: MessageBody
     let queue: String
-    /// Messages are being sent, and so to be confirmed and delivered.
+    /// Messages are being published, so confirms and deliveries are expected.
     var isFlowing = false
 
     init(queue: String, run: UInt32, bodySize: Int, target: FailoverTarget) {
@@ -19,8 +19,8 @@ final class TrialBoard: @unchecked Sendable {
     }
 }
 
-/// Sends a message whenever one is due, whatever became of the ones before. It lives on its event loop. When its
-/// connection is lost it connects to the next address and sends again, in order, what was not confirmed.
+/// Publishes in an open loop: each message is sent when it is due. It lives on its event loop. After a lost connection
+/// it moves to the next address and resends unconfirmed messages in order.
 final class FailoverPublisher: @unchecked Sendable {
     private struct Pending {
         let sequence: UInt64
@@ -113,7 +113,6 @@ final class FailoverPublisher: @unchecked Sendable {
 
     deinit { buffer.deallocate() }
 
-    /// Messages can leave.
     var isReady: Bool { sender != nil }
 
     private func opened(_ channel: AMQPChannel, of probeClient: AMQPProbeClient) {
@@ -231,7 +230,7 @@ final class FailoverPublisher: @unchecked Sendable {
         }
     }
 
-    /// No new messages; what was sent is still seen through.
+    /// Stops publishing new messages. Unconfirmed ones are still resent.
     func stop() {
         isStopped = true
         board.isFlowing = false

@@ -2,10 +2,8 @@ package import Bench
 import ManagementFormat
 import Primitives
 
-/// The trials of one fault on one cluster.
 package struct FailoverReport: Sendable {
     package let options: FailoverOptions
-    /// The trials that were completed.
     package var trials: [FailoverTrialReport] = []
     /// The last trial could not bring its node back.
     var leftNodeDown = false
@@ -64,7 +62,6 @@ package struct FailoverReport: Sendable {
         return remarks
     }
 
-    /// All results as a JSON document on one line.
     package var json: String { document.description }
 
     var document: JSON {

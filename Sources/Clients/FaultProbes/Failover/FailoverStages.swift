@@ -2,25 +2,24 @@ import Bench
 import ManagementFormat
 package import Primitives
 
-/// The stages of a failover as the surviving nodes tell them, each as the time since the fault; nil when it was not
-/// told.
+/// The stages of a failover, each as the time since the fault; nil if no surviving node reported it.
 package struct FailoverStages: Hashable, Sendable {
-    /// A survivor gave the leader up, or was asked to take over.
+    /// A survivor suspected the leader, or received a leadership transfer.
     package var noticed: Interval?
-    /// One of them led the trial's queue.
+    /// A survivor became the leader of the trial's queue.
     package var elected: Interval?
-    /// It committed its first entry.
+    /// The new leader committed its first entry.
     package var committed: Interval?
     /// Every queue that had lost its leader knew another, on every survivor.
     package var allLed: Interval?
-    /// How many queues that were, on the survivor that missed most.
+    /// The highest number of queues that lost their leader on any one survivor.
     package var queues = 0
-    /// Events were forgotten before they were asked for.
+    /// A journal discarded events before they were read.
     package var isIncomplete = false
 
     package init() {}
 
-    /// Puts together what the survivors tell.
+    /// Combines the events of the surviving nodes.
     ///
     /// - Parameters:
     ///   - fault: microseconds since 1970.
@@ -33,7 +32,7 @@ package struct FailoverStages: Hashable, Sendable {
             _ node: NodeEvents, from start: UInt64, _ isWanted: (BrokerEvent.Kind) -> Bool
         ) -> BrokerEvent? { node.events.first { $0.microseconds >= start && isWanted($0.kind) } }
 
-        // The leadership that counts is the first that committed something.
+        // Use the first leader that committed an entry.
         let winner = survivors.compactMap { node in
             first(node, from: fault) { $0 == .committed(queue: queue) }.map { (node: node, event: $0) }
         }.min { $0.event.microseconds < $1.event.microseconds }
@@ -61,11 +60,8 @@ package struct FailoverStages: Hashable, Sendable {
         if survivors.contains(where: { $0.leaderless > 0 }) { allLed = nil }
     }
 
-    /// From the fault until a survivor noticed.
     package var detection: Interval? { noticed }
-    /// From there until the queue had a leader.
     package var election: Interval? { FailoverStages.between(noticed, elected) }
-    /// From there until the leader had committed something.
     package var resumption: Interval? { FailoverStages.between(elected, committed) }
 
     private static func between(_ start: Interval?, _ end: Interval?) -> Interval? {

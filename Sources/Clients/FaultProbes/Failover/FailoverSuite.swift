@@ -4,13 +4,11 @@ package import Bench
 package struct FailoverSuite: Sendable {
     /// The faults, in the order in which they are measured.
     package var faults: [FailoverFault]
-    /// The targets that each fault is measured with.
     package var targets = [FailoverTarget.queue]
     /// The run fails if a stream's median unavailability exceeds the queue's by more than this factor.
     package var maximumRatio: Double?
     /// The cluster under test. Its `fault`, `target` and `hold` are set for each series.
     package var cluster: FailoverOptions
-    /// The cluster to compare it with.
     package var compared: FailoverOptions?
     /// Prepares `cluster` for the fault named by its last argument. Its last line of output is the reason if it fails.
     package var prepareCommand: [String] = []

@@ -21,7 +21,6 @@ package struct SkippedFault: Sendable {
 package struct FailoverSuiteReport: Sendable {
     /// One report for each fault and cluster, in the order in which they were measured.
     package var runs: [FailoverReport]
-    /// The faults that were not measured.
     package var skipped: [SkippedFault] = []
     /// The error that ended the run early.
     package var failure: BenchError?
@@ -150,7 +149,6 @@ package struct FailoverSuiteReport: Sendable {
         return lines.joined(separator: "\n")
     }
 
-    /// All results as a JSON document on one line.
     package var json: String {
         if isSingle, let run = runs.first { return run.json }
         let omitted: [JSON] = skipped.map {

@@ -88,7 +88,7 @@ final class FailoverTrial: @unchecked Sendable {
     // MARK: Preparation
 
     private func declare() async throws {
-        // Another node each trial, so that the leaders differ.
+        // Rotate the declaring node, so that trials have different leaders.
         let home = options.addresses[(number - 1) % options.addresses.count]
         let deadline = Instant.now() + .seconds(30)
         while true {
@@ -137,7 +137,7 @@ final class FailoverTrial: @unchecked Sendable {
         throw BenchError.commandFailed(failure)
     }
 
-    /// Reads `N PID`, which may stand behind other lines.
+    /// Parses `N PID`, which may follow other lines.
     private static func leader(in output: String) -> QueueLeader? {
         for line in output.split(separator: "\n").reversed() {
             let words = line.split(separator: " ")
@@ -149,7 +149,7 @@ final class FailoverTrial: @unchecked Sendable {
 
     private func makeClients(_ leader: QueueLeader) throws(ClientError) -> Clients {
         let count = options.addresses.count
-        // Everybody's way round starts at the leader; clients that are to survive it leave it out.
+        // The address list starts at the leader. Clients on surviving nodes skip that address.
         let all = (0..<count).map { options.clientAddresses[(leader.node - 1 + $0) % count] }
         var route = all
         var consumerRoute = route
@@ -244,7 +244,7 @@ final class FailoverTrial: @unchecked Sendable {
         report.problems.append("node \(node) accepted no connection within 120 s of its restart")
     }
 
-    /// What is confirmed before the fault shows says nothing of the outage: another node must have led.
+    /// The old leader may keep confirming until the fault takes effect, so wait until another node has led.
     private func awaitTakeover(_ watch: EventWatch?, since faultAt: Instant) async throws {
         guard let watch else { return }
         let fault = WallClock().microseconds(at: faultAt)
@@ -259,7 +259,7 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    /// Many queues take longer than the one that is measured.
+    /// With many queues, some elections finish later than that of the measured queue.
     private func awaitLeaders(_ watch: EventWatch?) async throws {
         guard let watch, options.idleQueues > 0 else { return }
         let deadline = Instant.now() + Interval(inSeconds: options.maximumOutage)
@@ -318,7 +318,7 @@ final class FailoverTrial: @unchecked Sendable {
     private func restart() async throws -> String? {
         guard let node = downNode else { return nil }
         let began = Instant.now()
-        // To be finished even if the run is cancelled meanwhile.
+        // A separate task, so that cancelling the run does not interrupt it.
         let answer = try await Task { [options, fault] () -> ChildCommand? in
             try await fault?.heal()
             if options.isCompared && fault?.isEnding != true { return nil }

@@ -6,28 +6,25 @@ package struct FailoverTrialReport: Sendable {
     /// From 1.
     package var number: Int
     package var queue: String
-    /// What the clients published to.
     package var target = FailoverTarget.queue
-    /// Product and version of the broker, as it gives them.
     package var server = ServerIdentity()
-    /// What the node that led the queue got.
     package var fault = FailoverFault.kill
-    /// Its number.
+    /// The leader's node number.
     package var leader = 0
-    /// Its process.
+    /// The leader's process ID.
     package var process: Int32 = 0
     /// From the fault until a send after it was confirmed; nil for never.
     package var firstConfirm: Interval?
     /// From the fault until a message sent after it was delivered; nil for never.
     package var firstDelivery: Interval?
-    /// The longest time without a confirm or without a delivery that began between the fault and the new leader's first
-    /// commit, what precedes the first new one included; nil when the service did not come back.
+    /// The longest gap in confirms or deliveries that began between the fault and the new leader's first commit. The
+    /// wait for the first new message counts as a gap. Nil if service did not recover.
     package var unavailability: Interval?
-    /// From the fault until that time began.
+    /// From the fault until the unavailability began.
     package var outageBegan = Interval.zero
     /// The confirm latency around the outage, as `TrialLedger.timeline` returns it.
     package var timeline: [(x: Double, y: Double)] = []
-    /// What the surviving nodes tell of the failover; nil without an observer.
+    /// Nil without an observer.
     package var stages: FailoverStages?
     /// From the leader's first commit until clients had their confirms and deliveries; nil when that is not known.
     package var clients: Interval?
@@ -35,9 +32,8 @@ package struct FailoverTrialReport: Sendable {
     package var longestConfirmGap = Interval.zero
     /// The longest time without a delivery that ended between the fault and the node's return.
     package var longestDeliveryGap = Interval.zero
-    /// The longest time without a confirm while the node came back and after.
+    /// The longest gaps during and after the node's restart.
     package var confirmGapAfterRestart = Interval.zero
-    /// The longest time without a delivery while the node came back and after.
     package var deliveryGapAfterRestart = Interval.zero
     /// The longest time without a confirm in the steady traffic before the fault.
     package var confirmGapBefore = Interval.zero
@@ -50,11 +46,8 @@ package struct FailoverTrialReport: Sendable {
     package var integrity = Integrity()
     /// Messages the broker refused; they were sent again.
     package var nacks: UInt64 = 0
-    /// Confirms that repeated an earlier one.
     package var repeatedConfirms: UInt64 = 0
-    /// Connections of the publisher after its first.
     package var publisherReconnects = 0
-    /// Connections of the consumer after its first.
     package var consumerReconnects = 0
     /// Why the clients lost their connections, the last reason of each.
     package var losses: [String] = []
@@ -65,7 +58,6 @@ package struct FailoverTrialReport: Sendable {
         self.queue = queue
     }
 
-    /// Takes over what a ledger has gathered.
     package mutating func record(_ ledger: TrialLedger) {
         if let fault = ledger.faultAt {
             firstConfirm = ledger.firstConfirm.map { $0 - fault }

@@ -2,8 +2,8 @@ import Bench
 import Glibc
 import Primitives
 
-/// A trial's fault, from its preparation to its end. What a signal makes, the probe makes itself; for the rest it has a
-/// command at the ready, so that the time of the fault is known to a fraction of a millisecond.
+/// A trial's fault, from preparation to healing. The probe sends signals itself. Other faults use a command that is
+/// started in advance, so that the time of the fault is known to a fraction of a millisecond.
 final class LeaderFault: @unchecked Sendable {
     private let fault: FailoverFault
     private let node: Int
@@ -17,7 +17,7 @@ final class LeaderFault: @unchecked Sendable {
 
     /// - Parameters:
     ///   - node: the leader's number, from 1.
-    ///   - command: makes a fault that no signal makes; its name and the node's number are added.
+    ///   - command: injects faults other than signals. The fault's name and the node's number are appended.
     init(_ fault: FailoverFault, node: Int, process: Int32, command: [String]) {
         self.fault = fault
         self.node = node
@@ -34,7 +34,7 @@ final class LeaderFault: @unchecked Sendable {
         }
     }
 
-    /// Prepares what takes time.
+    /// Does the slow preparation in advance.
     ///
     /// - Throws: `commandFailed`, `faultFailed`.
     func arm() async throws {
@@ -42,7 +42,7 @@ final class LeaderFault: @unchecked Sendable {
         armed = try await ArmedCommand.arm(command + [fault.rawValue, String(node)])
     }
 
-    /// Makes the fault; takes microseconds.
+    /// Injects the fault, which takes microseconds.
     ///
     /// - Throws: `faultFailed`.
     func strike() throws(BenchError) {
@@ -56,7 +56,7 @@ final class LeaderFault: @unchecked Sendable {
         isEnding = fault != .pause
     }
 
-    /// Waits until the fault has done its work: a command has struck, a process that stops is gone.
+    /// Waits until the fault is in effect: the command has injected it, or the stopping process has exited.
     ///
     /// - Throws: `faultFailed`.
     func settle() async throws {
@@ -75,7 +75,7 @@ final class LeaderFault: @unchecked Sendable {
         }
     }
 
-    /// It is there and no zombie, which waits for its parent and serves nobody.
+    /// Whether the process exists and is not a zombie.
     private var isRunning: Bool {
         guard kill(process, 0) == 0 else { return false }
         guard let state = ReportFile.read("/proc/\(process)/stat"), let name = state.lastIndex(of: ")") else {
@@ -84,8 +84,8 @@ final class LeaderFault: @unchecked Sendable {
         return !state[name...].dropFirst(2).hasPrefix("Z")
     }
 
-    /// Undoes what can be undone, whether the fault was made or not. A node that ends is gone when this returns,
-    /// so that others can bring it back.
+    /// Undoes the fault where possible; safe to call if it was never injected. Waits for a terminating node to exit, so
+    /// that the caller can restart it.
     ///
     /// - Throws: `faultFailed`.
     func heal() async throws {

@@ -24,7 +24,6 @@ package struct OutageStages: Hashable, Sendable {
         recovery = end - elected
     }
 
-    /// The mean of two trials' stages.
     init(between a: OutageStages, and b: OutageStages) {
         detection = (a.detection + b.detection) / 2
         election = (a.election + b.election) / 2

@@ -2,7 +2,7 @@ import Bench
 import ManagementFormat
 package import Primitives
 
-/// A handful of durations, exactly.
+/// Exact statistics of a small sample of durations.
 package struct Spread: Hashable, Sendable {
     /// In ascending order, never empty.
     package let values: [Interval]
@@ -13,7 +13,7 @@ package struct Spread: Hashable, Sendable {
         self.values = values.sorted()
     }
 
-    /// The middle one, or half-way between the two in the middle.
+    /// For an even count, the mean of the two middle values.
     package var median: Interval {
         let upper = values[values.count / 2]
         guard values.count % 2 == 0 else { return upper }

@@ -3,9 +3,8 @@ package import Primitives
 
 /// All that one trial observed: a pure record of sends, confirms, deliveries and the fault, each with its time.
 package struct TrialLedger: Sendable {
-    /// The stretches of a trial whose gaps are kept apart.
+    /// Gaps are measured separately for each phase.
     package enum Phase: Int, CaseIterable, Sendable {
-        /// Traffic starts.
         case starting
         /// Steady, before the fault.
         case before
@@ -13,7 +12,7 @@ package struct TrialLedger: Sendable {
         case outage
         /// While the node comes back, and after.
         case restored
-        /// No new messages; what is under way ends.
+        /// Publishing has stopped, and messages in flight complete.
         case draining
     }
 
@@ -39,7 +38,6 @@ package struct TrialLedger: Sendable {
     /// Reader 0 follows the stream during the trial, and reader 1 replays it afterwards.
     package var offsets = OffsetChecker(readers: 2)
 
-    /// What was sent, confirmed and delivered.
     package private(set) var reconciliation = Reconciliation()
     package private(set) var faultAt: Instant?
     /// The first confirm of a send after the fault.
@@ -54,7 +52,6 @@ package struct TrialLedger: Sendable {
     /// The longest gap between deliveries of each phase that ended.
     package private(set) var deliveryGaps = [GapMeter.Gap](repeating: GapMeter.Gap(), count: Phase.allCases.count)
 
-    /// A trial whose messages carry the number `run`.
     package init(run: UInt32, target: FailoverTarget = .queue) {
         self.run = run
         self.target = target
@@ -103,7 +100,7 @@ package struct TrialLedger: Sendable {
 
     // MARK: Consumer
 
-    /// A body arrived: its stamp, nil when it is damaged.
+    /// - Parameter stamp: nil for a corrupt body.
     package mutating func deliver(_ stamp: MessageStamp?, redelivered: Bool, at now: Instant) {
         deliveryGap.event(at: now)
         if phase == .outage { outageDeliveries.append(now) }
@@ -160,17 +157,17 @@ package struct TrialLedger: Sendable {
         unconfirmedCount == 0 && reconciliation.deliveries.seen.count >= count && offsets.isCaughtUp
     }
 
-    /// Grows with every confirm and delivery: whoever waits can tell silence from progress.
+    /// Increases with every confirm and delivery, so that a caller can detect a stall.
     package var progress: UInt64 {
         reconciliation.publishes.confirmed.count + reconciliation.deliveries.count + offsets.reads
     }
 
-    /// The longest time from the fault on in which nothing was confirmed, or nothing delivered; what precedes the first
-    /// new message counts as nothing. A node that stops or whose disk stalls serves on for a while before others take
-    /// over: what is missing then counts like what is missing at once. Nil while the service is not back.
+    /// Returns the longest gap in confirms or deliveries since the fault; nil until service has recovered. The wait for
+    /// the first new message counts as one gap. Later gaps count too, because a node that is stopping or whose disk has
+    /// stalled keeps serving for a while.
     ///
-    /// - Parameter takenOver: when others had taken over. What began to be missing later has other causes; it is among
-    ///   the gaps. Nil when that is not known: then all of it counts.
+    /// - Parameter takenOver: when a new leader took over. Gaps that begin later have other causes and are reported
+    ///   separately. If nil, all gaps count.
     package func outage(takenOver: Instant?) -> GapMeter.Gap? {
         guard let faultAt, let firstConfirm, let firstDelivery else { return nil }
         var longest = GapMeter.Gap(length: max(firstConfirm, firstDelivery) - faultAt, began: faultAt)

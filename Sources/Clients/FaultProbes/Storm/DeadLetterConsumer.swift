@@ -4,7 +4,7 @@ import Bench
 import NIOCore
 import Primitives
 
-/// Takes the dead letters of a storm's queues and tells the ledger what each died of. It lives on its event loop.
+/// Consumes a storm's dead letters and records their reasons in the ledger. It lives on its event loop.
 final class DeadLetterConsumer: @unchecked Sendable {
     private static let prefetch: UInt16 = 200
 
@@ -28,7 +28,7 @@ final class DeadLetterConsumer: @unchecked Sendable {
         let stamp = letter.body.withUnsafeBytes { body in
             board.bodies.first { $0.size == body.count }?.read(body)
         }
-        // The newest death comes first.
+        // The newest `x-death` entry comes first.
         var death = FieldTable()
         if case .array(let deaths)? = letter.properties.headers?["x-death"], case .table(let newest)? = deaths.first {
             death = newest

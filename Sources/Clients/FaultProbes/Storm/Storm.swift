@@ -2,17 +2,14 @@ package import Bench
 import NIOCore
 import Primitives
 
-/// Faults of all kinds on a cluster under load, and a judgement on every message, in the manner of Jepsen's total
-/// queue: publishers with confirms and consumers with manual acks on all nodes, which reconnect and send again as real
-/// clients do; then everything is healed, restarted and drained. Metadata are made and unmade meanwhile.
+/// Injects faults into a cluster under load and checks every message, like Jepsen's total-queue test. Publishers with
+/// confirms and consumers with manual acks use all nodes, reconnect and resend, while other clients change metadata. At
+/// the end, the cluster is healed, restarted and drained.
 package struct Storm: Sendable {
     private let options: StormOptions
     private let progress: @Sendable (String) -> Void
 
-    /// A storm.
-    ///
-    /// - Parameter progress: gets one line per fault when it begins, one per round when it is over, and what could not
-    ///   be healed behind an error.
+    /// - Parameter progress: receives a line when a fault begins, a round ends, or healing fails after an error.
     /// - Throws: as `StormOptions.validate`.
     package init(options: StormOptions, progress: @escaping @Sendable (String) -> Void = { _ in }) throws(BenchError) {
         try options.validate()
@@ -20,10 +17,9 @@ package struct Storm: Sendable {
         self.progress = progress
     }
 
-    /// Runs it. Also when the task is cancelled, all faults are ended, all nodes brought back and the queues deleted
-    /// before this returns.
+    /// Heals all faults, restarts stopped nodes and deletes the queues before it returns, even if cancelled.
     ///
-    /// - Throws: `BenchError` when the storm cannot be made, `CancellationError`. What the broker did is in the report.
+    /// - Throws: `BenchError` if the storm cannot run, `CancellationError`. Violations are in the report.
     package func run() async throws -> StormReport { try await withEventLoop { try await run(on: $0) } }
 
     private func run(on eventLoop: any EventLoop) async throws -> StormReport {
@@ -43,7 +39,7 @@ package struct Storm: Sendable {
             var report = try await withTaskCancellationHandler {
                 try await runRounds(director, clients)
             } onCancel: {
-                // The scripts that hold a fault end at once, and `runRounds` behind them.
+                // This ends the commands that hold a fault, which lets `runRounds` return.
                 Task { try await director.endFaults() }
             }
             report.server = server
@@ -59,7 +55,7 @@ package struct Storm: Sendable {
             await queues.delete(on: eventLoop)
             return report
         } catch {
-            // To be finished even if the run is cancelled.
+            // The cleanup must finish even if the run is cancelled.
             if Task.isCancelled { progress("Interrupted; healing the cluster and deleting the storm's queues.") }
             await Task { [crew] in
                 for problem in (try? await director.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
@@ -140,7 +136,7 @@ package struct Storm: Sendable {
         return "  ended; longest outage \(longest.gap.length.phrase)\(left)"
     }
 
-    /// The end: everything drained, judged, and looked for once more.
+    /// Drains the queues, evaluates the ledger, and checks for leftover messages.
     private func settle(_ report: StormReport, _ director: StormDirector, _ crew: StormClients) async throws
         -> StormReport
     {

@@ -6,10 +6,10 @@ import Primitives
 /// Carries the messages of a queue to another one in transactions, some of which it rolls back first. When its
 /// connection is lost it connects to the next node. It lives on its event loop.
 final class StormCarrier: @unchecked Sendable {
-    /// The type of messages that may have been carried before.
+    /// The `type` property of messages that may have been moved before.
     private static let repeated = "repeated"
     private static let prefetch: UInt16 = 50
-    /// One transaction in so many is rolled back, and made again.
+    /// One in this many transactions is rolled back and repeated.
     private static let undoneOneIn: UInt64 = 10
 
     private let first: PublishRoute
@@ -40,7 +40,6 @@ final class StormCarrier: @unchecked Sendable {
         client.onTick = { self.carry() }
     }
 
-    /// Whether a delivery says that its message may have come before.
     static func isRepeated(_ delivery: Delivery) -> Bool {
         (try? BasicProperties(decoding: delivery.properties))?.type == repeated
     }

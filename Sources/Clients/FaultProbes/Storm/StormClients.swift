@@ -6,7 +6,7 @@ import Primitives
 /// What a storm's clients share on their event loop.
 final class StormBoard: @unchecked Sendable {
     let queues: [StormQueue]
-    /// The queue that takes dead letters, if any do.
+    /// The name of the dead-letter queue, if one is needed.
     let deadLetters: String
     /// Told apart by their sizes.
     let bodies = [64, 512, 4_096].map { MessageBody(size: $0) }
@@ -29,7 +29,6 @@ final class StormBoard: @unchecked Sendable {
     /// Returns the stamp of a delivered body; nil if the body is corrupt.
     func stamp(of body: UnsafeRawBufferPointer) -> MessageStamp? { bodies.first { $0.size == body.count }?.read(body) }
 
-    /// To be declared at these addresses.
     func queueSet(_ addresses: [ClientSettings]) -> QueueSet {
         var set = QueueSet(names: queues.map(\.name), addresses: addresses)
         for queue in queues {
@@ -44,7 +43,6 @@ final class StormBoard: @unchecked Sendable {
     }
 }
 
-/// A queue of a storm, and what is special about it.
 struct StormQueue: Sendable {
     let name: String
     var feature: StormFeature?
@@ -58,7 +56,7 @@ struct StormQueue: Sendable {
 
 /// All clients of a storm. Its `async` members may be called from anywhere.
 final class StormClients: @unchecked Sendable {
-    /// Messages of a publisher that gather before they are looked at.
+    /// The size of the backlog that each publisher builds for the final check.
     private static let heap: UInt64 = 200
 
     private let options: StormOptions
@@ -66,7 +64,7 @@ final class StormClients: @unchecked Sendable {
     private let eventLoop: any EventLoop
     private let publishers: [StormPublisher]
     private let consumers: [StormConsumer]
-    /// Of those whose number of messages has a limit.
+    /// Samples the queues that have a length limit.
     private let gauge: StormGauge?
     private let deadLetterConsumer: DeadLetterConsumer?
     private let carriers: [StormCarrier]
@@ -141,12 +139,10 @@ final class StormClients: @unchecked Sendable {
         }
     }
 
-    /// Starts to record confirms over time.
     func beginTimeline(at start: Instant) async throws {
         try await eventLoop.submit { self.board.timeline = StormTimeline(start: start) }.get()
     }
 
-    /// Stops recording and returns the record.
     func endTimeline() async throws -> StormTimeline? {
         try await eventLoop.submit { self.board.timeline.take() }.get()
     }
@@ -159,15 +155,15 @@ final class StormClients: @unchecked Sendable {
         }.get()
     }
 
-    /// Ends a stretch of time: the longest time in it that a queue was without a confirm.
+    /// Returns the longest confirm gap of any queue in the round.
     ///
     /// - Parameter isOver: no more confirms are due.
     func endRound(isOver: Bool = false) async throws -> (queue: Int, gap: GapMeter.Gap) {
         try await eventLoop.submit { self.board.ledger.endRound(at: isOver ? nil : .now()) }.get()
     }
 
-    /// Ends the traffic: no new messages, then everything confirmed, then everything delivered and acked. Gives up what
-    /// does not come although nothing else has come for as long as the options say: how many messages is returned.
+    /// Stops publishing, then waits until all messages are confirmed, delivered and acknowledged. Gives up after
+    /// `drainTimeout` without progress. Returns the number of confirmed sends that are still unacknowledged.
     func drain() async throws -> UInt64 {
         let heaps = board.queues.indices.filter { board.queues[$0].feature == .priorities }
         try await eventLoop.submit { for stream in self.streams { stream.replayClient.start() } }.get()
@@ -185,7 +181,7 @@ final class StormClients: @unchecked Sendable {
             self.board.ledger.owed <= self.streams.reduce(0) { $0 + $1.checker.expiredUnread }
                 && self.streams.allSatisfy(\.checker.isCaughtUp)
         }
-        // What was sent and never confirmed may come late, and duplicates too.
+        // Unconfirmed messages and duplicates may still arrive.
         try await waitForSilence(seconds: 1)
         let missing = try await eventLoop.submit {
             for stream in self.streams { self.board.ledger.expire(stream.checker.expiredUnread, queue: stream.queue) }
@@ -195,7 +191,7 @@ final class StormClients: @unchecked Sendable {
         return missing
     }
 
-    /// Lets messages gather in these queues, with nobody to take them.
+    /// Publishes to these queues while they have no consumers.
     private func buildBacklog(_ queues: [Int]) async throws {
         guard !queues.isEmpty else { return }
         try await close(consumers.filter { queues.contains($0.queue) })
@@ -206,7 +202,7 @@ final class StormClients: @unchecked Sendable {
         }
     }
 
-    /// Consumes once more whatever is still there: nothing that was acked may be.
+    /// Consumes any remaining messages. Finding an acknowledged one is a violation.
     func sweep() async throws {
         let sweepers = board.queues.indices.filter { !board.queues[$0].isStream }.map {
             StormConsumer(board: board, number: $0, queue: $0, options: options, eventLoop: eventLoop)
@@ -256,7 +252,7 @@ final class StormClients: @unchecked Sendable {
         }
     }
 
-    /// Takes over what the clients saw.
+    /// Adds the clients' results to the report.
     func fill(_ report: StormReport) async throws -> StormReport {
         try await eventLoop.submit {
             var report = report
@@ -285,7 +281,6 @@ final class StormClients: @unchecked Sendable {
         }.get()
     }
 
-    /// Closes what is open; nothing is sent or taken any more.
     func close() async {
         try? await eventLoop.submit { for client in self.clients { client.close() } }.get()
     }

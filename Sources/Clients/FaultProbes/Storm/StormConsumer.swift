@@ -3,12 +3,12 @@ import Bench
 import NIOCore
 import Primitives
 
-/// Consumes one queue with manual acks, one by one or several together, and gives a message back now and then. When its
-/// connection is lost it connects to the next node. It lives on its event loop.
+/// Consumes one queue with single or multiple acks, and occasionally requeues a message. After a lost connection it
+/// moves to the next node. It lives on its event loop.
 final class StormConsumer: @unchecked Sendable {
     private static let prefetches: [UInt16] = [500, 20, 100]
     private static let acknowledgeEvery = [1, 10]
-    /// One delivery in so many is given back.
+    /// One in this many deliveries is requeued.
     private static let returnOneIn: UInt64 = 200
 
     private let board: StormBoard
@@ -27,7 +27,7 @@ final class StormConsumer: @unchecked Sendable {
     private(set) var isReady = false
     /// Deliveries beyond the prefetch.
     private(set) var excess: UInt64 = 0
-    /// Deliveries that it gave back.
+    /// Requeued deliveries.
     private(set) var returned: UInt64 = 0
 
     init(board: StormBoard, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {
@@ -90,7 +90,7 @@ final class StormConsumer: @unchecked Sendable {
         if unacknowledged >= acknowledgeEvery && !isNapping { acknowledge() }
     }
 
-    /// All consumers of a queue that has naps take them at the same time, one second of three.
+    /// With `hasNaps`, all consumers of the queue pause together for one second in every three.
     private var isNapping: Bool {
         guard let feature, feature.hasNaps else { return false }
         return Instant.now().nanoseconds / 1_000_000_000 % 3 == 0
@@ -105,7 +105,7 @@ final class StormConsumer: @unchecked Sendable {
         unacknowledged = 0
     }
 
-    /// Closes the connection in order, which makes its acks certain if nothing goes wrong meanwhile.
+    /// Closes the connection gracefully. A clean close proves that the broker has processed the acks.
     func close(_ completion: @escaping @Sendable () -> Void) {
         acknowledge()
         client.close { wasOpen in

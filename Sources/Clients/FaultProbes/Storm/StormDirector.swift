@@ -6,7 +6,7 @@ struct StormDirector: Sendable {
     let commands: FaultCommands
     let nodes: Int
 
-    /// Gives the nodes what the faults need, before anything is measured.
+    /// Prepares the nodes before the measurement starts.
     ///
     /// - Throws: `faultFailed`, `CancellationError`.
     func prepare(for faults: [StormFaultKind]) async throws {
@@ -18,7 +18,7 @@ struct StormDirector: Sendable {
         }
     }
 
-    /// Makes a fault and takes it back. Nil when that went as it should, else why not; false for one that was left out.
+    /// Injects and heals a fault. `wasMade` is false if it was skipped; `problem` is nil on success.
     func play(_ fault: StormFault) async throws -> (wasMade: Bool, problem: String?) {
         for step in fault.steps(nodes: nodes) {
             switch step {
@@ -32,9 +32,9 @@ struct StormDirector: Sendable {
         return (true, nil)
     }
 
-    /// Nodes that have ended by themselves; they are started again.
+    /// Restarts and reports the nodes that exited unexpectedly.
     ///
-    /// - Parameter downed: those that a fault has just ended and started.
+    /// - Parameter downed: the nodes that a fault has just stopped and restarted.
     func restartExitedNodes(except downed: Set<Int>) async throws -> [String] {
         var problems: [String] = []
         for node in 1...nodes where !downed.contains(node) {
@@ -45,7 +45,7 @@ struct StormDirector: Sendable {
         return problems
     }
 
-    /// Ends all faults. Nil when that went as it should, else why not.
+    /// Returns an error description, or nil on success.
     @discardableResult
     func endFaults() async throws -> String? { try await run(["Chaos/heal", "--quiet"]) }
 
@@ -53,7 +53,7 @@ struct StormDirector: Sendable {
     func heal() async throws -> [String] {
         var problems: [String] = []
         if let why = try await endFaults() { problems.append(why) }
-        // All at once: one may need the others to serve.
+        // Start all nodes before waiting, because a node may need its peers to become ready.
         for arguments in [["start", "--no-wait"], ["wait"]] {
             for node in 1...nodes {
                 if let why = try await run(["Cluster/node", String(node)] + arguments) { problems.append(why) }
@@ -62,7 +62,7 @@ struct StormDirector: Sendable {
         return problems
     }
 
-    /// Kills all nodes and brings them back: what is on the disks is all there is.
+    /// Kills and restarts all nodes, so that only the state on disk survives.
     func restartAll() async throws -> [String] {
         let fault = StormFault(kind: .killAll, node: 1, milliseconds: 0)
         let played = try await play(fault)

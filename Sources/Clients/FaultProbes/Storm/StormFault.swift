@@ -1,13 +1,12 @@
 import Bench
 package import Primitives
 
-/// The kinds of faults that a storm makes.
 package enum StormFaultKind: String, CaseIterable, Sendable {
-    /// `kill -9` of a node, later its start.
+    /// `kill -9` of a node, followed by a restart.
     case kill
     /// All nodes at once.
     case killAll = "kill-all"
-    /// A graceful stop, later the start.
+    /// A graceful stop, followed by a restart.
     case stop
     /// SIGSTOP, later SIGCONT.
     case pause
@@ -15,7 +14,7 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case cutNode = "cut-node"
     /// Two nodes do not see each other.
     case cutPair = "cut-pair"
-    /// What a node sends to one or all others is lost, or what it would receive.
+    /// Drops a node's outgoing or incoming packets, for one peer or all.
     case cutOneWay = "cut-one-way"
     /// Each node sees its two neighbours only.
     case ring
@@ -33,32 +32,31 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     /// It needs a node's data on a file system of its own.
     package var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk }
     package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
-    /// It happens alone; others may come in twos.
+    /// Whether the fault is never combined with a second one.
     var isAlone: Bool { self == .killAll || self == .ring || self == .corrupt }
 }
 
-/// One fault with everything that was drawn for it.
 package struct StormFault: Hashable, Sendable {
     /// Which packets a cut loses, as the node sees it.
     package enum CutDirection: String, Sendable { case both, out, `in` }
 
-    /// One after the other.
+    /// Steps run sequentially.
     package enum Step: Hashable, Sendable {
         /// Scripts with their arguments, at the same time.
         case run([[String]])
-        /// Until the script says yes.
+        /// Polls until the script succeeds.
         case await([String])
         case rest(Interval)
     }
 
     package var kind: StormFaultKind
-    /// From 1; of a disconnected client it says which one, round and round.
+    /// From 1. For `disconnect`, it selects the client, modulo the number of clients.
     package var node: Int
     /// The other node of a cut; nil for all.
     package var peer: Int?
     package var direction = CutDirection.both
     package var milliseconds: UInt64
-    /// Of damage: flipped bytes, where they lie, and whether the node was killed before or stopped.
+    /// For `corrupt`: the number of flipped bytes, their location, and whether the node is killed or stopped first.
     package var bytes = 0
     package var seed: UInt64 = 0
     package var isAfterKill = false
@@ -69,9 +67,7 @@ package struct StormFault: Hashable, Sendable {
         self.milliseconds = milliseconds
     }
 
-    /// What the scripts are told.
-    ///
-    /// - Parameter nodes: how many there are.
+    /// The script invocations for a cluster of `nodes` nodes.
     package func steps(nodes: Int) -> [Step] {
         let name = String(node)
         let seconds = "\(milliseconds / 1_000).\(Self.threeDigits(milliseconds % 1_000))"
@@ -101,7 +97,7 @@ package struct StormFault: Hashable, Sendable {
         case .slowDisk: return [.run([["Chaos/slow-disk", name, "--for", seconds]])]
         case .stallDisk: return [.run([["Chaos/slow-disk", name, "--for", seconds, "--stall"]])]
         case .corrupt:
-            // The others have what this node will miss.
+            // The other nodes must have the data that this node is about to lose.
             return [
                 .await(["Cluster/status"]), .run([["Cluster/node", name, isAfterKill ? "kill" : "stop"]]),
                 .run([["Chaos/corrupt", name, "--bytes", String(bytes), "--seed", String(seed)]]),
@@ -111,9 +107,7 @@ package struct StormFault: Hashable, Sendable {
         }
     }
 
-    /// Nodes whose processes it ends.
-    ///
-    /// - Parameter nodes: how many there are.
+    /// The nodes whose processes the fault terminates, in a cluster of `nodes` nodes.
     package func downed(nodes: Int) -> Set<Int> {
         switch kind {
         case .kill, .stop, .corrupt: [node]

@@ -3,7 +3,7 @@ import AMQPClient
 import Bench
 import NIOCore
 
-/// Asks again and again how many messages wait in the queues of a storm that have a limit. It lives on its event loop.
+/// Polls the number of ready messages in the queues that have a length limit. It lives on its event loop.
 final class StormGauge: @unchecked Sendable {
     private let board: StormBoard
     private let eventLoop: any EventLoop
@@ -12,7 +12,6 @@ final class StormGauge: @unchecked Sendable {
 
     private var next = 0
     private var isAsking = false
-    /// Answers.
     private(set) var measurements: UInt64 = 0
 
     init(board: StormBoard, options: StormOptions, eventLoop: any EventLoop) {
@@ -30,7 +29,7 @@ final class StormGauge: @unchecked Sendable {
         let queue = queues[next % queues.count]
         next += 1
         Task {
-            // A failure ends the channel, which is heard.
+            // A failure closes the channel, and is handled there.
             let answer = try? await channel.declareQueue(self.board.queues[queue].name, passive: true)
             self.eventLoop.execute {
                 guard channel === self.client.channel else { return }

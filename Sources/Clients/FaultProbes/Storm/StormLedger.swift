@@ -1,15 +1,13 @@
 package import Bench
 package import Primitives
 
-/// All that a storm's clients observed, and the judgement on it: a pure record.
+/// A pure record of the observations of a storm's clients, and the checks on them.
 ///
-/// What is judged is the single send, known by its publisher connection and its index there. A message that a publisher
-/// sends again, because its connection was lost before the confirm came, is another send, so the repetitions that this
-/// explains are none here. A queue with manual acks keeps its promises when each confirmed send is delivered until it
-/// is acked, none comes twice without saying so, first deliveries of one connection's sends come in order, and what was
-/// acked for certain stays away.
+/// The unit is a send, identified by its publisher connection and its index there. A resend after a lost connection is
+/// a new send, so it is not a duplicate. Each confirmed send must be delivered until it is acknowledged. Redeliveries
+/// must be flagged. First deliveries must keep the order of their connection. A send must not be delivered after the
+/// broker has processed its ack.
 package struct StormLedger: Sendable {
-    /// A send of a publisher connection.
     package struct Send: Hashable, Sendable {
         package var connection: UInt32
         package var sequence: UInt64
@@ -27,7 +25,7 @@ package struct StormLedger: Sendable {
         var reconciliation = Reconciliation()
         /// Sends that a consumer acked.
         var acknowledged = BitSet()
-        /// Those whose ack is certain.
+        /// Sends whose ack the broker is known to have processed.
         var settled = BitSet()
     }
 
@@ -43,31 +41,27 @@ package struct StormLedger: Sendable {
 
     /// Sends that are confirmed and not acked yet.
     package private(set) var owed: UInt64 = 0
-    /// Deliveries of any kind.
     package private(set) var deliveries: UInt64 = 0
-    /// Those with the redelivered flag.
     package private(set) var redeliveries: UInt64 = 0
     /// Sends that the broker refused.
     package private(set) var nacks: UInt64 = 0
-    /// Deliveries of what had been acked for certain.
+    /// Deliveries after the broker had processed the ack.
     package private(set) var undone: UInt64 = 0
-    /// Bodies that nobody sent so.
+    /// Bodies that match no send.
     package private(set) var corrupt: UInt64 = 0
     /// Messages of another run or queue.
     package private(set) var foreign: UInt64 = 0
-    /// What breaks the rule of its queue.
+    /// Violations of a queue's `StormRule`.
     package private(set) var breaches: UInt64 = 0
-    /// Messages that came as dead letters, by reason; what came twice counts twice.
+    /// Dead letters by reason, including duplicates.
     package private(set) var letters: [String: UInt64] = [:]
     /// The first violations, one line each.
     package private(set) var notes: [String] = []
 
-    /// A storm on so many queues, whose messages carry the number `run`.
     package init(run: UInt32, queues: Int, start: Instant) {
         self.init(run: run, rules: [any StormRule](repeating: PlainRule(), count: queues), start: start)
     }
 
-    /// A storm on queues that each have a rule.
     package init(run: UInt32, rules: [any StormRule], start: Instant) {
         self.run = run
         self.rules = rules
@@ -79,7 +73,7 @@ package struct StormLedger: Sendable {
 
     // MARK: Publishers
 
-    /// A publisher opened a connection; its number comes back.
+    /// Records a new publisher connection and returns its number.
     package mutating func open(publisher: Int, queue: Int, at now: Instant) -> UInt32 {
         connections.append(Connection(publisher: publisher, queue: queue, opened: now))
         return UInt32(connections.count - 1)
@@ -103,7 +97,7 @@ package struct StormLedger: Sendable {
 
     // MARK: Consumers
 
-    /// A body arrived, with its stamp, nil when it is damaged. The send comes back that it is, if it is one.
+    /// Records a delivery and returns the matching send, if any. `stamp` is nil for a corrupt body.
     package mutating func deliver(
         _ stamp: MessageStamp?, queue: Int, consumer: Int, redelivered: Bool, at now: Instant
     ) -> Send? {
@@ -116,7 +110,7 @@ package struct StormLedger: Sendable {
         return send
     }
 
-    /// The send that a body is; one that it cannot be is counted.
+    /// Returns the send that matches a stamp, or counts the message as corrupt or foreign.
     private mutating func identify(_ stamp: MessageStamp?, queue: Int, at now: Instant) -> Send? {
         guard let stamp else {
             corrupt += 1
@@ -177,10 +171,10 @@ package struct StormLedger: Sendable {
         }
     }
 
-    /// The ack of a send was taken over for certain.
+    /// Records that the broker has processed the ack of a send.
     package mutating func settle(_ send: Send) { _ = connections[Int(send.connection)].settled.insert(send.sequence) }
 
-    /// First deliveries come in order within a line: of each priority by itself. What is carried has no order.
+    /// Returns the group within which order is checked. Each priority has its own; moved messages are unordered.
     private func line(of send: Send, consumer: Int) -> Int {
         let rule = rules[connections[Int(send.connection)].queue]
         if rule is TransactionRule { return Int(send.sequence) }
@@ -190,11 +184,11 @@ package struct StormLedger: Sendable {
 
     // MARK: Rules
 
-    /// A dead letter arrived and was taken: that ends its message as an ack does.
+    /// Records a dead letter, which completes its message like an ack.
     ///
     /// - Parameters:
-    ///   - queue: the index of the queue that was done with it; nil for none of the storm.
-    ///   - reason: why, as `x-death` has it.
+    ///   - queue: the index of the source queue; nil if it is not one of the storm's.
+    ///   - reason: from `x-death`.
     package mutating func noteDeadLetter(_ stamp: MessageStamp?, queue: Int?, reason: String, at now: Instant) {
         letters[reason, default: 0] += 1
         guard let queue else {
@@ -210,17 +204,16 @@ package struct StormLedger: Sendable {
         acknowledge(send)
     }
 
-    /// A queue was said to have so many messages that wait.
+    /// Records a sampled count of ready messages.
     package mutating func measure(_ length: UInt64, queue: Int, at now: Instant) {
         guard let what = rules[queue].measure(length) else { return }
         breaches += 1
         note("queue \(queue): \(what)", at: now)
     }
 
-    /// A consumer has lost its connection.
     package mutating func lost(consumer: Int, queue: Int) { rules[queue].lost(consumer: consumer) }
 
-    /// From now on one consumer takes what the queue has, and nothing is added.
+    /// From now on, nothing is published to the queue and one consumer drains it.
     package mutating func beginDrain(queue: Int) { rules[queue].beginDrain() }
 
     private mutating func breach(_ what: String?, by send: Send, at now: Instant) {
@@ -229,7 +222,7 @@ package struct StormLedger: Sendable {
         note("\(what): \(name(send))", at: now)
     }
 
-    /// What only shows when all is over.
+    /// Runs the rules' final checks.
     package mutating func judgeRules(at now: Instant) {
         for queue in rules.indices {
             guard let what = rules[queue].judge(after: now - start) else { continue }
@@ -240,10 +233,9 @@ package struct StormLedger: Sendable {
 
     // MARK: Judgement
 
-    /// Ends a stretch of time and returns the longest time without a confirm in it, with its queue.
+    /// Returns the longest confirm gap of the round, and its queue.
     ///
-    /// - Parameter now: a time without a confirm that goes on counts until now, and again when it has ended; nil when
-    ///   no more are due.
+    /// - Parameter now: an ongoing gap counts up to this time, and again when it ends. Nil if no more confirms are due.
     package mutating func endRound(at now: Instant?) -> (queue: Int, gap: GapMeter.Gap) {
         var longest = (queue: 0, gap: GapMeter.Gap())
         for queue in gaps.indices {
@@ -257,10 +249,9 @@ package struct StormLedger: Sendable {
         return longest
     }
 
-    /// Sends of all connections that were confirmed.
     package var confirmed: UInt64 { connections.reduce(0) { $0 + $1.reconciliation.publishes.confirmed.count } }
 
-    /// The counts of all connections. Lost is also what was delivered, given back and not delivered again.
+    /// The totals of all connections. A message that was requeued and never redelivered also counts as lost.
     package var integrity: Integrity {
         var sum = connections.reduce(Integrity()) { $0 + $1.reconciliation.integrity() }
         sum.lost = owed

@@ -8,36 +8,34 @@ package struct StormOptions: Sendable {
     package var commands: FaultCommands
     /// Nil unless the cluster is the local one.
     package var network: ProbeNetwork?
-    /// How long faults are made.
+    /// How long faults are injected.
     package var seconds = 60.0
-    /// What the faults are drawn from.
     package var seed: UInt64 = 1
-    /// Those that are made; a ring only in clusters of four and five nodes.
+    /// `ring` is used only in clusters of four or five nodes.
     package var faults = StormFaultKind.allCases
     /// Declared for the run and deleted after it; 1 to 1,000.
     package var queues = 4
-    /// Each has a queue of its own besides, with a publisher and consumers.
+    /// Each feature adds a queue with its own publisher and consumers.
     package var features: [StormFeature] = []
     /// The number of streams, each with one publisher and three readers; 0 to 100. Every second one has retention.
     package var streams = 0
     /// The nodes' stream protocol addresses. If there are any, one reader of each stream uses them.
     package var streamAddresses: [ClientSettings] = []
-    /// Pieces of metadata that are made and unmade meanwhile: virtual hosts, policies and bindings in turn. Up to 100.
+    /// The number of metadata objects to create and remove: virtual hosts, policies and bindings in turn. Up to 100.
     package var metadata = 6
     /// For virtual hosts and policies; without it all are bindings.
     package var management: StormManagement?
-    /// Each with a connection, to queue after queue; at least one a queue, to 1,000.
+    /// One connection each, assigned to queues round-robin. At least one per queue, and at most 1,000.
     package var publishers = 6
-    /// Each with a connection, to queue after queue; at least one a queue, to 1,000.
+    /// Assigned and limited like `publishers`.
     package var consumers = 6
     /// Messages a second of all publishers together.
     package var rate = 2_000.0
     /// Unconfirmed messages of a publisher.
     package var window = 500
-    /// At the end: how long nothing may come before what is missing is taken for lost, in seconds.
+    /// After this many seconds without progress in the final drain, missing messages count as lost.
     package var drainTimeout = 30.0
 
-    /// The required options; the rest are properties.
     package init(addresses: [ClientSettings], commands: FaultCommands) {
         self.addresses = addresses
         self.commands = commands
@@ -45,8 +43,6 @@ package struct StormOptions: Sendable {
 
     package var hasCuts: Bool { faults.contains(where: \.isCut) }
 
-    /// Checks the options.
-    ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         guard addresses.count >= 3 else { throw .invalidOption("a storm needs at least three nodes") }

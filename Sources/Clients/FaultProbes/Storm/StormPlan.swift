@@ -1,17 +1,17 @@
 package import Primitives
 
-/// Faults at the same time, and the calm after them.
+/// Concurrent faults and the fault-free period after them.
 package struct StormRound: Hashable, Sendable {
     /// One or two, on different nodes.
     package var faults: [StormFault]
     package var calm: Interval
 }
 
-/// Draws a storm's faults: the same seed gives the same ones. Every kind has its turn before one comes again.
+/// Generates faults deterministically from a seed. Every kind is used once before any is repeated.
 package struct StormPlan: Sendable {
     private let nodes: Int
     private let kinds: [StormFaultKind]
-    /// The only node whose data is ever damaged, so that no two nodes miss the same.
+    /// The only node whose data is corrupted, so that no two nodes lose the same data.
     package let victim: Int
     private var random: SeededRandom
     private var deck: [StormFaultKind] = []
@@ -80,7 +80,7 @@ package struct StormPlan: Sendable {
         }
     }
 
-    /// As often in each doubling of `shortest`, in milliseconds.
+    /// Returns a random duration in milliseconds. Each doubling of `shortest` is equally likely.
     private mutating func length(_ shortest: UInt64, doublings: UInt64) -> UInt64 {
         let base = shortest << random.next(below: doublings)
         return base + random.next(below: base)

@@ -4,9 +4,8 @@ import Bench
 import NIOCore
 import Primitives
 
-/// Publishes to one queue with confirms at a steady rate. When its connection is lost, or when a confirm does not come
-/// and it is of the impatient kind, it connects to the next node and sends again, in order, what was not confirmed. It
-/// lives on its event loop.
+/// Publishes to one queue with confirms at a steady rate. After a lost connection, or a confirm timeout if it has one,
+/// it moves to the next node and resends unconfirmed messages in order. It lives on its event loop.
 final class StormPublisher: @unchecked Sendable {
     private struct Pending {
         let message: UInt64
@@ -14,12 +13,12 @@ final class StormPublisher: @unchecked Sendable {
         var isSettled = false
     }
 
-    /// How long every other publisher waits for a confirm before it goes elsewhere.
+    /// Every second publisher moves to the next node after this long without a confirm.
     private static let confirmTimeout = Interval.seconds(3)
-    /// More than this many ticks' messages are not made up for.
+    /// The most ticks that a delayed publisher catches up on.
     private static let maximumArrears = 5.0
     private static let ticksPerSecond = 50.0
-    /// How long nothing is sent to a queue that refused something.
+    /// The backoff after a nack.
     private static let rest = Interval.milliseconds(100)
 
     private let board: StormBoard
@@ -43,7 +42,7 @@ final class StormPublisher: @unchecked Sendable {
     private var backlog = Ring<UInt64>()
     private var allowance = 0.0
     private var isStopped = false
-    /// A queue that is full is left alone for a while.
+    /// The end of the backoff from a full queue.
     private var restsUntil = Instant.zero
 
     /// Messages, each counted once.
@@ -127,7 +126,7 @@ final class StormPublisher: @unchecked Sendable {
         let stamp = board.ledger.send(on: connection, at: now)
         body.stamp(stamp, into: buffer)
         let level = PriorityRule.level(of: StormLedger.Send(connection: connection, sequence: stamp.sequence))
-        // A channel that has just ended takes nothing; its end sees to it that the message is sent again.
+        // A channel that has just closed drops the message. The close handler schedules the resend.
         channel.publish(
             route, properties: priorities.isEmpty ? nil : priorities[level], body: UnsafeRawBufferPointer(buffer))
         pending.append(Pending(message: message, sentAt: now))
@@ -155,6 +154,6 @@ final class StormPublisher: @unchecked Sendable {
         }
     }
 
-    /// No new messages; what was sent is still seen through.
+    /// Stops publishing new messages. Unconfirmed ones are still resent.
     func stop() { isStopped = true }
 }

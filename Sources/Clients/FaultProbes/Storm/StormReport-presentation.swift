@@ -91,7 +91,6 @@ extension StormReport {
 
     private var findings: [String] { notes + problems.map { "error: " + $0 } }
 
-    /// The summary for a terminal: the result first and the verdict last.
     package var text: String {
         var lines = [TerminalText.wrap(result), ""]
         lines += details.map { TerminalText.wrap($0, indent: 2) } + ["", account.text]
@@ -99,7 +98,6 @@ extension StormReport {
         return (lines + [TerminalText.wrap(verdict)]).joined(separator: "\n")
     }
 
-    /// The report as a self-contained HTML page.
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Storm report", result: result, isClean: isClean)
         page.heading("Summary")

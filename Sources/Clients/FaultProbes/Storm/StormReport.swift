@@ -5,63 +5,57 @@ package import Primitives
 package struct StormReport: Sendable {
     package let options: StormOptions
     package var server = ServerIdentity()
-    /// Every round, in order.
     package var history: [StormRoundRecord] = []
     /// The confirms while faults were injected.
     package var timeline: StormTimeline?
-    /// How long faults were made.
+    /// How long faults were injected.
     package var seconds = 0.0
-    /// Stretches of one or two faults at a time.
+    /// Each round has one or two concurrent faults.
     package var rounds = 0
-    /// How many of each kind were made.
     package var faults: [StormFaultKind: Int] = [:]
     /// Messages that publishers sent, each counted once.
     package var messages: UInt64 = 0
     /// The counts. A message sent again on another connection counts as another one here, except in `resent`.
     package var integrity = Integrity()
-    /// Deliveries with the redelivered flag.
     package var redeliveries: UInt64 = 0
-    /// Deliveries that consumers gave back on purpose.
+    /// Deliveries that consumers requeued on purpose.
     package var returned: UInt64 = 0
     /// Sends that the broker refused; they were sent again.
     package var nacks: UInt64 = 0
-    /// Deliveries of messages whose ack had been taken over.
+    /// Deliveries after the broker had processed the ack.
     package var undone: UInt64 = 0
-    /// What broke the rule of a queue that has one.
+    /// Violations of a queue's `StormRule`.
     package var breaches: UInt64 = 0
     /// Dead letters by reason.
     package var letters: [String: UInt64] = [:]
-    /// How often the length of a queue that has a limit was looked at.
+    /// The number of length samples of queues with a limit.
     package var measurements: UInt64 = 0
-    /// How often nodes were asked to make or unmake a piece of metadata.
+    /// Requests to create or remove a metadata object.
     package var metadataSteps: UInt64 = 0
-    /// Those that got no answer, or another than yes.
+    /// Steps that timed out or failed.
     package var metadataUnanswered: UInt64 = 0
-    /// States of metadata that nobody had asked for last. What was lost with them counts as lost.
+    /// Observed states that differed from the last requested one. Messages that disappeared with them count as lost.
     package var metadataCameBack: UInt64 = 0
     /// The part of the lost messages that disappeared with a piece of metadata.
     package var metadataLost: UInt64 = 0
     /// Deliveries beyond a consumer's prefetch.
     package var excess: UInt64 = 0
-    /// Confirms that repeated an earlier one.
     package var repeatedConfirms: UInt64 = 0
-    /// Messages that stand in the queues at the end.
+    /// Messages remaining in the queues at the end.
     package var left: UInt64 = 0
     package var connectionsLost = 0
     /// The longest time a queue was without a confirm.
     package var longestOutage = Interval.zero
-    /// The queue's number.
     package var longestOutageQueue = 0
-    /// When it began.
     package var longestOutageAt = Interval.zero
-    /// The first messages that violate a promise, one line each.
+    /// The first violations, one line each.
     package var notes: [String] = []
-    /// What else went wrong: nodes that ended by themselves, scripts that failed, breaches of protocol.
+    /// Other failures: unexpected node exits, failed scripts and protocol violations.
     package var problems: [String] = []
 
     package init(options: StormOptions) { self.options = options }
 
-    /// Adds what one saw who made and unmade metadata.
+    /// Adds the results of a metadata worker.
     package mutating func add(_ register: StormRegister) {
         metadataSteps += register.steps
         metadataUnanswered += register.unanswered
@@ -74,13 +68,12 @@ package struct StormReport: Sendable {
 
     package var faultCount: Int { faults.values.reduce(0, +) }
 
-    /// The broker kept its promises, and the storm was what it should be: the exit status hangs on it.
+    /// No guarantee was violated and the storm ran as planned. The exit status depends on this.
     package var isClean: Bool {
         integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && undone == 0 && excess == 0
             && repeatedConfirms == 0 && breaches == 0 && metadataCameBack == 0 && left == 0 && problems.isEmpty
     }
 
-    /// All of it as a JSON document on one line.
     package var json: String {
         let kinds = StormFaultKind.allCases.map { ($0.rawValue, JSON.count(faults[$0] ?? 0)) }
         let document: JSON = [

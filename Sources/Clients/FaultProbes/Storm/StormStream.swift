@@ -17,7 +17,6 @@ final class StormStream: @unchecked Sendable {
     private var readers: [StreamReader] = []
     private(set) var checker: OffsetChecker
 
-    /// Returns the arguments that a stream is declared with.
     static func arguments(hasRetention: Bool) -> FieldTable {
         var arguments: FieldTable = ["x-queue-type": .string("stream")]
         guard hasRetention else { return arguments }

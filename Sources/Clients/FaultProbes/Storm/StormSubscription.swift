@@ -1,10 +1,9 @@
 import Primitives
 
-/// What one subscription was given and answered, in order.
+/// The deliveries and acknowledgements of one subscription, in order.
 ///
-/// AMQP confirms no ack, but the prefetch tells: a broker that gives a consumer its n-th message while the consumer may
-/// hold p has taken over the answers to all but the last p of those before. From then on an acked one must not come
-/// back.
+/// AMQP does not confirm acks, but the prefetch reveals them. With prefetch p, a delivery proves that the broker has
+/// processed the answers to all earlier deliveries but the last p. Acked messages among those must not be redelivered.
 package struct StormSubscription: Sendable {
     private enum Answer { case none, acknowledged, returned }
 
@@ -12,13 +11,13 @@ package struct StormSubscription: Sendable {
     private var given = Ring<(send: StormLedger.Send?, answer: Answer)>()
     /// The delivery tag of the first in `given`.
     private var firstTag: UInt64 = 1
-    /// Deliveries that came although the consumer held as many as it may.
+    /// Deliveries beyond the prefetch.
     package private(set) var excess: UInt64 = 0
 
     /// A subscription on a channel of its own. Answers are given in the order of deliveries.
     package init(prefetch: UInt16) { self.prefetch = Int(prefetch) }
 
-    /// A message came. The one comes back whose ack was taken over, as this shows.
+    /// Records a delivery. Returns the earlier send whose ack it proves to be processed, if any.
     package mutating func deliver(_ send: StormLedger.Send?) -> StormLedger.Send? {
         given.append((send, .none))
         guard given.count > prefetch, let oldest = given.popFirst() else { return nil }
@@ -32,10 +31,9 @@ package struct StormSubscription: Sendable {
         }
     }
 
-    /// The message with this tag was acked; the one comes back that it was, if it was not answered before.
+    /// Returns the send with this tag, unless it was already answered.
     package mutating func acknowledge(_ tag: UInt64) -> StormLedger.Send? { answer(tag, .acknowledged) }
 
-    /// The message with this tag was given back.
     package mutating func requeue(_ tag: UInt64) { _ = answer(tag, .returned) }
 
     private mutating func answer(_ tag: UInt64, _ answer: Answer) -> StormLedger.Send? {
@@ -46,7 +44,7 @@ package struct StormSubscription: Sendable {
         return given[index].send
     }
 
-    /// The channel was closed in order while no fault was at work: all acks were taken over. Their messages come back.
+    /// Call after a clean close without an active fault, which proves all acks processed. Returns their sends.
     package mutating func close() -> [StormLedger.Send] {
         defer { given.removeAll() }
         return given.compactMap { if case .acknowledged = $0.answer { $0.send } else { nil } }

@@ -39,7 +39,6 @@ package struct StormTimeline: Sendable {
         buckets.enumerated().map { (time(of: $0.offset), $0.element.slowest.inMilliseconds) }
     }
 
-    /// The percentiles of all confirms.
     package var summary: LatencySummary { latencies.summary }
 
     private func time(of bucket: Int) -> Double { (Double(bucket) + 0.5) * width.inSeconds }

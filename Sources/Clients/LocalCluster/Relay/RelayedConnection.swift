@@ -113,7 +113,6 @@ final class RelayedConnection {
     }
 }
 
-/// The conditions of all directions.
 struct RelayNetwork {
     var base = NetworkCondition()
     var faults: [Direction: NetworkCondition] = [:]

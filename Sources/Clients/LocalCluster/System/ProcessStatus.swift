@@ -3,7 +3,6 @@ import Glibc
 /// What proc(5) says about a process that has not exited.
 struct ProcessStatus {
     let id: pid_t
-    /// Whether a signal has stopped it.
     let isPaused: Bool
     /// Tells it from later processes with the same ID.
     private let startTime: Substring

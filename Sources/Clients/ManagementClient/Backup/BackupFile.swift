@@ -17,7 +17,7 @@ package enum BackupSection: Sendable {
     /// states of the `links`. Earlier releases ignore it.
     case end(messages: UInt64, notes: Bytes)
 
-    /// As the file names it.
+    /// The section's type code in the file.
     fileprivate var kind: UInt8 {
         switch self {
         case .definitions: 1
@@ -31,7 +31,7 @@ package enum BackupSection: Sendable {
     }
 }
 
-/// Why a file is no backup, or cannot be written.
+/// Why a backup file is invalid or cannot be written.
 package struct BackupFailure: Error, CustomStringConvertible {
     package let description: String
 }
@@ -54,9 +54,9 @@ package struct BackupFile {
     package private(set) var checksum: UInt32 = 0
     private var version = BackupFile.versions.lowerBound
 
-    /// Where a backup to this path goes: a link's target.
+    /// Resolves a symbolic link to the path that the backup is written to.
     ///
-    /// - Throws: for what is there and no file, such as a device.
+    /// - Throws: if the path exists and is not a regular file.
     static func target(_ path: String) throws(BackupFailure) -> String {
         let path = URL(fileURLWithPath: path).resolvingSymlinksInPath().path
         let type = try? FileManager.default.attributesOfItem(atPath: path)[.type] as? FileAttributeType
@@ -64,8 +64,8 @@ package struct BackupFile {
         return path
     }
 
-    /// Begins a file beside the one that it is to replace. No other backup writes to it, and it is its owner's alone:
-    /// messages and hashes of passwords are in it.
+    /// Creates a unique temporary file next to `target`. Only its owner has access, because it holds messages and
+    /// password hashes.
     package init(beside target: String) throws(BackupFailure) {
         var name = Array("\(target).partial-XXXXXX".utf8CString)
         let descriptor = mkstemp(&name)
@@ -180,7 +180,7 @@ package struct BackupFile {
         }
     }
 
-    /// Gives a finished file its name, in the place of another, and has the disk know it.
+    /// Renames a finished file durably, replacing any file at `path`.
     static func move(_ partial: String, to path: String) throws(BackupFailure) {
         let folder = open(URL(fileURLWithPath: path).deletingLastPathComponent().path, O_RDONLY)
         defer { if folder >= 0 { close(folder) } }
@@ -189,7 +189,7 @@ package struct BackupFile {
         }
     }
 
-    /// Everything is on the disk.
+    /// Syncs the file to disk.
     package func finish() throws(BackupFailure) {
         do {
             try handle.synchronize()

@@ -26,7 +26,6 @@ package struct BackupSummary: Hashable, Sendable {
     package var lacksMessages = false
 }
 
-/// How much of MQTT a backup holds.
 package struct MQTTContents: Hashable, Sendable {
     package private(set) var sessions: Int64 = 0
     package private(set) var queued: Int64 = 0
@@ -51,7 +50,7 @@ package struct ClusterBackup: Sendable {
     /// - Parameter client: of any node, as an administrator.
     package init(_ client: ManagementClient) { self.client = client }
 
-    /// How many images of a queue may be lost, with their leaders mostly.
+    /// How often a queue's image may be lost during a backup, usually because its leader changed.
     private static let imageLimit = 5
 
     // MARK: Out
@@ -79,7 +78,7 @@ package struct ClusterBackup: Sendable {
         let definitions = try await client.retrying { try await client.definitions(of: nil, isCurrent: true) }
         try file.append(.definitions(Bytes("\(definitions)")))
         let links = try await LinkBackup(client: client).read()
-        // Queues with names of the server's are not defined anew, as their clients declare others.
+        // Server-named queues are not restored, because their clients declare new ones.
         let queues = try await listed((definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) })
             .filter(\.isReplicatedQueue)
         var summary = BackupSummary()
@@ -117,7 +116,7 @@ package struct ClusterBackup: Sendable {
         var queues = try await client.list(["queues"]).filter { queue in
             QualifiedQueue(queue).map { missing.remove($0) != nil } ?? false
         }
-        // A list is read in parts, and what is deleted in between moves the others.
+        // The list is paginated, so a concurrent deletion can make it skip a queue.
         for queue in defined where missing.contains(queue) {
             do {
                 queues.append(try await client.retrying { try await client.get(queue.path, query: Queries.current) })
@@ -154,7 +153,7 @@ package struct ClusterBackup: Sendable {
                 await client.passOver()
                 guard ContinuousClock.now < deadline, images < ClusterBackup.imageLimit else { throw failure }
             }
-            // Two backups that take each other's images away must not go on in step.
+            // Jitter keeps two concurrent backups from repeatedly evicting each other's images.
             try await Task.sleep(for: ManagementClient.pause * Int.random(in: 1...1 + images * 5))
         }
     }
@@ -282,7 +281,7 @@ package struct ClusterBackup: Sendable {
                 summary.omissions += try await LinkBackup(client: client).restore(links, parameters: parameters)
             }
         }
-        // Whoever restores needs his password up to here.
+        // Import the restoring user last, because that may change the password in use.
         if let own { _ = try await client.take(Array("\(["users": [own]] as JSON)".utf8), into: nil) }
         return summary
     }

@@ -1,7 +1,6 @@
 package import ManagementFormat
 import Topology
 
-/// Which queue of which virtual host.
 package struct QualifiedQueue: Hashable, Sendable, CustomStringConvertible {
     package let vhost: String
     package let name: String
@@ -22,9 +21,8 @@ package struct QualifiedQueue: Hashable, Sendable, CustomStringConvertible {
     fileprivate var resource: TopologyResource { .queue(name, vhost: vhost) }
 }
 
-/// Queues in the order in which a backup copies them: each before those that get its dead letters. Then a message that
-/// goes from one to the other meanwhile is in the backup twice, and not missing. Where queues send each other their
-/// dead letters there is no such order, and one may be missing.
+/// Orders queues for a backup so that each precedes its dead-letter targets. A message that is dead-lettered during the
+/// backup is then duplicated instead of lost. In a dead-letter cycle no such order exists, and a message may be missed.
 package struct DeadLetterOrder {
     private var routes: [TopologyResource: [TopologyResource]] = [:]
 
@@ -36,7 +34,7 @@ package struct DeadLetterOrder {
         }
         for exchange in definitions["exchanges"]?.array ?? [] {
             guard let vhost = exchange["vhost"]?.string, let name = exchange["name"]?.string else { continue }
-            // Whichever policy is in force: one way more than there is does no harm.
+            // Policy priorities are ignored, because an extra edge is harmless.
             let named = policies.filter { policy in
                 policy["vhost"]?.string == vhost && PermissionPattern(policy["pattern"]?.string ?? "").matches(name)
             }.map { $0["definition"]?["alternate-exchange"] }
@@ -69,8 +67,8 @@ package struct DeadLetterOrder {
             wanted.append(id)
             if let target = DeadLetterOrder.target(of: queue, at: id) { routes[id.resource] = [target] }
         }
-        // Depth first, each place behind all that it leads to; backwards, so that queues without dead letters stay in
-        // their order.
+        // A depth-first post-order traversal. It runs backwards, so that queues without dead-letter targets keep their
+        // order.
         var left: [TopologyResource] = []
         var seen: Set<TopologyResource> = []
         for queue in wanted.reversed() {

@@ -1,9 +1,9 @@
 extension ManagementClient {
-    /// How long a queue may give nothing to a backup, or take nothing from it.
+    /// How long a backup or restore retries a queue that makes no progress.
     static let retryTimeout = Duration.seconds(60)
     static let pause = Duration.milliseconds(200)
 
-    /// Repeats a request, at the next node, while the answer is that it cannot be done now.
+    /// Retries a request on the next node while it fails with a transient error.
     nonisolated func retrying<Answer>(_ ask: () async throws -> Answer) async throws -> Answer {
         let deadline = ContinuousClock.now + ManagementClient.retryTimeout
         while true {

@@ -1,12 +1,12 @@
 import ManagementFormat
 
-/// Clients that ask one node each. Who and where the nodes are is asked once.
+/// One client per node. Node names and addresses are cached.
 struct NodeClients {
     /// Asks any node.
     private let client: ManagementClient
     /// By the names of their nodes.
     private var clients: [String: ManagementClient] = [:]
-    /// A node may have ceased to lead what it is asked for, and who leads then answers sooner.
+    /// A silent node may have lost leadership, in which case the new leader answers sooner.
     private static let silenceLimit = Duration.seconds(30)
 
     init(_ client: ManagementClient) { self.client = client }
@@ -30,8 +30,8 @@ struct NodeClients {
         return node
     }
 
-    /// A node is best asked where the user has reached it: the address that it gives itself may be behind a proxy, or
-    /// take another protocol.
+    /// Prefers the addresses that the user gave. A node's advertised address may be behind a proxy or use another
+    /// protocol.
     private mutating func findNodes() async throws(ManagementFailure) {
         for node in try await client.get(["nodes"]).array ?? [] {
             guard let name = node["name"]?.string, let address = node["management_address"]?.string else { continue }

@@ -7,7 +7,6 @@ struct StreamBackup {
     private let queue: QualifiedQueue
     private let client: ManagementClient
 
-    /// What has been written of one stream.
     private struct Written {
         var end: UInt64 = 0
         var messages: UInt64 = 0

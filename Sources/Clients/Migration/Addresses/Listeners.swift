@@ -28,7 +28,6 @@ package struct Listeners: Sendable {
         }.sorted { ($0.node, $0.port) < ($1.node, $1.port) }
     }
 
-    /// Whether any node listens for a protocol, such as `stomp`.
     func has(_ name: String) -> Bool { listeners.contains { $0.name == name } }
 
     /// Whether an AMQP listener of this cluster is at the address.

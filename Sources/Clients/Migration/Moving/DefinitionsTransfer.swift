@@ -63,7 +63,6 @@ package struct DefinitionsTransfer: Sendable {
 
     package var isEmpty: Bool { missing.isEmpty }
 
-    /// The document to import.
     package var document: JSON { .object(missing.mapValues { .array($0) }) }
 
     /// Such as `users: 2, queues: 50`.

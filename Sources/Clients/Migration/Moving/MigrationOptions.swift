@@ -1,11 +1,9 @@
-/// What the operator can choose about a migration.
 package struct MigrationOptions: Sendable {
     package var selection: Selection
     /// The addresses that the shovels connect to. If this is empty, they are derived from RabbitMQ's listeners.
     package var sources: [SourceAddress] = []
     /// The addresses at which the command reads streams. If this is empty, they are derived too.
     package var streamSources: [StreamAddress] = []
-    /// Whether the messages of streams are copied.
     package var copiesStreams = true
     /// The names whose stored offsets and publisher sequences are asked for where RabbitMQ does not list them.
     package var streamClients: [String] = []

@@ -13,7 +13,6 @@ package struct MigrationProgress: Sendable {
     private let shovels: Int
     /// One line for each queue that is not being moved, with the reason.
     let problems: [String]
-    /// The number of streams that the migration copies.
     private let streamCount: Int
     private let completeStreams: Int
     private let remainingOffsets: Int64
@@ -68,7 +67,6 @@ package struct MigrationProgress: Sendable {
     }
 
     package var isDrained: Bool { phase == .drained }
-    /// Whether there are queues for shovels to move.
     var hasQueues: Bool { queues > 0 }
     package var phaseName: String { phase.rawValue }
 
@@ -103,7 +101,6 @@ package struct MigrationProgress: Sendable {
         }
     }
 
-    /// The lines below the headline.
     package var details: [String] {
         var lines = problems.indented(limit: MigrationProgress.listLimit)
         if !clients.isEmpty {

@@ -3,7 +3,6 @@ import ManagementFormat
 
 /// Performs the steps of `warren migrate`. It keeps nothing that a later run would need.
 package struct Migrator: Sendable {
-    /// What the operator is told while a step runs.
     package enum Event: Sendable {
         case notice(String)
         case progress(MigrationProgress)

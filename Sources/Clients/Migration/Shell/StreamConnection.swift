@@ -5,7 +5,6 @@ import Primitives
 import StreamLog
 import StreamProtocol
 
-/// Why a stream of RabbitMQ cannot be read.
 struct StreamFailure: Error, CustomStringConvertible {
     let description: String
 
@@ -15,7 +14,6 @@ struct StreamFailure: Error, CustomStringConvertible {
 /// A stream protocol connection to RabbitMQ that only reads. It has one subscription at most, and reads the socket only
 /// on demand, so a slow Warren holds RabbitMQ back. After an error, the owner has to close it.
 actor StreamConnection {
-    /// What a subscription delivers.
     enum Delivery {
         case chunk(StreamChunk)
         /// RabbitMQ has sent all chunks that it has, or that the credit allowed.

@@ -15,7 +15,6 @@ actor StreamCopier {
         case finish
     }
 
-    /// What this run knows about a stream.
     private struct Known {
         /// This run has imported the stream, so no publisher has read a sequence from it before.
         var isNew = false

@@ -1,4 +1,3 @@
-/// What the command has found out about one stream of RabbitMQ.
 package struct StreamProgress: Equatable, Sendable {
     package enum State: Equatable, Sendable {
         /// The messages stay on RabbitMQ for this reason. The stream on Warren starts far beyond RabbitMQ's offsets.

@@ -87,6 +87,5 @@ package struct PasswordHash: Hashable, Sendable {
         return difference == 0
     }
 
-    /// Whether `password` has this hash.
     package func verify(_ password: String) -> Bool { verify(Array(password.utf8)) }
 }

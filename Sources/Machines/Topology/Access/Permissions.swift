@@ -15,11 +15,8 @@ package enum PermissionKind: String, Hashable, Sendable, CaseIterable, CustomStr
 package struct Permissions: Hashable, Sendable {
     package let user: String
     package let vhost: String
-    /// What may be created, deleted and altered.
     package let configure: PermissionPattern
-    /// What may be written to.
     package let write: PermissionPattern
-    /// What may be read from.
     package let read: PermissionPattern
 
     package init(user: String, vhost: String, configure: String, write: String, read: String) {
@@ -95,7 +92,6 @@ package struct PermissionPattern: Hashable, Sendable {
         return pattern
     }
 
-    /// Whether the pattern occurs in `name`.
     package func matches(_ name: String) -> Bool {
         switch program {
         case .everything: true

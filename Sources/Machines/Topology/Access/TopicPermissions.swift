@@ -70,7 +70,6 @@ extension Topology {
     package var topicPermissions: [TopicPermissions] { sorted(box.state.users).flatMap(\.sortedTopics) }
 }
 
-/// Identifies an exchange by virtual host and name.
 struct ExchangeKey: Hashable, Sendable {
     let vhost: Bytes
     let exchange: Bytes

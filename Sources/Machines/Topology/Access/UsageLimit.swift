@@ -10,7 +10,6 @@ package enum UsageLimit: String, Hashable, Sendable, CaseIterable {
     case queues = "max-queues"
 }
 
-/// Whose usage is limited.
 package enum UsageOwner: Hashable, Sendable {
     case virtualHost(String)
     case user(String)

@@ -98,7 +98,6 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// Subscriptions to JMS topics can have selectors.
     case topicSelectors = "topic_selectors"
 
-    /// The level that enables the feature.
     package var level: FeatureLevel {
         switch self {
         case .membership, .passwordAlgorithms: FeatureLevel(known: 2)
@@ -203,7 +202,6 @@ extension Topology {
     /// and this release must not use them.
     package var featureLevel: FeatureLevel { box.state.featureLevel }
 
-    /// Whether the cluster has reached the feature's level.
     package func isEnabled(_ feature: ClusterFeature) -> Bool { feature.level <= featureLevel }
 }
 

@@ -26,7 +26,6 @@ extension Topology {
         return federationName(configured: configured)
     }
 
-    /// Whether any virtual host has a federation upstream.
     private var hasUpstreams: Bool {
         let upstream = TopologyValue.string(LinkParameter.Component.upstream.rawValue)
         return box.state.parameters.values.contains {

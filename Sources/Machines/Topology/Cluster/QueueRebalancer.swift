@@ -3,7 +3,6 @@ package import Primitives
 /// Rebalances replicated queues over nodes with as few moves as needed. Afterwards replica counts differ by at most
 /// one, as far as group sizes allow, and leaders are spread evenly, as far as memberships allow.
 package struct QueueRebalancer: Sendable {
-    /// A membership change for one queue.
     package struct Move: Hashable, Sendable {
         package let queue: UInt64
         /// Sorted.
@@ -20,7 +19,6 @@ package struct QueueRebalancer: Sendable {
             basis = .queueMembers(queue.id, revision: queue.membershipRevision)
         }
 
-        /// The metadata command that performs the move.
         package var command: TopologyCommand { .setQueueMembers(queue, members, preferredLeader: preferredLeader) }
     }
 
@@ -31,7 +29,6 @@ package struct QueueRebalancer: Sendable {
     private let sizes: [Int]
     private var members: [[NodeID]]
     private var leaders: [NodeID]
-    /// The number of replicas on each node.
     private var replicas: [NodeID: Int] = [:]
     private var leads: [NodeID: Int] = [:]
 

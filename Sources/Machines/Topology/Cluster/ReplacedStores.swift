@@ -9,7 +9,6 @@ package import Primitives
 /// The high-water mark of a node's log, as reported to its peers.
 package struct StoreHighWaterMark: Hashable, Sendable {
     package var node: NodeID
-    /// The data directory that the log is in.
     package var store: StoreID
     /// The incarnation that reported it.
     package var incarnation: Incarnation
@@ -25,7 +24,6 @@ package struct StoreHighWaterMark: Hashable, Sendable {
 }
 
 extension Topology {
-    /// Whether this data directory was replaced by another.
     package func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
         let stores = stores(of: node)
         return stores.last?.store != store && stores.contains { $0.store == store }

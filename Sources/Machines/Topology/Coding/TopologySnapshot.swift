@@ -12,7 +12,6 @@ package import Primitives
 // (`StoreHighWaterMark`), and the replaced stores that may rejoin (store, varint count, u64 queue ids).
 
 extension Topology {
-    /// Appends the state in its canonical bytes.
     package func encodeSnapshot(into writer: inout ByteWriter) { state.encode(into: &writer) }
 
     /// Restores a state. Throws `DecodingFailure` for anything that is not exactly one snapshot.

@@ -19,7 +19,6 @@ package enum TopologyCommand: Hashable, Sendable {
     case deleteUser(String)
     /// Sets what a user may do in a virtual host; both must exist.
     case setPermissions(user: String, vhost: String, configure: String, write: String, read: String)
-    /// Takes the user's access to the virtual host away.
     case clearPermissions(user: String, vhost: String)
 
     /// Sets what a user may do with the keys of a topic exchange; user and virtual host must exist.
@@ -82,9 +81,7 @@ package enum TopologyCommand: Hashable, Sendable {
 
 /// The defaults of a new cluster.
 package struct TopologyBootstrap: Hashable, Sendable {
-    /// The virtual host to create.
     package var vhost: String
-    /// The user to create.
     package var user: UserRecord
     package var configure: String
     package var write: String

@@ -97,7 +97,6 @@ package enum TopologyChange: Hashable, Sendable {
     case userDeleted(String)
     /// Permissions were created or replaced.
     case permissionsSet(Permissions)
-    /// The user no longer has access to the virtual host.
     case permissionsCleared(user: String, vhost: String)
     /// Topic permissions were created or replaced.
     case topicPermissionsSet(TopicPermissions)
@@ -109,7 +108,6 @@ package enum TopologyChange: Hashable, Sendable {
     case linksChanged
     /// A new member, or new addresses of one.
     case nodeRegistered(NodeRecord)
-    /// A node was taken out of the cluster.
     case nodeForgotten(NodeID)
     /// A node's data directory was lost, and this one has taken its place.
     case storeReplaced(NodeID, by: StoreID)
@@ -117,16 +115,13 @@ package enum TopologyChange: Hashable, Sendable {
     case storeRetired(NodeID, StoreID)
     /// A new incarnation was first seen. The deletions of the node's transient queues follow.
     case nodeIncarnation(NodeID, Incarnation)
-    /// The features up to this level are now enabled.
     case featureLevelRaised(FeatureLevel)
     /// A snapshot replaced the state, so anything cached from the old state may be invalid.
     case replaced
 }
 
-/// What applying one request did.
 package struct TopologyApplied: Hashable, Sendable {
     package let request: TopologyRequestID
-    /// The result for the proposer.
     package let outcome: TopologyOutcome
     package let changes: [TopologyChange]
 

@@ -25,7 +25,7 @@ package struct TopologyRequestID: Hashable, Sendable {
 /// Layout, little-endian, version 1: varint length of what follows; u8 version, u16 node, u32 incarnation, u64 counter,
 /// u8 command, its fields.
 package struct TopologyRequest: Hashable, Sendable {
-    /// The maximum size of an encoded request, in bytes.
+    /// In encoded bytes.
     package static let sizeLimit = 1 << 19
     static let version: UInt8 = 1
 

@@ -8,14 +8,11 @@ package enum PolicyKind: UInt8, Hashable, Sendable, CaseIterable {
 
 /// What a policy can apply to: RabbitMQ's `apply-to`.
 package enum PolicyScope: String, Hashable, Sendable, CaseIterable {
-    /// Queues and exchanges.
     case all
-    /// Queues of all types.
     case queues
     case classicQueues = "classic_queues"
     case quorumQueues = "quorum_queues"
     case streams
-    /// Exchanges of all types.
     case exchanges
 }
 

@@ -2,7 +2,6 @@ import Primitives
 
 /// A policy setting, with RabbitMQ's name, value type and error wording.
 struct PolicySetting: Sendable {
-    /// The values that a setting accepts.
     enum Values: Sendable {
         /// An AMQP short string.
         case name

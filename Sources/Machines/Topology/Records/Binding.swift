@@ -35,7 +35,6 @@ package struct Binding: Hashable, Sendable {
         self.arguments = arguments
     }
 
-    /// Creates a binding with a string as its routing key.
     package init(
         vhost: String, source: String, destination: BindingDestination, routingKey: String,
         arguments: TopologyArguments = [:]

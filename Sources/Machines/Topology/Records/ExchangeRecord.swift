@@ -1,4 +1,3 @@
-/// The exchange types built in.
 package enum ExchangeType: String, Hashable, Sendable, CaseIterable {
     /// Routes by exact match of the routing key.
     case direct

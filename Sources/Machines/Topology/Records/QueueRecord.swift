@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Where a queue lives.
 package enum QueuePlacement: Hashable, Sendable {
     /// Replicated on `members` (1...31 nodes, sorted, no duplicates); `preferredLeader`, one of them, campaigns first.
     case quorum(members: [NodeID], preferredLeader: NodeID)
@@ -24,7 +23,6 @@ package struct ConnectionOwner: Hashable, Sendable {
     }
 }
 
-/// What a client asks of `queue.declare`.
 package struct QueueDeclaration: Hashable, Sendable {
     package var vhost: String
     /// 1...255 bytes.
@@ -72,7 +70,6 @@ package struct QueueRecord: Hashable, Sendable {
     package var vhost: String { declaration.vhost }
     package var name: String { declaration.name }
     package var durable: Bool { declaration.durable }
-    /// Whether the queue is deleted when its last consumer leaves.
     package var autoDelete: Bool { declaration.autoDelete }
     /// As the client sent them.
     package var arguments: TopologyArguments { declaration.arguments }
@@ -93,6 +90,5 @@ package struct QueueRecord: Hashable, Sendable {
         return ConnectionOwner(node: node, incarnation: incarnation, connection: connection)
     }
 
-    /// Whether one connection alone may use it.
     package var isExclusive: Bool { exclusiveOwner != nil }
 }

@@ -23,11 +23,8 @@ struct ChoosingTable: Sendable {
         /// `x-consistent-hash`: weighted rendezvous hashing. Adding or removing a binding moves only the keys that it
         /// gains or had, and every node makes the same choice.
         case consistentHash(HashSource)
-        /// `x-modulus-hash`.
         case modulusHash
-        /// `x-random`.
         case random
-        /// `x-local-random`.
         case localRandom
     }
 

@@ -1,6 +1,5 @@
 package import Primitives
 
-/// What a router can send to.
 package enum RouterDestination: Hashable, Sendable {
     case queue(GroupID)
     /// Slot of an exchange in the same router.

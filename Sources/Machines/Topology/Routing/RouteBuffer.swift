@@ -51,8 +51,6 @@ package struct RouteBuffer: Sendable {
     var step: UInt64 = 0
     var random: SeededRandom
 
-    /// Creates an empty buffer.
-    ///
     /// - Parameters:
     ///   - seed: the seed for exchanges that route at random.
     ///   - node: the node that receives the messages, for `x-local-random` exchanges.

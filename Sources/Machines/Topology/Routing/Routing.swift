@@ -7,7 +7,6 @@ struct Routing: Sendable {
     private var slots: [Bytes: Int] = [:]
     private var lastSerial: UInt64 = 0
 
-    /// Compiles the routing of a whole state.
     init(_ state: TopologyState) {
         for host in state.sortedHosts {
             let router = add(host.record.name)
@@ -21,7 +20,6 @@ struct Routing: Sendable {
         }
     }
 
-    /// A handle on the virtual host of this name.
     func ref(_ name: String) -> VirtualHostRef? {
         guard let slot = slots[Bytes(name)], let router = routers[slot] else { return nil }
         return VirtualHostRef(slot: UInt32(slot), serial: router.serial)

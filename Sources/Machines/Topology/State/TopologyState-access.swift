@@ -1,7 +1,5 @@
 import Primitives
 
-// Virtual hosts, users and permissions.
-
 extension TopologyState {
     mutating func bootstrap(_ bootstrap: TopologyBootstrap, _ changes: inout [TopologyChange]) -> TopologyOutcome {
         guard !isBootstrapped else { return .done }

@@ -1,8 +1,6 @@
 import HashTreeCollections
 import Primitives
 
-// Exchanges and bindings.
-
 extension TopologyState {
     mutating func declareExchange(
         _ record: ExchangeRecord, at time: WallTime, _ changes: inout [TopologyChange]

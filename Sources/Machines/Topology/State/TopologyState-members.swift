@@ -1,8 +1,6 @@
 import HashTreeCollections
 import Primitives
 
-// Cluster membership and queue membership.
-
 extension QueuePlacement {
     /// Drops the nodes that left the cluster while the declaration was in flight; nil if none remain.
     func filter(_ isMember: (NodeID) -> Bool) -> QueuePlacement? {

@@ -1,8 +1,6 @@
 import HashTreeCollections
 import Primitives
 
-// Queues and the nodes that own the transient ones.
-
 extension TopologyState {
     mutating func declareQueue(
         _ declaration: QueueDeclaration, at time: WallTime, _ changes: inout [TopologyChange]

@@ -32,13 +32,11 @@ struct TopologyState: Sendable {
     /// RabbitMQ's global parameters.
     var parameters: [Bytes: GlobalParameter] = [:]
     var nodes: [NodeID: NodeRecord] = [:]
-    /// The latest incarnation of each node.
     var incarnations: [NodeID: Incarnation] = [:]
     /// The data directories of each node, oldest first; `gone` marks a removal from the cluster. No list is empty.
     var stores: [NodeID: [StoreRecord]] = [:]
     /// The applied requests of each node's latest incarnation.
     var requests: [NodeID: AppliedRequests] = [:]
-    /// The high-water mark of each node's log.
     var highWaterMarks: [NodeID: StoreHighWaterMark] = [:]
     /// Replaced data directories that may rejoin, with the queues that may depend on them. No set is empty.
     var replaced: [StoreID: Set<UInt64>] = [:]

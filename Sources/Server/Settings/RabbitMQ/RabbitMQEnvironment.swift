@@ -72,7 +72,6 @@ struct RabbitMQEnvironment {
         ("DEFAULT_P*", "did you mean RABBITMQ_DEFAULT_PASS?"), ("DEFAULT_U*", "did you mean RABBITMQ_DEFAULT_USER?"),
     ]
 
-    /// A warning for each variable that nothing has used.
     var warnings: [String] {
         values.keys.sorted().map { name in
             let hint = RabbitMQEnvironment.hints.first { $0.names.matches(name) }.map { "; \($0.hint)" }

@@ -2,12 +2,11 @@ import AMQPClient
 import Bench
 import Primitives
 
-/// Makes and unmakes one piece of metadata, each time through another node, and sees whether it stays as the last step
-/// left it. Steps are taken in order. When nobody can say whether one will still take effect, another object of a new
-/// name takes the place.
+/// Repeatedly creates and removes one metadata object, each time through another node, and checks that it stays as the
+/// last step left it. Steps run sequentially. If a step's outcome stays unknown, the worker switches to a new object.
 actor MetadataWorker {
-    /// When a node does not answer for so long, others are asked what became of the step. A command that the node then
-    /// repeats for itself finds what was done meanwhile.
+    /// After this time, other nodes are asked for the step's outcome. If the silent node then retries its command, the
+    /// retry races with the later steps.
     private static let stepTimeout = Interval.milliseconds(500)
     private static let setupSeconds: UInt64 = 15
 
@@ -15,22 +14,22 @@ actor MetadataWorker {
     private let subjects: @Sendable (String) -> any StormSubject
     private let id: String
     private var random: SeededRandom
-    /// The one that was asked last.
+    /// The node that received the last request.
     private var node: Int
 
     private var subject: any StormSubject
     private var predecessors: [any StormSubject] = []
     private var register: StormRegister
     private var makings: UInt64 = 0
-    /// What fails after it is not tried again.
+    /// Failed requests are not retried after this time.
     private var deadline = Instant.distantFuture
     private var isOver = false
     private var rounds: Task<Void, Never>?
 
     /// - Parameters:
-    ///   - subjects: what to make, by the name that it gets.
-    ///   - id: unique; names begin with it.
-    ///   - node: where to begin, from 1.
+    ///   - subjects: returns the object to test for a given name.
+    ///   - id: a unique prefix for object names.
+    ///   - node: the first node to use, from 1.
     init(
         nodes: StormNodes, subjects: @escaping @Sendable (String) -> any StormSubject, id: String, node: Int,
         seed: UInt64, start: Instant
@@ -45,7 +44,7 @@ actor MetadataWorker {
         register = StormRegister(name: first.name, start: start)
     }
 
-    /// Makes the first object, and goes on by itself until `finish`.
+    /// Creates the first object, and continues in the background until `finish`.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func start() async throws {
@@ -62,14 +61,14 @@ actor MetadataWorker {
         rounds = Task { await self.playRounds(isKnown) }
     }
 
-    /// Ends the rounds with a last look, and removes all that was made.
+    /// Stops after a final check, and removes all objects.
     ///
-    /// - Parameter seconds: how long nodes are asked that do not answer.
+    /// - Parameter seconds: how long to retry unresponsive nodes.
     func finish(within seconds: Double) async -> StormRegister {
         isOver = true
         deadline = .now() + Interval(inSeconds: seconds)
         await rounds?.value
-        // A step that took effect late has made some of them again.
+        // A delayed step may have recreated an earlier object.
         for subject in predecessors + [subject] { try? await retry { try await subject.remove($0) } }
         predecessors = []
         return register
@@ -87,10 +86,10 @@ actor MetadataWorker {
         }
     }
 
-    /// False, here and below: nothing can be expected of the object any more.
+    /// This method and those below return false if the object's state is no longer predictable.
     private func playRound() async throws -> Bool {
         guard try await perform(.unmake) else { return false }
-        // The other half of the time a command that is repeated at once meets its successor's work.
+        // Pause only half of the time, so that an immediate retry can also race with the next step.
         if random.oneIn(2) {
             try await rest(doublings: 2)
             guard try await readState() else { return false }
@@ -130,11 +129,11 @@ actor MetadataWorker {
         return true
     }
 
-    /// Asks one node for a step, and others what became of it when it does not answer.
+    /// Sends a step to one node. If that node does not answer, asks the others for the outcome.
     private func perform(_ step: StormStep) async throws -> Bool {
         let subject = subject
         register.ask(for: subject.state(after: step))
-        // Who cannot be reached was not asked.
+        // A failed connection attempt has sent nothing, so another node can be tried.
         let isAnswered = try await reach { client in
             await succeeds(within: MetadataWorker.stepTimeout) { try await subject.perform(step, client) }
         }
@@ -155,7 +154,7 @@ actor MetadataWorker {
         return register.see(seen, messages: count, at: .now()) == .expected
     }
 
-    /// From 100 ms on, as often in each doubling.
+    /// Sleeps for a random time of at least 100 ms. Each doubling of that time is equally likely.
     private func rest(doublings: UInt64) async throws {
         let base: UInt64 = 100 << random.next(below: doublings)
         try await pause(seconds: Double(base + random.next(below: base)) / 1_000)
@@ -163,14 +162,14 @@ actor MetadataWorker {
 
     // MARK: Nodes
 
-    /// Has one node after the other try, once it knows all that was confirmed before, until one does it.
+    /// Tries the nodes in turn until `work` succeeds. Each node first catches up with all confirmed changes.
     private func retry<Value: Sendable>(
         _ work: @escaping @Sendable (StormConnection) async throws -> Value
     ) async throws -> Value {
         try await reach { client in
             try await client.catchUp()
             let value = try await work(client)
-            // A process that took its place meanwhile may have known less.
+            // This fails if the node has restarted meanwhile, in which case its answer may be stale.
             try await client.channel.close()
             return value
         }
@@ -192,7 +191,7 @@ actor MetadataWorker {
     }
 }
 
-/// Whether `work` ends in time and without an error. It is left to itself when it takes longer.
+/// Whether `work` succeeds in time. It is not cancelled if it takes longer.
 private func succeeds(within time: Interval, _ work: @escaping @Sendable () async throws -> Void) async -> Bool {
     let (ends, end) = AsyncStream.makeStream(of: Bool.self)
     let clock = Task {

@@ -2,11 +2,10 @@ import Bench
 import NIOCore
 import Primitives
 
-/// All who change metadata while a storm rages.
+/// The clients that change metadata during a storm.
 struct MetadataWorkers: Sendable {
     private let workers: [MetadataWorker]
 
-    /// - Parameter run: a number of this run.
     init(options: StormOptions, run: UInt32, eventLoop: any EventLoop) {
         var kinds: [@Sendable (String) -> any StormSubject] = []
         if let management = options.management {
@@ -24,7 +23,7 @@ struct MetadataWorkers: Sendable {
         }
     }
 
-    /// Begins, and returns once everything is there for the first time.
+    /// Starts the workers, and returns once each has created its first object.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func open() async throws {
@@ -34,9 +33,9 @@ struct MetadataWorkers: Sendable {
         }
     }
 
-    /// Ends all, with a last look, and leaves nothing behind.
+    /// Stops the workers after a final check, and removes their objects.
     ///
-    /// - Parameter seconds: how long nodes are asked that do not answer.
+    /// - Parameter seconds: how long to retry unresponsive nodes.
     func close(within seconds: Double) async -> [StormRegister] {
         await withTaskGroup(of: StormRegister.self) { group in
             for worker in workers { group.addTask { await worker.finish(within: seconds) } }

@@ -1,7 +1,7 @@
 import AMQPClient
 
-/// A queue that is bound to an exchange with one key, and unbound. When its unbinding takes effect a second time,
-/// messages find no queue any more.
+/// A queue that is repeatedly bound and unbound with one key. An unbind that is applied twice makes messages
+/// unroutable.
 struct StormBinding: StormSubject {
     private static let key = "key"
     private static let messages = 5
@@ -33,7 +33,7 @@ struct StormBinding: StormSubject {
         guard try await client.publish(Self.messages, to: queue, key: Self.key) == Self.messages else {
             throw InconclusiveAnswer("messages to '\(queue)' were returned as unroutable")
         }
-        // Those of earlier rounds are still there.
+        // The queue still holds the messages of earlier rounds.
         return try await count(client)
     }
 

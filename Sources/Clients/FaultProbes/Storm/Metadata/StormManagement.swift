@@ -1,17 +1,16 @@
-/// What a storm changes and reads of a broker's metadata over HTTP, as AMQP has no words for it. Each call asks one
-/// node, numbered from 1, and asks it once. An error says that it refused or gave no answer, not that nothing happened.
+/// Metadata operations that need HTTP because AMQP lacks them. Each call sends one request to one node, numbered from
+/// 1. After an error, the change may still have been applied.
 package struct StormManagement: Sendable {
-    /// What a node is asked to change.
     package enum Change: Hashable, Sendable {
-        /// A virtual host gets this description, and is made if there is none of the name.
+        /// Creates the virtual host or updates its description.
         case putVirtualHost(String, description: String)
-        /// Refused where the node knows none of the name.
+        /// Fails if the node does not know the virtual host.
         case deleteVirtualHost(String)
         /// The user may do everything in the virtual host.
         case permit(user: String, virtualHost: String)
-        /// The queue that has the policy's name holds at most so many messages.
+        /// Limits the length of the queue that has the policy's name.
         case putPolicy(String, virtualHost: String, maxLength: UInt64)
-        /// Refused where the node knows none of the name.
+        /// Fails if the node does not know the policy.
         case deletePolicy(String, virtualHost: String)
     }
 
@@ -20,9 +19,9 @@ package struct StormManagement: Sendable {
     let maxLength: @Sendable (_ policy: String, _ virtualHost: String, _ node: Int) async throws -> UInt64?
 
     /// - Parameters:
-    ///   - change: returns once the node has made the change.
-    ///   - description: of a virtual host as the node has it; nil for none of the name.
-    ///   - maxLength: of a policy as the node has it; nil for none of the name.
+    ///   - change: returns once the node has applied the change.
+    ///   - description: reads a virtual host's description from a node; nil if the host does not exist.
+    ///   - maxLength: reads a policy's limit from a node; nil if the policy does not exist.
     package init(
         change: @escaping @Sendable (_ change: Change, _ node: Int) async throws -> Void,
         description: @escaping @Sendable (_ virtualHost: String, _ node: Int) async throws -> String?,

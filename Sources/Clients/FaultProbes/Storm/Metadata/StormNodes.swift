@@ -4,7 +4,7 @@ import Bench
 import NIOCore
 import Primitives
 
-/// The nodes as who changes metadata reaches them: by short connections, each to one of them.
+/// Opens short-lived connections to individual nodes for the metadata workers.
 struct StormNodes: Sendable {
     private static let connectTimeout: Int64 = 1_000
     /// A node that is cut off answers late or never.
@@ -14,9 +14,9 @@ struct StormNodes: Sendable {
     let addresses: [ClientSettings]
     let eventLoop: any EventLoop
 
-    /// Connects to a node, from 1, for as long as `work` takes.
+    /// Connects to a node, numbered from 1, for the duration of `work`.
     ///
-    /// - Parameter virtualHost: the address's own unless told.
+    /// - Parameter virtualHost: nil for the one in the node's address.
     /// - Throws: `ClientError`, and what `work` throws.
     func withConnection<Value: Sendable>(
         _ node: Int, in virtualHost: String? = nil, _ work: @Sendable (StormConnection) async throws -> Value
@@ -26,7 +26,7 @@ struct StormNodes: Sendable {
         let connection = try await AMQPConnection.connect(
             address.named("storm metadata", connectTimeoutMilliseconds: Self.connectTimeout), on: eventLoop)
         let end = eventLoop.scheduleTask(in: Self.connectionLimit) { connection.abort() }
-        // Nobody waits for the farewell.
+        // Do not wait for the close handshake.
         defer { eventLoop.execute { connection.close { end.cancel() } } }
         return try await work(
             StormConnection(node: node, address: address, nodes: self, channel: connection.openChannel()))
@@ -41,18 +41,18 @@ struct StormConnection: Sendable {
     let nodes: StormNodes
     let channel: AMQPChannel
 
-    /// Returns when the node knows of all changes of metadata that were confirmed before: it has made one itself. The
-    /// queue goes with the connection.
+    /// Waits until the node has applied all confirmed metadata changes, by making a change through it. The exclusive
+    /// queue is deleted with the connection.
     func catchUp() async throws { try await channel.declareQueue("", durable: false, exclusive: true) }
 
-    /// Declares a durable queue that all nodes have.
+    /// Declares a durable, replicated queue.
     func declare(_ queue: String) async throws {
         try await channel.declareQueue(queue, arguments: ["x-queue-type": "quorum"])
     }
 
-    /// Publishes small messages that are to come back if no queue takes them, and has one after the other confirmed.
+    /// Publishes small mandatory messages, waiting for each confirm.
     ///
-    /// - Returns: how many did not come back.
+    /// - Returns: the number of messages that were routed.
     func publish(_ count: Int, to exchange: String = "", key: String) async throws -> Int {
         let returned = Tally()
         await channel.connection.onLoop { _ in
@@ -83,7 +83,7 @@ struct StormConnection: Sendable {
     private final class Tally: @unchecked Sendable { var count = 0 }
 }
 
-/// An answer that decides nothing, so that it is asked for again.
+/// Causes the request to be retried.
 struct InconclusiveAnswer: Error, CustomStringConvertible {
     let description: String
 

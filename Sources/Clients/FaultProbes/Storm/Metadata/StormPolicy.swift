@@ -1,7 +1,7 @@
 import AMQPClient
 
-/// A policy that limits a queue's length, put with another limit each time: one that leaves room, and a low one. When
-/// the low one takes effect a second time, messages are dropped.
+/// A policy whose queue length limit alternates between a high and a low value. If the low limit is applied twice, the
+/// queue drops messages.
 struct StormPolicy: StormSubject {
     /// The name of both the policy and the queue.
     let queue: String
@@ -33,7 +33,7 @@ struct StormPolicy: StormSubject {
     func fill(_ client: StormConnection, after step: StormStep) async throws -> UInt64 {
         let limit = limit(after: step)
         _ = try await client.publish(Int(limit) + 3, key: queue)
-        // The queue's leader hears of a policy in its own time. No other limit leaves just as many.
+        // The queue's leader applies a policy asynchronously. Only this limit leaves exactly this many messages.
         guard try await client.count(queue) == limit else {
             throw InconclusiveAnswer("'\(queue)' does not follow its policy of \(state(after: step))")
         }

@@ -1,18 +1,16 @@
 import Bench
 package import Primitives
 
-/// What is known of a piece of metadata that is made and unmade step by step, and the judgement on what nodes show of
-/// it: a pure record.
+/// A pure model of one metadata object, against which the states that nodes report are checked.
 ///
-/// One node is asked for each step, once. When it answers, the step has taken effect. When it does not, the step may
-/// have, may do so later or never; only a node that shows its effect decides that. No step takes effect twice, so
-/// whatever else is seen from then on is something that nobody asked for last.
+/// Each step is sent once, to one node. An answered step has taken effect. An unanswered step may take effect at any
+/// time or never, until a node shows its effect. No step may take effect twice, so from then on any other state is a
+/// violation.
 package struct StormRegister: Sendable {
-    /// What a look at a node comes to.
     package enum Observation: Hashable, Sendable {
         /// As the last step left it.
         case expected
-        /// A step without an answer has not taken effect, and still may: nothing can be expected any more.
+        /// An unanswered step has not taken effect but still may, so the state is unpredictable.
         case undecided
         /// Not as the last step left it, or messages are missing.
         case wrong
@@ -24,30 +22,29 @@ package struct StormRegister: Sendable {
     private var name: String
     /// As the last step that is known to have taken effect left it; nil before the first.
     package private(set) var state: String?
-    /// What a step without an answer leads to.
+    /// The state that the unanswered step would produce.
     private var asked: String?
 
     /// Confirmed messages that have to be there.
     package private(set) var messages: UInt64 = 0
-    /// Nodes were asked for so many steps.
     package private(set) var steps: UInt64 = 0
     package private(set) var unanswered: UInt64 = 0
-    /// States that nobody had asked for last.
+    /// The number of observed states that differed from the last requested one.
     package private(set) var cameBack: UInt64 = 0
     /// Confirmed messages that were gone.
     package private(set) var lost: UInt64 = 0
     /// The first violations, one line each.
     package private(set) var notes: [String] = []
-    /// Why nothing more could be found out.
+    /// The error that ended the checks early.
     package var problem: String?
 
-    /// - Parameter name: how notes call the first object.
+    /// - Parameter name: the first object's name in `notes`.
     package init(name: String, start: Instant) {
         self.name = name
         self.start = start
     }
 
-    /// Another object takes the place of one of which nothing can be expected any more.
+    /// Switches to a new object after the state of the previous one has become unpredictable.
     package mutating func startAnew(name: String) {
         self.name = name
         state = nil
@@ -55,26 +52,26 @@ package struct StormRegister: Sendable {
         messages = 0
     }
 
-    /// A node is asked for a step that leads to this state. From now on messages may go with the old one.
+    /// Records a request for this state. The messages that depend on the old state may now disappear.
     package mutating func ask(for state: String) {
         steps += 1
         asked = state
         messages = 0
     }
 
-    /// The node has made the step.
+    /// Records that the step succeeded.
     package mutating func answer() {
         state = asked ?? state
         asked = nil
     }
 
-    /// The node gave no answer, or another than yes.
+    /// Records that the step timed out or failed.
     package mutating func giveUp() { unanswered += 1 }
 
-    /// So many messages were confirmed behind the last step, and nothing may take them away before the next.
+    /// Records the messages confirmed after the last step. They must remain until the next step.
     package mutating func fill(_ count: UInt64) { messages = count }
 
-    /// A node that knows all that was confirmed before shows this state, and so many messages.
+    /// Checks the state and message count reported by a node that has applied all confirmed changes.
     package mutating func see(_ seen: String, messages count: UInt64 = 0, at now: Instant) -> Observation {
         if count < messages {
             lost += messages - count

@@ -1,8 +1,7 @@
 import AMQP
 import AMQPClient
 
-/// A virtual host with a durable queue in it. When its deletion takes effect a second time, the next one of that name
-/// is gone with its messages.
+/// A virtual host with a durable queue. A deletion that is applied twice destroys the recreated host and its messages.
 struct StormVirtualHost: StormSubject {
     private static let queue = "kept"
     private static let messages = 10
@@ -33,7 +32,7 @@ struct StormVirtualHost: StormSubject {
     }
 
     func fill(_ client: StormConnection, after step: StormStep) async throws -> UInt64 {
-        // Whoever makes one may use it, but not if the answer was lost on the way.
+        // The creator gets permissions automatically, unless the reply to the creation was lost.
         try await management.change(.permit(user: client.address.user, virtualHost: host), client.node)
         return try await client.nodes.withConnection(client.node, in: host) { client in
             try await client.declare(Self.queue)

@@ -1,10 +1,10 @@
-/// Messages that always fail are delivered once more often than the limit says, and then die of it; others do not. With
-/// a connection a rejection may be lost, and a message that the consumer held may count as failed.
+/// Poison messages are delivered once more than the limit and then dead-lettered; other messages are not. A lost
+/// connection may lose a rejection, and may count as a failed delivery of the consumer's unacknowledged messages.
 package struct DeliveryLimitRule: StormRule {
     private let limit: UInt64
-    /// Deliveries of messages that always fail, and the losses before the first.
+    /// For each poison message, its delivery count and the value of `losses` at its first delivery.
     private var deliveries: [StormLedger.Send: (count: UInt64, losses: UInt64)] = [:]
-    /// Connections that consumers lost: each fails what they held, whether it had arrived or not.
+    /// Lost consumer connections. Each fails the consumer's unacknowledged deliveries, including those in flight.
     private var losses: UInt64 = 0
 
     package init(limit: UInt64) { self.limit = limit }

@@ -1,10 +1,10 @@
-/// No more messages wait than the queue may hold. Without `returnable` the oldest make room as dead letters, with it
-/// new ones are refused.
+/// The number of ready messages stays within the limit. Without `returnable` the oldest are dead-lettered; with it, new
+/// messages are rejected.
 package struct LengthRule: StormRule {
     private let limit: UInt64
     private let returnable: UInt64?
 
-    /// - Parameter returnable: messages that consumers may give back to a full queue.
+    /// - Parameter returnable: the number of messages that consumers may requeue to a full queue.
     package init(limit: UInt64, returnable: UInt64? = nil) {
         self.limit = limit
         self.returnable = returnable

@@ -1,8 +1,7 @@
-/// Higher priorities go first. While messages are published nobody can tell from outside what waits with them; so it is
-/// judged at the end, when one consumer takes what was published while there was none. What was delivered before
-/// goes before all others and is left out.
+/// Higher priorities are delivered first. During publishing a client cannot know which messages are ready, so the rule
+/// is checked at the end, when one consumer drains a backlog. Redeliveries precede all other messages and are ignored.
 package struct PriorityRule: StormRule {
-    /// From the lowest; the second is that of messages without one.
+    /// In ascending order; nil is the default priority.
     package static let priorities: [UInt8?] = [1, nil, 9]
 
     private var isDraining = false

@@ -1,18 +1,18 @@
 package import Primitives
 
-/// One consumer gets the messages until it is gone: of what the queue's publisher sends, a stretch goes to one consumer
-/// and the next to another only after a hand-over. That takes a lost connection, or a node that the others did not hear
-/// for a while, whose consumers are passed over. What was on its way to those comes late, when others have it already.
+/// Deliveries switch to another consumer only after a lost connection, or after the active consumer's node was
+/// unreachable for a while. Deliveries in flight to the old consumer may arrive after the new one has received the same
+/// messages.
 package struct SingleActiveRule: StormRule {
-    /// No node counts as silent before.
+    /// The minimum time before a node counts as unreachable.
     private static let shortestSilence = Interval.milliseconds(300)
 
     private let consumers: Int
-    /// By publisher connection and sequence: who got it first, from 1.
+    /// The first consumer to receive each message, numbered from 1, by publisher connection and sequence.
     private var takers: [UInt32: [UInt8]] = [:]
     private var losses = 0
 
-    /// - Parameter consumers: of the queue; the node of each may be silent.
+    /// - Parameter consumers: the number of the queue's consumers. The node of each may become unreachable.
     package init(consumers: Int) { self.consumers = consumers }
 
     package func repeatsAfterAck(redelivered: Bool) -> Bool { true }

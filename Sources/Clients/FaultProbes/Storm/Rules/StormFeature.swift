@@ -1,6 +1,6 @@
 import AMQP
 
-/// What a queue of a storm may be asked for beyond what all queues do; each comes with a `StormRule` that judges it.
+/// An optional queue feature that a storm tests. Each has a `StormRule` that checks it.
 package enum StormFeature: String, CaseIterable, Sendable {
     /// Messages expire, and become dead letters.
     case timeToLive = "ttl"
@@ -9,9 +9,9 @@ package enum StormFeature: String, CaseIterable, Sendable {
     case deliveryLimit = "delivery-limit"
     /// One consumer is served at a time.
     case singleActiveConsumer = "single-active"
-    /// What is too much in the queue becomes dead letters, oldest first.
+    /// On overflow, the oldest messages are dead-lettered.
     case dropHead = "drop-head"
-    /// What is too much is refused.
+    /// On overflow, new messages are rejected.
     case rejectPublish = "reject-publish"
     /// Messages are carried to a second queue in transactions, and consumed there.
     case transactions
@@ -20,20 +20,18 @@ package enum StormFeature: String, CaseIterable, Sendable {
     private static let maxLength: UInt64 = 60
     private static let limit: UInt64 = 3
 
-    /// Consumers of such a queue.
+    /// Per queue.
     static let consumers = 2
-    /// Messages that a consumer of one that naps may hold.
+    /// The prefetch for queues with `hasNaps`.
     static let nappersPrefetch: UInt16 = 20
 
-    /// Its consumers stop to ack now and then, so that messages wait.
+    /// Whether consumers periodically stop acknowledging, so that a backlog builds up.
     var hasNaps: Bool { self == .timeToLive || self == .dropHead || self == .rejectPublish }
-    /// Messages of its own accord come back.
+    /// Whether consumers requeue messages at random.
     var hasReturns: Bool { self != .deliveryLimit }
     /// Its length is measured.
     var hasLimit: Bool { self == .dropHead || self == .rejectPublish }
 
-    /// What the queue is declared with.
-    ///
     /// - Parameter deadLetters: the queue that takes dead letters.
     func arguments(deadLetters: String) -> FieldTable {
         var arguments: FieldTable = [:]
@@ -53,7 +51,6 @@ package enum StormFeature: String, CaseIterable, Sendable {
         return arguments
     }
 
-    /// What such a queue promises.
     var rule: any StormRule {
         switch self {
         case .timeToLive: TimeToLiveRule(milliseconds: StormFeature.timeToLiveMilliseconds)
@@ -63,7 +60,7 @@ package enum StormFeature: String, CaseIterable, Sendable {
         case .singleActiveConsumer: SingleActiveRule(consumers: StormFeature.consumers)
         case .dropHead: LengthRule(limit: StormFeature.maxLength)
         case .rejectPublish:
-            // What consumers give back comes on top.
+            // Requeued messages may exceed the limit.
             LengthRule(
                 limit: StormFeature.maxLength,
                 returnable: UInt64(StormFeature.consumers) * UInt64(StormFeature.nappersPrefetch))

@@ -1,6 +1,5 @@
 package import Primitives
 
-/// A message that a consumer was given.
 package struct StormDelivery: Sendable {
     package var send: StormLedger.Send
     package var consumer: Int
@@ -13,10 +12,10 @@ package struct StormDelivery: Sendable {
     }
 }
 
-/// A message that its queue was done with, as it arrived where dead letters go.
+/// A message received from the dead-letter queue.
 package struct StormLetter: Sendable {
     package var send: StormLedger.Send
-    /// As `x-death` has it.
+    /// From `x-death`.
     package var reason: String
     /// Since it was sent.
     package var age: Interval
@@ -28,24 +27,19 @@ package struct StormLetter: Sendable {
     }
 }
 
-/// What a queue promises because of one of its arguments, held against what its clients saw. Each method returns what
-/// is wrong with what it is told, nil when that is as it should be.
+/// Checks the guarantee of a queue argument against the clients' observations. Methods return a description of the
+/// violation, or nil if there is none.
 package protocol StormRule: Sendable {
-    /// Whether what was acked may come once more, if it says that it may have come before or if it does not.
+    /// Whether an acknowledged message may be delivered again with this value of the flag.
     func repeatsAfterAck(redelivered: Bool) -> Bool
-    /// A consumer was given a message.
     mutating func deliver(_ delivery: StormDelivery) -> String?
-    /// A message came as a dead letter.
     mutating func noteDeadLetter(_ letter: StormLetter) -> String?
-    /// The queue was said to have so many messages that wait.
+    /// Checks a sampled count of ready messages.
     mutating func measure(_ length: UInt64) -> String?
-    /// A consumer has lost its connection.
     mutating func lost(consumer: Int)
-    /// Nothing is published any more, all is confirmed, and one consumer takes what is there.
+    /// Called when publishing has stopped, everything is confirmed, and one consumer starts to drain the queue.
     mutating func beginDrain()
-    /// All is over.
-    ///
-    /// - Parameter time: how long it took.
+    /// Runs the final checks. `time` is the duration of the storm.
     mutating func judge(after time: Interval) -> String?
 }
 
@@ -61,5 +55,5 @@ extension StormRule {
     package mutating func judge(after time: Interval) -> String? { nil }
 }
 
-/// A queue without arguments: nothing in it dies.
+/// A queue without arguments, which must not dead-letter any message.
 package struct PlainRule: StormRule { package init() {} }

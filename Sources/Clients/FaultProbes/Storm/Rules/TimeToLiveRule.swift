@@ -1,9 +1,9 @@
 import Bench
 import Primitives
 
-/// Messages die of age, and not before.
+/// Messages are dead-lettered only on expiry, and never early.
 package struct TimeToLiveRule: StormRule {
-    /// What the clocks of broker and client may be apart over so short a time.
+    /// The allowed drift between the broker's clock and the client's during the TTL.
     private static let tolerance = Interval.milliseconds(5)
 
     private let life: Interval

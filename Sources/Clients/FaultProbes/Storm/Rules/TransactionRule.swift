@@ -1,6 +1,6 @@
-/// Messages are carried to another queue: what is published there and acked here is so together, or not at all. A
-/// commit that was not answered may have happened, or may happen later: then the message goes again and says so, and
-/// the first copy may come behind others.
+/// A transaction atomically publishes messages to a second queue and acknowledges them in the first. An unanswered
+/// commit may have been applied, or be applied later. Its messages are then moved again and marked as repeated, and the
+/// first copies may arrive out of order.
 package struct TransactionRule: StormRule {
     package init() {}
 
