@@ -1,6 +1,6 @@
 package import Primitives
 
-/// The location of an entry in the node log: 40 bytes that suffice to read and verify the entry.
+/// Where a Raft entry is in the node's write-ahead log: 40 bytes that suffice to read and verify the entry.
 package struct EntryLocation: Hashable, Sendable {
     package var group: GroupID
     package var index: LogIndex
@@ -28,7 +28,7 @@ package struct EntryLocation: Hashable, Sendable {
 
 /// Reports that a batch of submitted records is durable: `fdatasync` returned after all of them were written.
 package struct LogCompletion: Sendable {
-    /// The ID that the caller passed with the records, so that it can match this completion to them.
+    /// The ID that the caller chose when it queued the records for writing. It tells the caller which are now durable.
     package var ticket: UInt64
     /// Where each submitted Raft entry was written, in the order of submission.
     package var locations: [EntryLocation]

@@ -131,7 +131,8 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         }
     }
 
-    /// Opens an entry's segment file. A missing file is reported as damage, even if compaction just moved the entry.
+    /// Opens an entry's segment file. A missing file is reported as a damaged entry, although compaction may only have
+    /// moved the entry and deleted the file.
     private mutating func openFile(for location: EntryLocation) throws(EntryReadFailure) -> D.File {
         do throws(DiskFailure) {
             return try file(of: location.segment)

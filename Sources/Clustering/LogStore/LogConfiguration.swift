@@ -21,10 +21,11 @@ package struct LogConfiguration: Hashable, Sendable {
         self.readySegments = readySegments
     }
 
-    /// The idle time after which an empty log frame is written. It proves to recovery that the last write was synced.
+    /// The idle time after which the log appends an empty batch. A batch is written only after the previous one was
+    /// synced, so the empty one tells recovery that the last real write cannot be torn.
     package static let attestationDelay = Interval.milliseconds(10)
     /// The total number of attempts for a read that fails.
     static let readAttempts = 3
-    /// The maximum total size in bytes of the records passed to one `NodeLog.stage` call.
+    /// The maximum total size in bytes of the records that are queued for writing in one call (`NodeLog.stage`).
     package static let submissionLimit = 1 << 30
 }

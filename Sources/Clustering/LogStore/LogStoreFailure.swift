@@ -1,7 +1,7 @@
 package import Primitives
 
-/// An error in opening or writing a data directory. The log retries a frame only if its write lacked space. After any
-/// other write error or a failed sync, the state of the disk is unknown.
+/// An error in opening or writing a data directory. The log retries a write only if the disk was full. After any other
+/// write error or a failed sync, the state of the disk is unknown.
 package enum LogStoreFailure: Error, Hashable, Sendable {
     case disk(DiskFailure)
     /// Segments exist, but the identity file is missing.
@@ -14,7 +14,7 @@ package enum LogStoreFailure: Error, Hashable, Sendable {
     case unsupportedVersion(file: String, version: Int)
     /// The disk cannot hold both the node's outdated data and a fresh copy from its peers. Sizes are in bytes.
     case noSpaceToSetAside(needed: Int, free: Int)
-    /// The data directory is incomplete, because a move of its outdated files to this subdirectory was interrupted.
+    /// The node was interrupted while moving its outdated data into the named subdirectory, so its log is incomplete.
     case partlyAside(String)
 
     /// Whether the same call may succeed once there is space.

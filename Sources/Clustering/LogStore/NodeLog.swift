@@ -39,7 +39,7 @@ package struct NodeLog<D: Disk>: Sendable {
     var scrub = ScrubCursor()
     /// Set while the disk has no space for another segment. Compaction then runs even for little garbage.
     package var isShortOfSpace = false
-    /// Set while the node has a disk alarm. The log then returns to the file system what it does not need.
+    /// Set while the free disk space alarm is raised. The log then compacts sooner and keeps fewer spare files.
     package var hasDiskAlarm = false
     /// Live records that compaction has read from an old segment and queued for rewriting.
     var stagedCopies: RelocationBatch?
@@ -60,10 +60,10 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     private enum Attestation: Sendable {
-        /// The log is empty or its last write holds no records, so recovery needs no proof that it was synced.
+        /// No marker is needed to show that the last write was synced: that write holds no records, or there is none.
         case notNeeded
-        /// Nothing on disk proves yet that the last write was synced, so recovery would take damage in it for a torn
-        /// write.
+        /// The last write was synced, but only a later write can prove that to recovery. Without one, recovery would
+        /// mistake corruption in the last write for a torn write and discard it.
         case wanted
         case requested
         case cleanStop
@@ -87,12 +87,11 @@ package struct NodeLog<D: Disk>: Sendable {
         reclaimer = SegmentReclaimer(contents: start.contents)
     }
 
-    /// Whether `prepareFrame` has something to write.
     package var hasWork: Bool {
         !staged.isEmpty || draft != nil || stagedCopies != nil || attestation == .requested || attestation == .cleanStop
     }
 
-    /// Whether the idle log should write an empty frame, which proves to recovery that the last write was synced.
+    /// Whether the idle log should append an empty batch. Recovery trusts that a write was synced if another follows.
     package var needsAttestation: Bool { attestation == .wanted && !hasWork && inFlight == nil }
 
     /// Whether writes must wait for a new segment file, because the active one has reached its size limit.
@@ -103,7 +102,7 @@ package struct NodeLog<D: Disk>: Sendable {
     /// Whether too few empty segment files are ready and none is being created.
     var lacksReadySegment: Bool { !isPreparing && ready.count < configuration.readySegments }
 
-    /// The sequence number of the last synced log frame. It decreases only if the data directory is rolled back.
+    /// The sequence number of the last synced batch of records. It decreases only if older data is restored to disk.
     package var lastFrame: UInt64 { chain.number }
     package var activeSegment: UInt32 { active.header.segment }
     package var readySegmentCount: Int { ready.count }
@@ -123,8 +122,8 @@ package struct NodeLog<D: Disk>: Sendable {
         staged.append(submission)
     }
 
-    /// Requests an empty log frame, which proves to recovery that the previous write was synced. With `cleanStop`, the
-    /// frame also marks a clean shutdown, and no records may be queued afterwards.
+    /// Queues an empty batch, because recovery knows that a write was synced only if another follows it. With
+    /// `cleanStop`, the batch also marks a clean shutdown, and no records may be queued afterwards.
     package mutating func stageAttestation(cleanStop: Bool = false) {
         if cleanStop {
             attestation = .cleanStop
@@ -143,7 +142,7 @@ package struct NodeLog<D: Disk>: Sendable {
         if draft == nil { draft = makeDraft() }
         guard let draft else { return nil }
         let head = FrameHeader.size + chain.directory.count + draft.directory.count
-        // An empty frame proves that the last write was synced. Start a new page, so one lost page cannot erase both.
+        // An empty batch marks the previous write as synced. Give it a new page, so one bad page cannot erase both.
         let gap = draft.onlyAttests ? active.pageRest : 0
         let frameLength = gap + align(head + draft.recordsLength, to: SegmentHeader.alignment)
         if !active.hasSpace(for: frameLength, directoryLength: draft.directory.count) {
@@ -159,7 +158,7 @@ package struct NodeLog<D: Disk>: Sendable {
         return makeWrite(draft)
     }
 
-    /// Records that a write was synced. Returns a completion for each `stage` call in that write, in order.
+    /// Records that a write was synced. Returns, in order, a completion for each request that was batched into it.
     package mutating func frameDurable(_ write: FrameWrite<D.File>) -> [LogCompletion] {
         guard let done = inFlight, done.write.offset == write.offset, done.write.segment == write.segment else {
             preconditionFailure("not the write under way")
@@ -186,8 +185,8 @@ package struct NodeLog<D: Disk>: Sendable {
         return draft.completions
     }
 
-    /// Grows the active segment file before a write is assigned its offset, so that on a full disk the write can still
-    /// go to the next segment. `length` includes the footer, so sealing the segment never needs more space.
+    /// Grows the active segment file. This precedes choosing a write's offset, so that the write can still go to the
+    /// next segment if the disk is full. `length` includes the footer, so sealing the segment never needs more space.
     private mutating func extend(to length: Int) throws(LogStoreFailure) {
         let end = align(length, to: SegmentHeader.alignment)
         guard length > active.fileLength else { return }
@@ -199,7 +198,7 @@ package struct NodeLog<D: Disk>: Sendable {
                 position += count
             }
         } catch {
-            // The file may have grown partly. Record its new length, because the footer must end the file.
+            // The failed write may have grown the segment file. Track its length, because the footer goes at its end.
             if let grown = try? disk.length(of: active.file) {
                 active.extended(to: align(grown, to: SegmentHeader.alignment))
             }

@@ -131,7 +131,7 @@ extension DirectoryItem {
                 do throws(DecodingFailure) {
                     items.append(try DirectoryItem(decoding: &reader))
                 } catch {
-                    // The checksum is valid, so an item that cannot be decoded must come from a newer release.
+                    // The checksum matched, so these undecodable bytes are not damaged. A newer release wrote them.
                     throw LogStoreFailure.unsupportedVersion(file: file, version: 1)
                 }
             }
@@ -163,7 +163,6 @@ extension DirectoryItem {
         }
     }
 
-    /// The total size of the item's records in bytes.
     var payloadLength: Int { records.reduce(0) { $0 + Int($1.length) } }
     var lastSequence: UInt64 { sequence + UInt64(records.count) - 1 }
 }

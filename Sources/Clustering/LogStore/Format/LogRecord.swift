@@ -1,6 +1,6 @@
 package import Primitives
 
-/// A record that the node log stores for a Raft group.
+/// A record of one Raft group in the write-ahead log that all groups on a node share.
 package enum LogRecord: Sendable {
     /// An entry of the group's Raft log. Entries are written in index order. A second entry with the same index and
     /// term is a repaired copy.
@@ -13,8 +13,8 @@ package enum LogRecord: Sendable {
     case truncate(group: GroupID, from: LogIndex)
     /// The creation of a Raft group, with parameters that the log does not decode. Recovery uses the newest record.
     case groupCreated(group: GroupID, Bytes)
-    /// Invalidates all earlier records of the group. `at` is the index of the metadata entry or snapshot that removed
-    /// the group. A metadata snapshot at or after that index also implies the removal.
+    /// Marks a Raft group as deleted, which invalidates all its earlier records. `at` is the index, in the cluster
+    /// metadata's log, of the entry or snapshot that deleted it. Metadata snapshots from `at` on imply the deletion.
     case groupRemoved(group: GroupID, at: LogIndex)
     /// A part of a snapshot. Recovery ignores it unless a `snapshotCurrent` record commits the snapshot.
     case snapshotChunk(SnapshotChunk)

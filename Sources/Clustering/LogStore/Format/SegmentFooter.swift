@@ -72,7 +72,7 @@ struct SegmentFooter: Sendable {
         return writer.take()
     }
 
-    /// The size of the padded footer and the trailer.
+    /// The bytes needed at the end of a segment file: the padded footer, then the fixed-size trailer that locates it.
     static func pieceLength(footerLength: Int) -> Int {
         align(footerLength, to: SegmentHeader.alignment) + trailerSize
     }
@@ -114,7 +114,7 @@ struct SegmentFooter: Sendable {
         return decoded
     }
 
-    /// Decodes the frame summaries of a footer whose checksum has been verified.
+    /// Decodes a footer's list of log frames (batches of records). The caller must have verified its checksum.
     static func decodeFrames(_ footer: Bytes) throws(DecodingFailure) -> [FrameSummary] {
         try footer.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
@@ -128,7 +128,7 @@ struct SegmentFooter: Sendable {
 /// The position and table of contents of one log frame (batch of records), as stored in the segment's footer.
 struct FrameSummary: Sendable {
     var number: UInt64
-    /// The file offset of the records, or 0 if unknown.
+    /// The file offset at which this batch's records begin, or 0 if unknown.
     var recordsOffset: Int
     var recordsLength: Int
     var holdsDamage: Bool

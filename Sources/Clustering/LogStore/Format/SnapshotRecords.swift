@@ -51,9 +51,9 @@ package struct SnapshotMark: Sendable {
     package var byteCount: Int
     /// The entries up to the snapshot's index that the state machine still needs, as ascending, disjoint ranges.
     package var live: [ClosedRange<LogIndex>]
-    /// Whether this snapshot or an earlier one was installed over a Raft log that may conflict with it. If the snapshot
-    /// is lost, recovery must not fall back on that log's entries. The flag is stored in the log frame's table of
-    /// contents, which is written twice, so it survives damage to this record's payload.
+    /// Whether this snapshot or an earlier one came from a leader and replaced a local log that may conflict with it.
+    /// If the snapshot is lost, recovery must not fall back on the replaced entries. The flag survives damage to this
+    /// record's payload, because it is stored in the write batch's table of contents, which is written twice.
     package var replacesLog: Bool
 
     package init(

@@ -23,13 +23,13 @@ struct StoreIdentity: Hashable, Sendable {
     var storeID: StoreID
     var incarnation: Incarnation
     var lastSegment: UInt32
-    /// Whether recovery has ever found log records missing. Never cleared, because the evidence may disappear.
+    /// Whether recovery has ever found log records missing. Never cleared, because a later startup may not see the gap.
     var hasLostRecords = false
     /// The segments that compaction has removed from the log, as ascending, disjoint ranges.
     var retired: [RetiredRange] = []
 
     static let fileName = "store"
-    /// The file in which the next version of `store` is written. It is kept, so that an update needs no free space.
+    /// The scratch file for updates of the identity file. It stays on disk, so that an update needs no free space.
     static let reserveName = "store.new"
     static func isFile(_ name: String) -> Bool { name == fileName || name == reserveName }
     static let version: UInt16 = 2
@@ -158,14 +158,15 @@ extension StoreIdentity {
         do throws(DiskFailure) {
             try fillReserve(on: disk)
         } catch {
-            // If the disk is full, keep `store.new` and its allocated space. The next attempt rewrites all of it.
+            // On a full disk, keep the scratch file and its allocated space. The next attempt rewrites all of it.
             if !error.isOutOfSpace { StoreIdentity.removeReserve(from: disk) }
             throw .disk(error)
         }
         do throws(DiskFailure) {
             try StoreIdentity.promoteReserve(on: disk)
         } catch {
-            // The failed swap may have reached the disk, so either file may be the current one. Overwrite neither.
+            // Swapping the scratch file with the identity file failed, but the swap may still have reached the disk.
+            // Unlink the scratch file, so that a retry cannot overwrite what may now be the identity file.
             StoreIdentity.removeReserve(from: disk)
             throw .disk(error)
         }
@@ -196,7 +197,7 @@ extension StoreIdentity {
         do throws(DiskFailure) {
             try disk.remove(reserveName)
         } catch {
-            // Best effort: the file may never have been created.
+            // Ignore a failure to delete the scratch file, which may never have been created.
         }
     }
 

@@ -23,7 +23,7 @@ package struct StoreContents: Sendable {
     }
 
     package var storeID: StoreID
-    /// The node's start counter at its last start.
+    /// The number of the node's latest run. It increases at every startup.
     package var incarnation: Incarnation
     /// The segments, sorted by number. Excludes files left over from compaction, which startup would delete.
     package var segments: [Segment]

@@ -1,7 +1,7 @@
 package import Primitives
 
-/// Read-only access to the data directory of a stopped node. Unlike `NodeLog.open`, it neither increments the start
-/// counter nor erases a torn write at the end of the log.
+/// Read-only access to the data directory of a stopped node. Unlike `NodeLog.open`, it neither counts as a start of the
+/// node nor erases a torn write at the end of the log.
 package struct StoreInspection<D: ReadableDisk>: Sendable {
     private let disk: D
     private let numbers: [UInt32]
@@ -17,8 +17,8 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
 
     // MARK: Verification
 
-    /// Verifies the checksums of the `store` file, segment headers, frames, directories and all records, and compares
-    /// each footer with its segment's frames.
+    /// Verifies all checksums in the identity file `store` and in the log segments. Also checks that each segment's
+    /// footer lists the batches of records that the segment really holds.
     /// - Throws: If a newer release wrote the data or a disk operation fails. Damage is listed in the result instead.
     package func verify() throws(LogStoreFailure) -> StoreVerification {
         var result = StoreVerification()

@@ -32,9 +32,9 @@ struct ControlRecord: Sendable {
 /// tombstone was first written or, if compaction was copying records, the segment that received the copies. After
 /// recovery, it is the highest segment that holds the tombstone or an older record of its group.
 ///
-/// A removal also stays live until a metadata snapshot covers it, because until then a restart replays the command that
-/// created the group. A snapshot's commit record deletes entries too, but the next one supersedes it, because an
-/// obsolete entry never becomes live again.
+/// A group's removal record also stays live until a snapshot of the cluster metadata includes the removal. Until then,
+/// a restart replays the command that created the group. A snapshot's commit record deletes entries too, but only the
+/// newest such record is needed, because an obsolete entry never becomes live again.
 struct ControlLedger: Sendable {
     fileprivate struct Group: Sendable {
         var hardState: ControlRecord?
@@ -43,14 +43,15 @@ struct ControlLedger: Sendable {
         var mark: ControlRecord?
         /// The chunks of the current snapshot.
         var chunks: [ControlRecord] = []
-        /// The chunks of snapshots that are not committed yet, in write order, and a damaged snapshot's commit record.
+        /// The chunks of unfinished snapshots, in write order. May also hold the commit record of a damaged snapshot.
         var pending: [ControlRecord] = []
     }
 
     private struct Tombstone: Sendable {
         var record: ControlRecord
         var bound: UInt32
-        /// True for a group removal that no metadata snapshot covers yet: a restart would replay the group's creation.
+        /// Whether this record removes a Raft group that a restart would otherwise create again by replaying the
+        /// cluster metadata's log. Cleared once a metadata snapshot includes the removal.
         var isReplayed: Bool
 
         func isNeeded(lowest: UInt32) -> Bool { isReplayed || lowest <= bound }
@@ -63,7 +64,8 @@ struct ControlLedger: Sendable {
     private var suppressed: Set<GroupID> = []
 
     /// Counts a durable record as live data in its segment, and the records that it supersedes as garbage.
-    /// - Parameter bound: For a tombstone, the last segment that may hold a record it deletes; by default its own.
+    /// - Parameter bound: For a truncation or group removal, the last segment that may hold the deleted records.
+    ///   The default is the segment of `record`.
     mutating func add(_ record: ControlRecord, bound: UInt32? = nil, accounts: inout SegmentAccounts) {
         switch record.kind {
         case .entries: return
@@ -104,7 +106,7 @@ struct ControlLedger: Sendable {
         groups[record.group] = group
     }
 
-    /// Keeps a damaged snapshot's commit record until the next snapshot. Recovery needs it to detect the loss.
+    /// Keeps a damaged snapshot's commit record until the next snapshot, so that a restart sees that one was lost.
     mutating func keep(_ mark: ControlRecord, accounts: inout SegmentAccounts) {
         groups[mark.group, default: Group()].pending.append(mark)
         accounts.add(mark.segment, bytes: mark.length)
@@ -113,7 +115,7 @@ struct ControlLedger: Sendable {
     private mutating func addMark(_ record: ControlRecord, _ accounts: inout SegmentAccounts) {
         var group = groups[record.group] ?? Group()
         drop(group.mark, &accounts)
-        // A snapshot that is committed a second time keeps its existing chunks, unless they were written again too.
+        // If only a snapshot's commit record was written again, keep the chunks that the snapshot already has.
         let isRepeated = group.mark?.isSameSnapshot(as: record) == true
         let new = group.pending.filter { $0.kind == .snapshotChunk && $0.isSameSnapshot(as: record) }
         if !isRepeated || !new.isEmpty {
@@ -136,7 +138,7 @@ struct ControlLedger: Sendable {
         if let group = groups.removeValue(forKey: id) {
             for record in group.all { drop(record, &accounts) }
         }
-        // Few groups have tombstones. Skipping the linear search keeps the removal of many groups fast.
+        // Few groups have truncation or removal records. Skip the search for the rest, to keep mass deletion fast.
         guard suppressed.contains(id) else { return }
         for tombstone in tombstones where tombstone.record.group == id { drop(tombstone.record, &accounts) }
         tombstones.removeAll { $0.record.group == id }
@@ -183,8 +185,9 @@ struct ControlLedger: Sendable {
         groups[item.group] = group
     }
 
-    /// Keeps recent tombstones until `segment`, into which compaction has copied records, is deleted. The records were
-    /// found live while `checkSegment` was active, so any tombstone written since then may apply to the copies.
+    /// Keeps recent tombstones (truncations and group removals) for as long as `segment` exists. Compaction chose
+    /// records to copy while the log was at `checkSegment`, and wrote them to `segment`. A tombstone written between
+    /// those two steps may delete the copied records, so it must outlast the copies.
     mutating func copiesArrived(in segment: UInt32, checkSegment: UInt32) {
         guard segment > checkSegment else { return }
         for position in tombstones.indices where tombstones[position].bound >= checkSegment {

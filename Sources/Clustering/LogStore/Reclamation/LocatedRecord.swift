@@ -44,7 +44,7 @@ struct RelocatedRecord: Sendable {
 /// The live records that compaction copies to the end of the log in one write.
 struct RelocationBatch: Sendable {
     var records: [RelocatedRecord]
-    /// The segment that was being appended to when compaction found that these records are still needed.
+    /// The log's newest segment at the time when compaction chose these records for copying.
     var checkSegment: UInt32
 }
 

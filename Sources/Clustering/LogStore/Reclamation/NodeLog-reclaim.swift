@@ -14,7 +14,7 @@ extension NodeLog {
     /// The size and live data of each segment in use, sorted by number. The last one is the active segment.
     package var segmentAccounts: [SegmentAccount] { accounts.accounts }
 
-    /// Whether garbage exceeds both its allowance and twice the live data. Compaction is then not rate-limited.
+    /// Whether compaction must ignore its rate limit: garbage exceeds the tolerated amount and twice the live data.
     package var isReclamationUrgent: Bool {
         accounts.sealedDeadBytes > max(reclamationTolerance, 2 * accounts.sealedPackedBytes)
     }
@@ -29,7 +29,7 @@ extension NodeLog {
         return min(isFallingBehind ? 4 << 20 : 256 << 10, configuration.segmentSize / 4)
     }
 
-    /// How many compacted segment files to keep for reuse. During a disk alarm, preallocated segments count too.
+    /// How many emptied segment files to keep for reuse. When disk space is low, each preallocated one lowers this.
     private var spareLimit: Int { max(0, configuration.readySegments - (hasDiskAlarm ? ready.count : 0)) }
 
     /// Counts entries as garbage after a truncation, a snapshot, a group's removal or a repair. The record that makes

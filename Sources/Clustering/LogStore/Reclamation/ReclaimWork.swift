@@ -2,9 +2,9 @@ package import Primitives
 
 /// The next action that log compaction needs its caller to perform.
 package enum ReclaimJob<D: Disk>: Sendable {
-    /// Asks which of these entries are still needed. Answer in the same order, with true if the Raft log or a snapshot
-    /// transfer in progress has the entry at exactly this location or does not know its location yet. Answer only after
-    /// queuing the records, such as truncations, that made the other entries obsolete.
+    /// Asks which of these entries compaction must keep; answer in the same order. Answer true if the Raft log or a
+    /// running snapshot transfer has the entry at exactly this location, or does not know its location yet. Before
+    /// answering false, queue the record that made the entry obsolete, such as a truncation.
     case ask([EntryLocation])
     /// Call `work.run()` on any thread except the log writer's, because it blocks while reading or deleting files.
     case work(ReclaimWork<D>)
@@ -32,7 +32,7 @@ package struct ReclaimOutcome: Sendable {
     package var failure: LogStoreFailure? { if case .failed(let failure) = kind { failure } else { nil } }
 }
 
-/// A bounded step of reclamation that blocks on disk I/O.
+/// A bounded step of log compaction that blocks on disk I/O.
 package struct ReclaimWork<D: Disk>: Sendable {
     enum Kind: Sendable {
         /// Read the segment's footer.
@@ -112,12 +112,12 @@ package struct ReclaimWork<D: Disk>: Sendable {
             try disk.remove(SegmentName.name(of: segment.segment))
             try disk.syncDirectory()
         } catch {
-            // The segment is already recorded as removed, so the next startup deletes its file.
+            // A failed deletion is harmless. The segment is recorded as removed, so the next startup deletes its file.
         }
     }
 
-    /// Checks a segment file for bad sectors before it is reused. A bad sector would remain until overwritten, and if
-    /// the log ended just before it, recovery would report lost records.
+    /// Checks a segment file for bad sectors before it is reused. A bad sector stays unreadable until overwritten. If
+    /// the log ended just before one, recovery would have to assume that the sector held records and report them lost.
     private func isReadable(_ spare: SpareSegment) -> Bool {
         guard let file = try? disk.open(SegmentName.name(of: spare.segment)) else { return false }
         defer { disk.close(file) }

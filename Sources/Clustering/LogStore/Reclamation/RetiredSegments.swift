@@ -54,8 +54,8 @@ extension [RetiredRange] {
         return segment
     }
 
-    /// Returns the first gap in the segment numbers that compaction does not explain. This also detects the loss of the
-    /// active segment, which no other segment's footer may refer to.
+    /// Returns the first gap in the segment numbers that compaction does not explain. This finds a lost active segment
+    /// even if no other segment's footer names it as the next one.
     func gap(in numbers: [UInt32]) -> UInt32? {
         var expected = existing(from: 1)
         for number in numbers where range(of: number) == nil {

@@ -2,7 +2,7 @@ import Primitives
 
 /// The number and size of records in one segment that have become garbage.
 package struct SegmentRelease: Hashable, Sendable {
-    /// The segment that holds the records. If compaction has already removed it, the release is ignored.
+    /// The segment that holds the obsolete records. They are ignored if compaction has already removed the segment.
     package var segment: UInt32
     /// The total payload size of the records, without framing overhead.
     package var bytes: Int
@@ -42,7 +42,7 @@ package struct SegmentAccount: Sendable {
 
     /// The overhead in bytes counted for each record: its item in the log frame's table of contents.
     package static let directoryShare = 48
-    /// The maximum overhead of a record, whose metadata is stored in its log frame, the next frame and the footer.
+    /// The maximum overhead of a record. Its metadata is stored in its write batch, the next batch and the footer.
     static let packedShare = 3 * directoryShare
 
     /// The size of the live records, including a fixed metadata overhead for each.
@@ -98,10 +98,11 @@ struct SegmentAccounts: Sendable {
         }
     }
 
-    /// Excludes the segment from reclamation until it has fewer live records.
+    /// Makes compaction skip a segment until the segment has fewer live records than now.
     mutating func block(_ segment: UInt32) { change(segment) { $0.blockedAt = $0.liveRecords } }
 
-    /// Forces compaction of a damaged segment, even after a failed attempt: the scrub may have rebuilt its footer.
+    /// Forces compaction of a damaged segment, even if an earlier attempt failed. That attempt may have lacked the
+    /// segment's list of records, which the background checksum scan can rebuild.
     mutating func condemn(_ segment: UInt32) {
         change(segment) {
             $0.isCondemned = true
@@ -124,7 +125,7 @@ struct SegmentAccounts: Sendable {
 
     func account(of segment: UInt32) -> SegmentAccount? { position(of: segment).map { accounts[$0] } }
 
-    /// Selects the segment to reclaim by the rules in <doc:Reclamation>.
+    /// Selects the segment to compact by the rules in <doc:Reclamation>.
     ///
     /// - Parameters:
     ///   - tolerance: The bytes of garbage allowed however little is live. With zero, a segment that is less than a

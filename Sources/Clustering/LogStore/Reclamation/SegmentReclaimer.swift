@@ -17,14 +17,15 @@ struct SegmentReclaimer: Sendable {
         case examining
         /// Waiting for the log's caller to say which Raft entries among these records are still needed.
         case asking([LocatedRecord])
-        /// The live records found by the last check are being copied to the end of the log.
+        /// Records that are still needed are being copied from the old segment to the end of the log.
         case copying
         /// A batch of live records is being read.
         case loading
         /// Copying is done. A second pass confirms that nothing in the old segment is still needed.
         case confirming
         case askingAgain
-        /// Waiting until this many queued batches are durable, so that a crash cannot revive the segment's garbage.
+        /// Waiting until this many queued batches are durable. They may hold the truncations or snapshots that made the
+        /// old segment's records obsolete, so deleting the segment sooner could lose data in a crash.
         case settling(UInt64)
         case retiring
     }
@@ -32,14 +33,14 @@ struct SegmentReclaimer: Sendable {
     private(set) var phase = Phase.idle
     private(set) var victim: SegmentContents?
     private var items: [RecoveredItem] = []
-    // The cursor over the segment: a run of consecutive records, a record in that run, and its byte offset in the run.
+    // How far compaction has examined the segment: which run of records, which record in the run, and its byte offset.
     private var item = 0
     private var position = 0
     private var start = 0
-    /// The records that the last check found still needed. The first `copied` of them were handed out for copying.
+    /// The records that compaction must copy next. Copying has begun for the first `copied` of them.
     private var live: [LocatedRecord] = []
     private var copied = 0
-    /// The segment that was being appended to when compaction last asked which records are still needed.
+    /// The log's newest segment at the time when compaction last chose records for copying.
     private(set) var checkSegment: UInt32 = 0
     /// The record lists of sealed segments whose footers are damaged, rebuilt by scanning the files.
     private var known: [SegmentContents]

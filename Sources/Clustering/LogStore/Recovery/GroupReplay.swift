@@ -74,8 +74,8 @@ struct GroupReplay {
             if damaged.contains(location.index) || entries[position].isBefore(location) { entries[position] = location }
             damaged.remove(location.index)
         } else {
-            // An entry with the same index but another term replaces the old one. Later entries with older terms are
-            // dropped here; any others are dropped by the truncation record that was written before this entry.
+            // A new leader overwrote this index with an entry of another term. Drop the following entries with older
+            // terms. Any other stale entries are dropped by the truncation record that precedes the new entry on disk.
             entries[position] = location
             mark(location, isDamaged: isDamaged)
             drop(from: position + 1) { $0.term < location.term }
@@ -115,12 +115,11 @@ struct GroupReplay {
         var damaged: [LogIndex] = []
         /// Whether entries that the log once held are missing.
         var hasGap = false
-        /// Whether the log has entries but starts with neither entry 1 nor a snapshot, though no data loss was
-        /// detected.
+        /// Whether the log has entries but neither entry 1 nor a snapshot, although no data loss was detected.
         var lacksBeginning = false
         /// An upper bound on the indices that the log has ever held.
         var highestIndex = LogIndex.zero
-        /// The commit record of a damaged snapshot. It may be the only sign of the loss, so compaction must keep it.
+        /// The commit record of a damaged snapshot. Compaction must keep it: nothing else may show that one was lost.
         var evidence: ControlRecord?
     }
 
@@ -136,8 +135,8 @@ struct GroupReplay {
         contents.retained = entries[..<split].filter { live.holds($0.index) }
         contents.missing = GroupReplay.missing(live, in: contents.retained)
         takeEntries(behind: base, at: split, isIdentityLost: isIdentityLost, into: &contents)
-        // A newer snapshot is damaged, and compaction may have deleted the entries that it covered. If it was installed
-        // over a conflicting log, that log's stale entries may look contiguous with the entries after it.
+        // The newest snapshot is damaged. Report a gap if the remaining log ends before the snapshot's index. Also do
+        // so if the snapshot replaced a conflicting log, whose stale entries could make the log look complete.
         if let unusable,
             unusable.item.replacesLog || LogIndex(unusable.item.index) > contents.entries.last?.index ?? base
         {
@@ -160,7 +159,8 @@ struct GroupReplay {
         var end = split + 1
         while end < entries.count && entries[end].index == entries[end - 1].index.next { end += 1 }
         contents.entries = Array(entries[split..<end])
-        // Unless records were lost, entries after a gap are leftovers of an abandoned snapshot transfer.
+        // A gap in the indices is data loss only if the disk lost records. Otherwise the entries after the gap are left
+        // over from an abandoned snapshot transfer.
         if end < entries.count && isIdentityLost { contents.hasGap = true }
     }
 

@@ -4,8 +4,8 @@ import Primitives
 struct LogReplay {
     private var groups: [GroupID: GroupReplay] = [:]
     private var removed: Set<GroupID> = []
-    /// The log truncations and group removals, in write order. Each must be kept while any segment up to `bound`
-    /// exists. The bound can exceed the tombstone's own segment, because compaction moves older records forward.
+    /// The log truncations and group removals, in write order. Each must be kept while a segment up to `bound` exists,
+    /// because that segment may hold deleted records. Compaction can move such records past the one that deletes them.
     private(set) var tombstones: [(item: RecoveredItem, bound: UInt32)] = []
     /// For each Raft group, the newest segment in which the replay has seen one of its records.
     private var highestSegments: [GroupID: UInt32] = [:]
@@ -15,7 +15,7 @@ struct LogReplay {
     /// - Parameter items: The records in disk order, which differs from sequence order if compaction moved any.
     init(_ items: [RecoveredItem]) {
         let isOrdered = zip(items, items.dropFirst()).allSatisfy { $0.item.sequence <= $1.item.sequence }
-        // Break ties by scan order, so that the later of two copies wins even if the sort is not stable.
+        // Two copies of a record share a sequence number. Sort them by disk position, so that the later copy wins.
         let ordered =
             isOrdered
             ? items
@@ -44,7 +44,7 @@ struct LogReplay {
             removed.remove(group)
             groups[group, default: GroupReplay()].apply(item)
         case .entries, .hardState, .configuration, .truncate, .snapshotChunk, .snapshotCurrent:
-            // Keep records that follow a group's removal: if it was recreated, its creation record may come later.
+            // Collect records even for a removed group: a later record may show that the group was created again.
             groups[group, default: GroupReplay()].apply(item)
         }
     }
@@ -72,8 +72,8 @@ struct LogReplay {
                 retained: contents.retained, missing: contents.missing, entries: contents.entries,
                 damaged: contents.damaged, mayVote: mayVote,
                 mayLead: mayVote && contents.damaged.isEmpty && contents.missing.isEmpty)
-            // Report an upper bound on the lost entries. If the configuration is damaged, the caller decides the
-            // extent.
+            // Report the highest index that a damaged group may have lost. If its configuration record is damaged, the
+            // caller decides how much of the log to distrust.
             if !isIdentityLost && !isComplete { recovered.lostThrough = contents.highestIndex }
             if contents.lacksBeginning { recovered.strayThrough = contents.highestIndex }
             return (recovered, replay.controls + (contents.snapshot?.controls ?? []), contents.evidence)

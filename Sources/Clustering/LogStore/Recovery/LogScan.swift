@@ -25,7 +25,7 @@ struct LogScan<D: ReadableDisk> {
     private var pending: (frame: FoundFrame, segment: Int)?
     /// The file offset at which the current stretch without a valid log frame header begins.
     private var missingAt: Int?
-    /// The index of a segment with a read error right after the end of the log, which may hide a further write.
+    /// The index of the segment in which the bytes just after the log's end are unreadable. They may hide a write.
     private var unreadableEnd: Int?
     /// Whether compaction has removed the segment directly before the one being scanned.
     private var hasPassed = false
@@ -48,7 +48,7 @@ struct LogScan<D: ReadableDisk> {
             hasPassed = false
         }
         if !readsEverything, try acceptFooter(of: index) { return }
-        // Skip an unused, preallocated segment. It could hold data only if the previous segment had lost its footer.
+        // Skip a segment that looks unused. The log moves on to a segment only after sealing the previous one.
         if index > 0 && !segments[index - 1].isSealed && looksUnused(&scanBuffer) { return }
         try scanFrames(of: index, in: &scanBuffer)
         if readsEverything { try compareFooter(of: index) }
@@ -66,8 +66,8 @@ struct LogScan<D: ReadableDisk> {
         try settlePending(repeated: nil)
     }
 
-    /// Skips segments that compaction has removed. They were written later than everything scanned so far, which proves
-    /// that all of it was synced.
+    /// Skips segments that compaction has removed. The log had moved on to those segments, so every write that was
+    /// scanned before them must have been synced.
     mutating func pass(_ range: RetiredRange) throws(LogStoreFailure) {
         try settlePending(repeated: nil)
         hasPassed = true
@@ -83,7 +83,7 @@ struct LogScan<D: ReadableDisk> {
     /// Records that a segment is unreadable and its contents are unknown.
     mutating func loseSegment() { isIdentityLost = true }
 
-    /// Detects data loss from missing segment files, or from a flag set at an earlier startup. Call it after the scan.
+    /// After the scan, flags data loss if a segment file is missing or an earlier startup recorded a loss.
     /// - Parameter numbers: The numbers of the existing segments, ascending.
     mutating func noteMissing(among numbers: [UInt32], of identity: StoreIdentity) {
         let next = segments.filter(\.isSealed).map(\.next) + identity.retired.map(\.next)
@@ -211,7 +211,7 @@ struct LogScan<D: ReadableDisk> {
             } else {
                 let missing = missingAt ?? position
                 missingAt = missing
-                // A frame starts directly after the previous one or, after an idle period, on the next page.
+                // A write starts directly after the previous one or, after an idle period, on the next disk page.
                 let mayBegin = position == missing || position == align(missing, to: SegmentHeader.pageSize)
                 if mayBegin && scanBuffer.readErrors > readErrors && expectsNextFrame(index) { unreadableEnd = index }
                 noteGarbage(at: position, of: index, in: &scanBuffer)
@@ -221,7 +221,7 @@ struct LogScan<D: ReadableDisk> {
         missingAt = nil
     }
 
-    /// Whether the log should continue in this segment, as opposed to the segment being preallocated and unused.
+    /// Whether the log's next write is expected in this segment. False for a preallocated segment not reached yet.
     private func expectsNextFrame(_ index: Int) -> Bool {
         index == 0 || hasPassed || segments[index - 1].isSealed || pending?.segment == index
             || !segments[index].frames.isEmpty
@@ -271,7 +271,7 @@ struct LogScan<D: ReadableDisk> {
         if header.number == lastNumber + 1 {
             try settlePending(repeated: frame.previousDirectory)
         } else {
-            // Assume that the missing log frame began where valid data ended. If not, its records fail their checksums.
+            // A batch's header is unreadable. Guess that it began where valid data ended; checksums catch a bad guess.
             let gapOffset = missingAt
             try settlePending(repeated: nil)
             try recoverMissing(before: frame, at: gapOffset, in: index)
@@ -279,8 +279,8 @@ struct LogScan<D: ReadableDisk> {
         pending = (frame, index)
     }
 
-    /// Handles the log frames with unreadable headers that precede `frame`. The last of them can be recovered, because
-    /// every frame repeats its predecessor's table of contents. The others are lost.
+    /// Handles log frames (batches of records) before `frame` whose headers are unreadable. Every frame repeats its
+    /// predecessor's table of contents, so the one directly before `frame` can be recovered. The others are lost.
     private mutating func recoverMissing(
         before frame: FoundFrame, at gapOffset: Int?, in index: Int
     ) throws(LogStoreFailure) {
@@ -326,7 +326,7 @@ struct LogScan<D: ReadableDisk> {
         if frame.directory == nil && repeated != nil { report.repeatedDirectories += 1 }
         guard let directory = frame.directory ?? repeated else {
             loseFrames(1)
-            // Omit the lost log frame from the segment's footer, so that later startups see a gap in the numbering.
+            // Omit the lost batch from the segment's footer, so that later startups see a gap in the batch numbers.
             chain = FrameChain(number: frame.header.number, checksum: frame.checksum, directory: Bytes())
             segments[index].end = frame.header.end
             return
@@ -379,8 +379,8 @@ struct LogScan<D: ReadableDisk> {
         items.append(contentsOf: found)
     }
 
-    /// Ends the scan. The last frame is accepted if it is intact, and otherwise discarded as torn. A frame with a read
-    /// error is accepted as damaged, because an interrupted write leaves readable sectors.
+    /// Ends the scan. The log's last frame (batch of records) is kept if intact, and otherwise discarded as a torn
+    /// write. After an I/O error it is kept as damaged instead, because a torn write does not make sectors unreadable.
     /// - Returns: The location of the last frame, if it may not have been synced.
     mutating func finish() throws(LogStoreFailure) -> (segment: Int, range: Range<Int>)? {
         if let index = unreadableEnd {

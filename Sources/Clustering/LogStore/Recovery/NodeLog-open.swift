@@ -31,7 +31,7 @@ struct LogOpening<D: Disk> {
     var salts: SeededRandom
     private(set) var identity = StoreIdentity(
         storeID: StoreID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
-    /// The node's start counter before this startup; zero for a new data directory.
+    /// The number of the node's previous run, which every startup increases; zero for a new data directory.
     private(set) var previousIncarnation = Incarnation(0)
     private var numbers: [UInt32] = []
     private var scan: LogScan<D>
@@ -49,7 +49,7 @@ struct LogOpening<D: Disk> {
 
     // MARK: Identity
 
-    /// An upper bound on the segments that a node creates between two startups, used to recognize foreign files.
+    /// A segment file whose number exceeds the last recorded one by more than this cannot belong to this log.
     private static var strayDistance: UInt32 { 1 << 24 }
 
     /// Reads or creates the data directory's identity file, and durably increases the start counter in it.
@@ -57,7 +57,7 @@ struct LogOpening<D: Disk> {
         let names = try withDiskFailure { () throws(DiskFailure) in
             let names = try disk.list()
             for name in names where SegmentName.isTemporary(name) { try disk.remove(name) }
-            // The listing may reflect a rename that is not durable yet.
+            // Sync the directory before relying on its file names: the last process may have left a rename unsynced.
             try disk.syncDirectory()
             return names
         }
@@ -96,7 +96,7 @@ struct LogOpening<D: Disk> {
 
     // MARK: Recovery
 
-    /// Scans the segments, zeroes the torn tail, and rewrites the last frame, which may be only in the page cache.
+    /// Scans the segments and zeroes the torn tail. Also repeats the last write, which may be only in the page cache.
     mutating func recover(_ progress: (OpeningProgress) -> Void) throws(LogStoreFailure) -> RecoveredLog {
         var retired = identity.retired[...]
         for (position, number) in numbers.enumerated() {
@@ -159,7 +159,7 @@ struct LogOpening<D: Disk> {
 
     private mutating func clean() throws(LogStoreFailure) {
         let activePosition = activePosition
-        // Erase a torn log frame even if writing continues in a new segment, or two frames would have the same number.
+        // Erase a torn write even if the log continues in a new segment: the next write reuses its sequence number.
         for position in scan.segments.indices.dropFirst(activePosition ?? lastUsed ?? 0) {
             var segment = scan.segments[position]
             let isTorn = segment.garbageEnd > segment.end
@@ -169,8 +169,8 @@ struct LogOpening<D: Disk> {
                 // So always zero the sector after the end of the log, and the rest of its page.
                 let next = min(align(segment.end + SegmentHeader.alignment, to: SegmentHeader.pageSize), segment.length)
                 segment.garbageEnd = max(segment.garbageEnd, next)
-                // A footer that is unreadable now may become readable again and hide the frames written since. Zero the
-                // trailer's whole page, because a partial write to an unreadable page would fail.
+                // Erase the end of the file: an unreadable footer there could become readable again and hide newer
+                // writes from recovery. Zero the whole page, because a partial write to an unreadable page would fail.
                 let page =
                     (segment.length - SegmentFooter.trailerSize) / SegmentHeader.pageSize * SegmentHeader.pageSize
                 let trailer = max(segment.garbageEnd, page)
@@ -189,7 +189,7 @@ struct LogOpening<D: Disk> {
         guard let unsynced else { return }
         let file = scan.segments[unsynced.segment].file
         try withDiskFailure { () throws(DiskFailure) in
-            // The page cache may hold data that never reached the device because a sync failed or did not run.
+            // Repeat the log's last write: if its sync failed or never ran, the data may be only in the page cache.
             // Unreadable sectors are not cached, so they can be skipped.
             for start in stride(from: unsynced.range.lowerBound, to: unsynced.range.upperBound, by: 1 << 20) {
                 try rewrite(file, start..<min(start + 1 << 20, unsynced.range.upperBound))
@@ -236,7 +236,7 @@ struct LogOpening<D: Disk> {
         var contents: [SegmentContents] = []
         var active: ActiveSegment<D.File>
         var ready: [PreparedSegment<D.File>] = []
-        // Older segments need their accounts even if the active one was lost, or they would never be compacted.
+        // Track the older segments' space usage even if the active segment was lost, or they would never be compacted.
         for segment in scan.segments[..<(activePosition ?? scan.segments.count)] {
             if segment.isSealed || !segment.frames.isEmpty {
                 let frames = segment.frameNumbers

@@ -10,8 +10,8 @@ struct RecoveredItem: Sendable {
     var damaged: [Int]
 }
 
-/// A frame whose header the scan found intact. The frame is classified as intact, damaged or torn when the next frame
-/// is found or the log ends.
+/// A log frame (batch of records) with an intact header, found during recovery. It is classified as intact, damaged or
+/// torn when the next frame is found or the log ends.
 struct FoundFrame: Sendable {
     var header: FrameHeader
     var checksum: UInt32
@@ -36,9 +36,9 @@ struct FoundSegment<File: Sendable>: Sendable {
     var length: Int
     /// Whether the segment has an intact footer.
     var isSealed = false
-    /// The number of frames that the footer lists.
+    /// The number of log frames (batches of records) that the segment's footer lists.
     var sealedFrames = 0
-    /// The first and last frame numbers in the footer.
+    /// The sequence numbers of the segment's first and last batches of records, according to its footer.
     var footerFrames: (first: UInt64, last: UInt64)?
     /// The number of the following segment, according to this segment's footer.
     var next: UInt32 = 0
@@ -47,12 +47,12 @@ struct FoundSegment<File: Sendable>: Sendable {
     /// The offset at which written data ends, including a torn write. A reused file's old contents do not count.
     var garbageEnd = 0
     var frames: [FrameSummary] = []
-    /// The header checksum of the last frame in `frames`.
+    /// The header checksum of the last batch of records found in the segment.
     var lastChecksum: UInt32 = 0
 }
 
 extension FoundSegment {
-    /// The first and last frame numbers, or zeros if there are no frames.
+    /// The sequence numbers of the segment's first and last batches of records, or zeros if it has none.
     var frameNumbers: (first: UInt64, last: UInt64) {
         footerFrames ?? (frames.first?.number ?? 0, frames.last?.number ?? 0)
     }

@@ -9,7 +9,7 @@ package struct RecoveredSnapshot: Sendable {
     package var bytes: Bytes
     /// The entries up to the snapshot's index that the state machine still needs, as ascending, disjoint ranges.
     package var live: [ClosedRange<LogIndex>]
-    /// Whether this snapshot or an earlier one was installed over a Raft log that may conflict with it.
+    /// Whether this snapshot or an earlier one came from a leader and replaced a local log that may conflict with it.
     package var replacesLog = false
 
     package init(index: LogIndex, term: Term, bytes: Bytes, live: [ClosedRange<LogIndex>]) {
@@ -43,13 +43,13 @@ package struct RecoveredGroup: Sendable {
     /// The ascending indices of entries whose bytes are damaged. Their terms, lengths and checksums are still known.
     /// They are repaired by fetching them from a peer and writing them again with the same index and term.
     package var damaged: [LogIndex]
-    /// Whether the replica may vote. False if a lost record may have been its vote, because it could then vote twice in
-    /// a term, and if its log has a gap or its configuration record is damaged.
+    /// Whether the replica may vote. False if the disk may have lost its last vote, because it could then vote twice in
+    /// a term. Also false if its log has a gap or its configuration record is damaged.
     package var mayVote: Bool
     /// Whether the replica may become leader: it may vote, and none of its entries is damaged or missing.
     package var mayLead: Bool
-    /// The highest Raft index that the replica may have lost through a log gap or a damaged configuration record. Zero
-    /// if it has neither, or if the node has lost unknown records, so that no bound exists.
+    /// If the replica's log has a gap or its configuration record is damaged, the highest Raft index that may be lost.
+    /// Otherwise zero. Also zero if the node lost records that it cannot identify, because no bound is known then.
     package var lostThrough = LogIndex.zero
     /// The highest index of entries that recovery dropped because neither entry 1 nor a snapshot precedes them, or
     /// zero. Such entries are harmless if a snapshot transfer to an empty replica was interrupted. Otherwise the start
@@ -82,15 +82,15 @@ package struct RecoveredGroup: Sendable {
 /// The state recovered from a data directory at startup.
 package struct RecoveredStore: Sendable {
     package var storeID: StoreID
-    /// The node's start counter for this startup, which is already durable.
+    /// The number of this run of the node, which every startup increases. It is already durable.
     package var incarnation: Incarnation
-    /// The node's start counter before this startup; zero for a new data directory.
+    /// The number of the node's previous run, which every startup increases; zero for a new data directory.
     package var previousIncarnation = Incarnation(0)
     /// The sequence number of the last log frame (batch of records) found, or zero if the log is empty.
     package var lastFrame: UInt64 = 0
     /// Whether the log has never held a record. If so, the node has acknowledged nothing and may help form a cluster.
     package var isFresh: Bool
-    /// Whether the node may vote. False if unknown records were lost, which may affect any group, recovered or not.
+    /// Whether the node may vote. False if it lost records that it cannot identify: they could be any group's votes.
     package var mayVote: Bool
     /// The groups, ascending by id.
     package var groups: [RecoveredGroup]

@@ -30,9 +30,9 @@ struct SnapshotReplay {
         }
     }
 
-    /// Returns the most recently written intact snapshot and, as `unusable`, the commit record of a lost snapshot with
-    /// a higher index. If there are several, it prefers one that replaced a conflicting log, then the highest. The lost
-    /// snapshot may be the older one, because a replica that starts over takes snapshots at lower indices.
+    /// Returns the most recently written intact snapshot. If a damaged snapshot has a higher index, `unusable` is its
+    /// commit record. Among several damaged ones, a snapshot that replaced a conflicting log wins, then the highest
+    /// index. Write order is ignored there, because a replica that starts over takes snapshots at lower indices.
     func current(payload: (RecoveredItem) -> Bytes?) -> (snapshot: FoundSnapshot?, unusable: RecoveredItem?) {
         var snapshot: FoundSnapshot?
         for mark in marks.reversed() where snapshot == nil { snapshot = whole(mark, payload: payload) }

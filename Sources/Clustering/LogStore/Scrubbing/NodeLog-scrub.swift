@@ -15,7 +15,7 @@ struct ScrubCursor: Sendable {
             position = 0
             end = accounts.last { $0.isSealed }?.segment
         }
-        // The fixed upper bound lets a pass finish even while the log grows.
+        // Ignore segments sealed after this scrub pass began, so that the pass finishes even while the log grows.
         guard let end, let next = accounts.first(where: { $0.segment > position && $0.isSealed && $0.hasFrames }),
             next.segment <= end
         else {

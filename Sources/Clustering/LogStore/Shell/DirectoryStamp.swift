@@ -8,7 +8,8 @@ package import Primitives
 package enum DirectoryStamp {
     private static let fileName = "stamp"
 
-    /// Whether the data directory was copied since its `stamp` file was written. False if it has no such file.
+    /// Whether the data directory is a copy. The file `stamp` contains its own inode number and creation time, which no
+    /// longer match after copying. False if that file is missing.
     package static func isCopy(_ disk: FileDisk) throws(DiskFailure) -> Bool {
         guard let text = try disk.text(of: fileName, limit: 128) else { return false }
         let numbers = text.split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
@@ -16,12 +17,12 @@ package enum DirectoryStamp {
         let file = try disk.open(fileName)
         defer { disk.close(file) }
         let (inode, birth) = try origin(of: file)
-        // The birth time is preferred: file systems reuse inode numbers, and some change them at every mount.
+        // Prefer the file's creation time to its inode number, which file systems reuse or may change at every mount.
         return birth > 0 && numbers[1] > 0 ? birth != numbers[1] : inode != numbers[0]
     }
 
-    /// Marks the data directory as an original by writing its `stamp` file. The file gets a new inode each time, so
-    /// that an older backup is detected even when it is restored over the existing files.
+    /// Marks the data directory as an original, by writing the file `stamp` with its own inode number and creation
+    /// time. The file is new each time, so even a backup restored over the existing files is detected as a copy.
     package static func renew(on disk: FileDisk) throws(DiskFailure) {
         try disk.replace(fileName, isDurable: true) { file throws(DiskFailure) in
             let (inode, birth) = try origin(of: file)

@@ -172,7 +172,6 @@ package struct FileDisk: Disk {
         return Int(clamping: free)
     }
 
-    /// Creates a subdirectory unless it exists.
     func makeDirectory(_ name: String) throws(DiskFailure) {
         let result = mkdirat(directory.descriptor, name, 0o750) == 0 ? 0 : errno
         if result != EEXIST { try FileDisk.check(result, "create", name) }

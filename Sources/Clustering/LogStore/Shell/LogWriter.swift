@@ -237,7 +237,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         for submission in round.submissions { log.stage(submission) }
         log.release(round.reclaimInput.releases)
         if let isRaised = round.reclaimInput.hasDiskAlarm { log.hasDiskAlarm = isRaised }
-        // Queue new records first: compaction must wait for the sync of those that made a segment's entries obsolete.
+        // Advance compaction only after queuing the new records: it must await their sync before deleting a segment.
         if let outcome = round.reclaimInput.outcome { reclaim?.finished(outcome, &log) }
         if let turn = round.scrubStep { handle(turn) }
         switch round.outcome {
@@ -326,7 +326,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         (!queue.isEmpty && retryAt == nil) || outcome != nil || reclaimInput.isDue || scrubStep != nil || isStopping
     }
 
-    /// When the idle writer must wake: to retry, to record that the last write was synced, or to create a segment.
+    /// When the idle writer must wake: to retry failed work, to append a "last write synced" marker or to add a file.
     private var nextDeadline: Instant? {
         var deadline = min(retryAt ?? .distantFuture, reclaim?.retryAt ?? .distantFuture)
         if log.needsAttestation { deadline = min(deadline, lastWrite + LogConfiguration.attestationDelay) }

@@ -91,6 +91,5 @@ final class WorkerThread: @unchecked Sendable {
 }
 
 extension Instant {
-    /// The monotonic clock.
     static var now: Instant { Instant(nanoseconds: warren_monotonic_nanoseconds()) }
 }

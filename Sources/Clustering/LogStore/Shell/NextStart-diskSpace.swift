@@ -1,9 +1,9 @@
 import Primitives
 
-// A node whose data directory was rolled back keeps the old files while it copies the current data from its peers.
+// A node that was restored from an outdated backup keeps the old files while it copies current data from its peers.
 extension NextStart {
-    /// Checks that there is space for a second copy of the log and the streams. If the disk filled up during the copy,
-    /// publishers would be blocked on all nodes.
+    /// Checks that the disk can hold a fresh copy of the log and streams from the peers, beside the outdated files. If
+    /// the disk filled up during the copy, publishers would be blocked on all nodes.
     /// - Throws: `LogStoreFailure.noSpaceToSetAside`.
     static func checkFreeSpace(for files: [String], on disk: FileDisk) throws(LogStoreFailure) {
         let retired = (try? StoreIdentity.read(from: disk))?.retired ?? []

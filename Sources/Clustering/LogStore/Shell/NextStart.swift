@@ -3,11 +3,12 @@ package import Primitives
 /// Instructions for the next start, stored in the data directory's file `next-start`. Each line has a keyword and a
 /// value, so that an operator can read it.
 package struct NextStart: Hashable, Sendable {
-    /// The minimum for the node's start counter, set when peers have seen a higher value than it would choose.
+    /// The lowest number for the node's next run. Runs are numbered upward, and peers may know a higher one than the
+    /// data directory does.
     package var leastIncarnation: Incarnation?
     /// The subdirectory into which the existing data is moved, so that the node starts empty.
     package var setAside: String?
-    /// Whether an operator has allowed the node to start from a data directory that was rolled back.
+    /// Whether an operator has allowed the node to start from outdated data, such as a restored backup.
     package var acceptsOlderCopy = false
 
     private static let fileName = "next-start"
@@ -80,7 +81,7 @@ package struct NextStart: Hashable, Sendable {
         guard let name = setAside else { return }
         let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
         if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {
-            // Peers have seen the old start counter, so the emptied data directory must continue with a higher one.
+            // Peers remember the number of this node's last run, so keep counting from it after the data is moved away.
             let next = Incarnation(found.incarnation.rawValue + 1)
             leastIncarnation = max(leastIncarnation ?? next, next)
         }

@@ -7,7 +7,7 @@ struct ReclaimHooks: Sendable {
     var onRetirement: @Sendable ([UInt32]) -> Void
 }
 
-/// Drives reclamation from the log writer's thread. It dispatches one job at a time and enforces the rate limit.
+/// Drives log compaction from the log writer's thread. It dispatches one job at a time and enforces the rate limit.
 struct ReclaimPump<D: Disk> {
     private let hooks: ReclaimHooks
     private let worker: JobThread<ReclaimWork<D>>
@@ -19,7 +19,7 @@ struct ReclaimPump<D: Disk> {
     /// When compaction is retried after a failure.
     private(set) var retryAt: Instant?
 
-    /// The delay before reclamation resumes after a failure.
+    /// The delay before log compaction resumes after a failure.
     private static var retry: Interval { .seconds(1) }
 
     init(

@@ -6,7 +6,7 @@ struct ActiveSegment<File: Sendable>: Sendable {
     let file: File
     /// The file offset of the next write, a multiple of 512.
     private(set) var position: Int
-    /// The file size in bytes. A frame that ends before this offset does not grow the file.
+    /// The file size in bytes, including preallocated space that has not been used yet.
     private(set) var fileLength: Int
     /// A summary of each log frame in the segment, which is written as the footer when the segment is full.
     private(set) var index = FrameIndex()
@@ -25,12 +25,12 @@ struct ActiveSegment<File: Sendable>: Sendable {
             frames: [])
     }
 
-    /// Whether a frame and the footer fit. An empty segment accepts any frame, even one larger than the segment.
+    /// Whether one more batch of records and the footer fit. An empty segment accepts a batch of any size.
     func hasSpace(for frameLength: Int, directoryLength: Int) -> Bool {
         index.isEmpty || lengthNeeded(for: frameLength, directoryLength: directoryLength) <= fileLength
     }
 
-    /// Returns the file size needed for one more frame and the footer.
+    /// Returns the file size needed for one more batch of records and the segment's footer.
     func lengthNeeded(for frameLength: Int, directoryLength: Int) -> Int {
         let footer = index.encoded.count + FrameSummary.size + directoryLength
         return position + frameLength + SegmentFooter.pieceLength(footerLength: footer)
@@ -41,7 +41,6 @@ struct ActiveSegment<File: Sendable>: Sendable {
         max(position, fileLength - SegmentFooter.pieceLength(footerLength: index.encoded.count))
     }
 
-    /// Skips the rest of the page, so that the next frame starts on a page boundary.
     mutating func skipToNextPage() { position = align(position, to: SegmentHeader.pageSize) }
 
     /// The number of bytes from the write position to the next page boundary.

@@ -28,11 +28,11 @@ struct FrameDraft: Sendable {
     var recordsLength: Int
     /// The results to report after the sync. Entry offsets are relative to the batch until its position is assigned.
     var completions: [LogCompletion]
-    /// The records besides Raft entries, such as votes, for space accounting. Their segment is not set yet.
+    /// This batch's votes and other records that are not Raft entries, for space accounting. They have no segment yet.
     var controls: [ControlRecord] = []
     /// The records that compaction is moving, each with its old location and its new offset within this batch.
     var copies: [(record: LocatedRecord, offset: Int)] = []
-    /// The segment that was being appended to when compaction found that the copied records are still needed.
+    /// The log's newest segment at the time when compaction chose the records that this batch copies.
     var copiesCheckSegment: UInt32 = 0
 
     /// Whether this log frame is empty and serves only to prove to recovery that the previous frame was synced.

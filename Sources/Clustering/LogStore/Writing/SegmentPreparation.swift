@@ -14,10 +14,10 @@ package struct SpareSegment: Hashable, Sendable {
 }
 
 /// Prepares a segment in bounded steps: fills a temporary file with zeros, syncs it and renames it. Without the zeros,
-/// every `fdatasync` would wait for the file system's journal, even if the space were preallocated.
+/// every `fdatasync` of the log would also have to commit file system metadata, even in preallocated space.
 ///
 /// A reused file is not zeroed again, because a new checksum salt invalidates its old contents. If the log needs a
-/// segment urgently, zero-filling stops early: writing the file twice would cost more than the journal does.
+/// segment urgently, zero-filling stops early: writing the file twice would cost more than the slower syncs do.
 package struct SegmentPreparation<D: Disk>: Sendable {
     private let disk: D
     private let header: SegmentHeader
@@ -98,7 +98,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return parts
     }
 
-    /// Reuses an old segment file. After a crash it has its old name or a temporary one, and recovery deletes either.
+    /// Turns an old segment file into a new, empty segment. If a crash interrupts this, recovery deletes the file.
     private mutating func recycle(_ spare: SpareSegment) throws(DiskFailure) -> PreparedSegment<D.File> {
         let oldName = SegmentName.name(of: spare.segment)
         let file = try disk.open(oldName)
@@ -142,7 +142,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
                 return isSound ? spare : try remove(oldName)
             case .temporary:
                 guard isSound else { return try remove(temporaryName) }
-                // Restore the file's old name, which recovery still knows as a segment removed by compaction.
+                // Give the reused file its old name back. After a crash, recovery then deletes it as already compacted.
                 try disk.rename(temporaryName, to: oldName)
                 return spare
             case .final:

@@ -11,10 +11,10 @@ package struct GroupLosses: Sendable {
     package enum QuorumState: Hashable, Sendable {
         /// The survivors are a majority, and hold elections as usual.
         case goesOn
-        /// The survivors become a majority once ``GroupLosses/record`` has been written on each of them.
+        /// The surviving voters are a minority. Each must store ``GroupLosses/record``, which demotes lost voters.
         case needsRecovery
-        /// The local log is damaged or unverified, so this member cannot take a full part in elections. The other
-        /// survivors are not a majority without it.
+        /// This replica's log is damaged or may be incomplete, so it cannot take a full part in elections. The other
+        /// surviving voters are not a majority without it.
         case isDamaged
     }
 
@@ -29,7 +29,7 @@ package struct GroupLosses: Sendable {
     /// The snapshot index, up to which the log is known to be committed. Later entries may be committed too.
     package let committed: LogIndex
     package let quorumState: QuorumState
-    /// The log record that declares the losses, to be written while the node is stopped; nil if none is needed.
+    /// The log record that declares members permanently lost; nil if not needed. Write it while the node is stopped.
     package let record: LogRecord?
 
     /// - Parameters:
@@ -47,13 +47,13 @@ package struct GroupLosses: Sendable {
         var metadata = (known ?? ReplicaMetadata(.none)) ?? ReplicaMetadata(.everything)
         let configurations = metadata.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
         let descriptor = (configurations.last?.descriptor ?? founding).after(metadata.losses)
-        // Discard the losses of a completed recovery, because those nodes may have returned on new data directories.
+        // Forget members declared lost earlier once all have left the group. Their nodes may be back with new disks.
         let inForce = configurations.isEmpty ? [founding] : configurations.suffix(2).map(\.descriptor)
         let named = Set(inForce.flatMap(\.members).map(\.store))
         if !metadata.losses.contains(where: { named.contains($0.store) }) { metadata.losses = [] }
         let voters = descriptor.members.filter { $0.role == .voter }
         let left = voters.filter { !lost.contains($0.node) }
-        // An operator may declare further losses while an earlier recovery still waits for survivors.
+        // An operator may declare more nodes lost before the group has recovered from the first ones.
         let hasNewLosses = !metadata.losses.isEmpty && !lost.isSubset(of: metadata.losses.map(\.node))
         guard left.count < voters.count || hasNewLosses, left.contains(where: { $0.store == store }) else { return nil }
         group = recovered.group
@@ -68,12 +68,12 @@ package struct GroupLosses: Sendable {
             record = nil
             return
         }
-        // Keep an earlier loss only if that data directory is still a member, or if the whole node was declared lost.
+        // Forget a disk declared lost earlier if it has left the group. Keep declarations that cover a whole node.
         metadata.losses.removeAll { loss in
             loss.store != .anyStore(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
         }
         metadata.losses += losses
-        // Record the remaining lost nodes too, so that the replica does not wait for them as survivors.
+        // Record every lost node, even one that is no voter here, or the replica would wait for it before campaigning.
         let unnamed = lost.filter { node in !metadata.losses.contains { $0.node == node } }.sorted()
         metadata.losses += unnamed.map { GroupDescriptor.Member(node: $0, store: .anyStore(of: $0), role: .learner) }
         let unverifiedEnd = max(metadata.unverified.through, recovered.strayThrough)
@@ -100,7 +100,7 @@ extension GroupDescriptor {
         return gone
     }
 
-    /// Returns the configuration with the lost voters that `losses` lists as learners demoted.
+    /// Returns this configuration with permanently lost voters demoted to learners, as `losses` specifies.
     package func after(_ losses: [Member]) -> GroupDescriptor {
         guard !losses.isEmpty else { return self }
         var next = self

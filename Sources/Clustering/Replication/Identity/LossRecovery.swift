@@ -14,15 +14,15 @@ protocol LossRecoveryHost: ShardContext {
 
 /// Lets the surviving nodes go on after a majority of the data directories was permanently lost; see `GroupLosses`.
 ///
-/// A survivor knows only the members that its own log names, and one that lags could elect itself and truncate what
-/// another survivor has. A replica therefore campaigns only after all survivors have reported where their logs end.
+/// A lagging survivor may have an outdated member list. It could then elect itself and truncate another survivor's
+/// newer entries. A replica therefore campaigns only after all survivors have reported their last index and term.
 package final class LossRecovery {
     private unowned let shard: any LossRecoveryHost
     /// The permanently lost data directories and their nodes, according to the local replicas' stored metadata.
     private var lostStores: [StoreID: NodeID] = [:]
     /// The last index and term of each peer's logs. They are requested only after data directories were lost.
     private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
-    /// The surviving nodes that were last logged as awaited, so that the message is not repeated.
+    /// The nodes named in the last "waiting for surviving nodes" log message, kept to avoid repeating the message.
     private var awaited: [NodeID] = []
     private var isOnAcceptedCopy = false
 
@@ -38,16 +38,17 @@ package final class LossRecovery {
         }
     }
 
-    /// Merges the losses that another shard of this node found at startup.
+    /// Adds the permanently lost data directories that another shard (a thread hosting replicas) found at startup.
     func addLosses(of other: LossRecovery) { lostStores.merge(other.lostStores) { own, _ in own } }
 
     func isLost(_ store: StoreID) -> Bool { lostStores[store] != nil }
 
     func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostStores[store] == node }
 
-    /// Whether a node's data directory is permanently lost. A node with a later directory may hold newer entries.
+    /// Whether a peer's data is permanently lost. A peer that has rejoined on a new disk may hold newer entries.
     private func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
-        // A queue looks up a node's data directory in the metadata. The metadata group uses its own configuration.
+        // To learn which disk a peer uses, a queue consults the cluster metadata. The Raft group that stores that
+        // metadata consults its own member list instead.
         guard replica.group == .topology else {
             if lostStores[.anyStore(of: peer)] == peer { return true }
             guard let store = shard.clusterStore(of: peer), !store.isAwaited else {
@@ -67,12 +68,13 @@ package final class LossRecovery {
         }
     }
 
-    /// The nodes whose permanent loss the local metadata does not show yet, ascending.
+    /// The nodes whose disks were declared lost but are still listed in this node's cluster metadata, ascending.
     var unreportedLosses: [NodeID] {
         Set(lostStores.filter { shard.clusterStore(of: $0.value) == $0.key }.map(\.value)).sorted()
     }
 
-    /// Proposes to record lost data directories in the metadata, once it is current. Its leader may not know of them.
+    /// Proposes to record permanently lost data directories in the cluster metadata, whose leader may not know of them.
+    /// Does nothing until this node's copy of the metadata is up to date.
     func reportLosses() {
         guard shard.isMain, !lostStores.isEmpty, shard.isMetadataCurrent else { return }
         for node in unreportedLosses {
@@ -81,7 +83,7 @@ package final class LossRecovery {
         }
     }
 
-    /// Records that an operator accepted an older copy of this data directory, so nodes with newer data should lead.
+    /// Records that an operator let this node start from an outdated backup. Nodes with newer data should then lead.
     package func startsOnAcceptedCopy() {
         isOnAcceptedCopy = true
         shard.workers.enqueue(.acceptedCopy)
@@ -89,16 +91,16 @@ package final class LossRecovery {
         shard.readiness.markAllLate()
     }
 
-    /// Whether a replica comes from an older copy that an operator has accepted, and has not caught up yet.
+    /// Whether a replica was started from an outdated backup with an operator's approval, and has not caught up yet.
     private func isAsAccepted(_ replica: Replica) -> Bool {
         isOnAcceptedCopy && shard.readiness.isLate(replica.group)
     }
 
     // MARK: Campaigns
 
-    /// Whether a replica may campaign. After nodes were lost, all survivors must have reported their logs. A queue also
-    /// waits for current metadata that shows the losses, because the metadata may have removed this node from the
-    /// queue.
+    /// Whether a replica may campaign. After nodes were permanently lost, every surviving node must first report its
+    /// last index and term. A queue's replica also waits until the cluster metadata is up to date and shows the lost
+    /// nodes, because this node may no longer be a member of the queue.
     func allowsCampaign(_ replica: Replica) -> Bool {
         guard !replica.losses.isEmpty || isAsAccepted(replica) else { return true }
         guard knowsAllSurvivors(replica) else { return false }
@@ -106,7 +108,7 @@ package final class LossRecovery {
         return shard.isMetadataCurrent && replica.losses.allSatisfy { shard.clusterStore(of: $0.node) != $0.store }
     }
 
-    /// Whether all survivors have reported, and none that could lead has a more up-to-date log.
+    /// Whether all surviving nodes have sent their last index and term, and no possible leader is ahead of `replica`.
     private func knowsAllSurvivors(_ replica: Replica) -> Bool {
         guard hasOpenLosses(replica) || isAsAccepted(replica) else { return true }
         let unheard = unheardSurvivors(of: replica)
@@ -121,7 +123,7 @@ package final class LossRecovery {
         }
     }
 
-    /// Returns the surviving nodes that have not reported their logs.
+    /// Returns the surviving nodes that have not yet sent the last index and term of their Raft logs.
     private func unheardSurvivors(of replica: Replica) -> [NodeID] {
         let others = Set(shard.peerNodes + shard.clusterMembers + replica.descriptor.members.map(\.node))
         return others.filter { peer in

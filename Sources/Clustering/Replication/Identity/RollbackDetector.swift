@@ -18,21 +18,22 @@ protocol RollbackDetectorHost: ShardContext {
 /// The result of checking a connecting node's data directory for a rollback.
 package enum StoreVerdict: Hashable, Sendable {
     case welcome
-    /// The data directory was rolled back, and every group has a majority without it. The node can set its data aside
-    /// and replicate it again from its peers.
+    /// The connecting node's data was rolled back, and every Raft group has a majority without that node. It can move
+    /// its files to a subdirectory and replicate the data again from its peers.
     case isReplaceable
     /// The data directory was rolled back, and some group has no majority without it. The node must not vote.
     case isOlder
-    /// The data directory appears rolled back, but a majority may have committed entries with it since. The node may
-    /// connect only to compare start histories, and its other messages are ignored until then.
+    /// The connecting node's data appears rolled back, but a majority may have committed entries with it since. To find
+    /// out, both nodes compare their lists of past node starts. Other messages are ignored until then.
     case awaitsHistory
-    /// A process with a higher incarnation has used the data directory, so the check cannot tell if its writes survive.
+    /// The connecting node's start counter is below one already seen for its data directory. The check therefore cannot
+    /// tell whether the writes of that higher-numbered run are still there.
     case isOutrun(by: Incarnation)
 }
 
 /// Detects data directories that were rolled back, by remembering how far each node's log was durable.
 package final class RollbackDetector {
-    /// The metadata's leader records the nodes' log positions at this interval.
+    /// How often the leader of the cluster metadata records in it how far each peer has synced its log.
     private static let reportInterval = Interval.seconds(60)
     /// How soon the nodes' log positions are recorded after an operator has accepted a rolled-back data directory.
     private static let acceptanceDelay = Interval.seconds(1)
@@ -55,13 +56,13 @@ package final class RollbackDetector {
     /// Whether rollback detection is enabled in the cluster. After a start, the local metadata may not show that yet.
     private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || marks.isRestored }
 
-    /// Records the last durable log frame from a peer's heartbeat.
+    /// Records how far a peer has synced its log, as reported in its heartbeat.
     package func heard(_ identity: PeerIdentity, frame: UInt64) {
         marks.heard(identity, frame: frame)
         shard.histories.noteFrame(frame, of: identity)
     }
 
-    /// Returns the last durable log frame of a data directory, and the process that reported it.
+    /// Returns how far the log in a peer's data directory was synced, and which run of the peer reported that.
     func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
         marks.highWaterMark(of: store)
     }
@@ -75,22 +76,24 @@ package final class RollbackDetector {
         shard.histories.remember(known)
     }
 
-    /// Handles a peer's announcement that an operator accepted its data directory in its current state.
+    /// Handles a peer's announcement that an operator has allowed it to run on its data, even if that is outdated.
     package func accepted(_ identity: PeerIdentity) {
-        // Record the accepted log position in the metadata soon, or the peer's next start would look like a rollback.
+        // An operator approved the peer's shorter log. Update the log position in the cluster metadata soon, or the
+        // peer's next start would look like another rollback.
         shard.histories.clearSuspicion(of: identity.store)
         if marks.accept(identity) {
             nextReport = min(nextReport, shard.now + Self.acceptanceDelay)
         }
     }
 
-    /// On the metadata leader, records the log positions for nodes that did not receive them in heartbeats.
+    /// Records in the cluster metadata how far each peer has synced its log, if this node leads the metadata group. A
+    /// node that missed a peer's heartbeats can then still detect that peer's rollback.
     func runTimers() {
         guard nextReport <= shard.now else { return }
         nextReport = shard.now + Self.reportInterval
         guard shard.topology.isEnabled(.returningStores), shard.replicas[.topology]?.isServing ?? false else { return }
         let reports = shard.peerNodes.compactMap { peer -> StoreHighWaterMark? in
-            // Skip a process that is refused or suspected of a rollback: its log position may be below an earlier one.
+            // Skip a peer with a known or suspected rollback: its log position may be below the one already recorded.
             guard let store = shard.topology.store(of: peer), let (incarnation, frame) = marks.highWaterMark(of: store),
                 shard.peers[peer]?.process == incarnation, !shard.histories.hasSuspect(on: store),
                 !marks.isMarkedRolledBack(PeerIdentity(node: peer, store: store, incarnation: incarnation))
@@ -101,7 +104,7 @@ package final class RollbackDetector {
         if !reports.isEmpty { _ = shard.propose(.storesReached(reports), now: shard.now) }
     }
 
-    /// Has the metadata's leader record the log positions in the next tick.
+    /// Makes the periodic task due now that stores each peer's synced log position in the cluster metadata.
     package func reportSoon() { nextReport = shard.now }
 
     // MARK: Other nodes
@@ -135,7 +138,7 @@ package final class RollbackDetector {
             && (marks.hasRolledBack(identity, found: mark) || isBehindRecord(identity, mark))
     }
 
-    /// Whether a process started with a shorter log than the metadata records for an earlier process of its node.
+    /// Whether a peer restarted with a shorter log than it had synced before, according to the cluster metadata.
     private func isBehindRecord(_ identity: PeerIdentity, _ found: StoreMark?) -> Bool {
         guard let found, let known = shard.topology.highWaterMark(of: identity.node), known.store == identity.store,
             known.incarnation < identity.incarnation
@@ -143,7 +146,7 @@ package final class RollbackDetector {
         return found.frame < known.frame || found.incarnation < known.incarnation
     }
 
-    /// A peer lacks entries that an earlier process on its data directory acknowledged to this leader.
+    /// Handles a peer that lacks entries which it acknowledged before it restarted.
     func lostAcknowledged(_ peer: NodeID) {
         guard let store = shard.peers[peer]?.store, let process = shard.peers[peer]?.process else { return }
         lostWrites(PeerIdentity(node: peer, store: store, incarnation: process))
@@ -171,9 +174,9 @@ package final class RollbackDetector {
         shard.replicas[.topology].map { hasMajority(in: $0, without: peer) } ?? false
     }
 
-    /// Whether a peer may set its data aside: every group that it votes in has a leader and a majority without it.
-    /// Otherwise a second node could drop its data while the first is still catching up. Queues with one or two voters
-    /// never have such a majority, and are ignored.
+    /// Whether a rolled-back peer may start over empty: every group that it votes in has a leader and a majority
+    /// without it. This keeps two nodes from dropping their data before either has caught up. Queues with one or two
+    /// voters never have such a majority, and are ignored.
     func canReplace(_ peer: NodeID) -> Bool {
         hasMetadataMajority(without: peer) && shard.workers.sum { $0.rollbacks.groupsThatNeed(peer) } == 0
     }
@@ -196,8 +199,8 @@ package final class RollbackDetector {
 
     // MARK: This node
 
-    /// Stops this node from voting until the process ends, because its data directory was rolled back and the other
-    /// nodes are not known to be a majority.
+    /// Stops this node from voting until it restarts. Used when its data was rolled back but cannot safely be replaced,
+    /// because the other nodes are not known to form a majority without it.
     package func suspendVoting(now: Instant) {
         shard.now = now
         isVotingSuspended = true
@@ -208,7 +211,7 @@ package final class RollbackDetector {
     func suspendVoting(_ replica: Replica) {
         guard !replica.isVolatile else { return }
         replica.raft.forbidVoting()
-        // After a rollback, later commits must not restore the replica's right to vote.
+        // A replica with a damaged log normally regains its vote by catching up. After a rollback it must not.
         replica.verification.stopWaiting()
         shard.readiness.voteLost(replica.group)
         if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }

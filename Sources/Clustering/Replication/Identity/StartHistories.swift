@@ -4,16 +4,16 @@ package import Primitives
 /// One start of a node on a data directory.
 package struct StoreStart: Hashable, Sendable {
     package var incarnation: Incarnation
-    /// A random number that distinguishes starts, because a restored data directory can reuse an incarnation.
+    /// A random ID for this start of the node. The start counter is not unique, because restoring a backup rewinds it.
     package var nonce: UInt32
-    /// The data directory's state at startup: the previous incarnation and the last frame of the log.
+    /// What the node found on disk at startup: the number of its previous run, and the position where its log ended.
     package var found: StoreMark
-    /// The highest log frame that this process is known to have made durable.
+    /// The highest log position that the node is known to have synced during this run.
     package var frame: UInt64
-    /// Whether some node has appended entries while working with this process. Until then the start is *pending*: if it
-    /// turns out to be a rollback, only its own node is affected.
+    /// Whether any node has appended Raft entries while working with this run of the node. Until then the start is
+    /// *pending*: if the node turns out to have started from an old backup, no other node is affected.
     package var isFollowed = false
-    /// Whether an operator has accepted the data directory at this start, although it may be an older copy.
+    /// Whether an operator allowed this start of the node, although its data may come from an outdated backup.
     package var isAccepted = false
 
     package init(incarnation: Incarnation, nonce: UInt32, found: StoreMark) {
@@ -23,16 +23,16 @@ package struct StoreStart: Hashable, Sendable {
         frame = found.frame
     }
 
-    /// Whether the log at this start contained everything that an earlier process is known to have written.
+    /// Whether the node's log, at this start, still held everything that the `earlier` run is known to have written.
     fileprivate func continues(_ earlier: StoreStart) -> Bool {
         found.incarnation >= earlier.incarnation && found.frame >= earlier.frame
     }
 }
 
-/// The latest starts on each data directory of a cluster, as one node knows them.
+/// For each data directory in the cluster, the list of recent node starts on it, as far as one node knows.
 ///
-/// The starts of a directory form a chain: each finds at least what the previous one wrote. Two nodes whose knowledge
-/// cannot be merged into chains have worked with different branches of a directory, which was restored in between.
+/// Each start must find on disk everything that the previous run wrote. If merging two nodes' lists breaks this rule, a
+/// directory was restored from a backup: one node worked with the original, and the other with the restored copy.
 ///
 /// Encoding: a varint count of directories; for each its identity and a varint count of starts; for each start the u32
 /// incarnation, u32 nonce, u32 previous incarnation, varint found log frame, varint highest frame and u8 flags.
@@ -40,7 +40,7 @@ package struct StartHistories: Hashable, Sendable {
     package static let startLimit = 32
     private static let storeLimit = 24
 
-    /// The starts on each data directory, ascending by incarnation. No list is empty.
+    /// The recent node starts on each data directory, ordered by start counter. No list is empty.
     private var starts: [StoreID: [StoreStart]] = [:]
 
     package init() {}
@@ -49,19 +49,20 @@ package struct StartHistories: Hashable, Sendable {
 
     package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
 
-    /// Whether both start histories list the same starts. Log positions and flags are ignored.
+    /// Whether both values list the same node starts. Log positions and flags are ignored.
     func hasSameStarts(as other: StartHistories) -> Bool {
         starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
     }
 
     package var followed: StartHistories { filter { _, start in start.isFollowed } }
 
-    /// By data directory, the latest operator-accepted start that no entry depends on yet. It voids all earlier starts.
+    /// For each data directory, the latest node start at which an operator approved outdated data. The starts before it
+    /// no longer count in rollback checks. A start is omitted once Raft entries were appended with its participation.
     package var acceptances: [StoreID: Incarnation] {
         starts.compactMapValues { $0.last { $0.isAccepted && !$0.isFollowed }?.incarnation }
     }
 
-    /// Returns the start histories without the starts that precede the given incarnations.
+    /// Returns a copy in which each data directory's list of node starts begins at the given start counter.
     package func dropping(before acceptances: [StoreID: Incarnation]) -> StartHistories {
         filter { store, start in acceptances[store].map { start.incarnation >= $0 } ?? true }
     }
@@ -90,7 +91,7 @@ package struct StartHistories: Hashable, Sendable {
         }
     }
 
-    /// Raises the last durable log frame that is known for a process, and returns whether the number increased.
+    /// Records that a run of a node has synced its log up to `frame`. Returns whether that is further than was known.
     package mutating func raise(frame: UInt64, of process: PeerIdentity) -> Bool {
         raise(frame: frame, of: process.incarnation, on: process.store)
     }
@@ -103,14 +104,14 @@ package struct StartHistories: Hashable, Sendable {
         return true
     }
 
-    /// Returns the union of both start histories, or nil if they contradict each other.
+    /// Merges two lists of past node starts. Returns nil if they conflict, which means that a disk was rolled back.
     package func merged(with other: StartHistories) -> StartHistories? {
         var result = self
         for (store, theirs) in other.starts {
             guard let chain = StartHistories.chain(of: self[store] + theirs) else { return nil }
             result.starts[store] = Array(chain.suffix(StartHistories.startLimit))
         }
-        // When too many data directories are tracked, drop those whose last start is oldest.
+        // When too many data directories are tracked, drop those with the lowest start counters.
         let byAge = result.starts.map { ($0.value[$0.value.count - 1].incarnation, $0.key) }.sorted { $0 < $1 }
         for (_, store) in byAge.dropLast(StartHistories.storeLimit) { result.starts[store] = nil }
         return result
@@ -148,7 +149,7 @@ package struct StartHistories: Hashable, Sendable {
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let count = try reader.readVarint()
-        // The number of data directories may exceed the limit by one, for the node's own.
+        // Allow one data directory more than the limit, because a node adds its own to a list that may be full.
         guard count <= StartHistories.storeLimit + 1 else { throw .invalid("directory count") }
         for _ in 0..<count {
             let store = try reader.readStore()
@@ -178,14 +179,15 @@ package struct StartHistories: Hashable, Sendable {
     }
 }
 
-/// The first message on a peer link, repeated when it changes: u8 flags and the sender's `StartHistories`.
+/// Tells a peer which past node starts the sender knows of, so that rolled-back disks are detected. It is the first
+/// message on a connection, and is repeated on changes. Encoding: u8 flags, then `StartHistories`.
 package struct StartHistoryMessage: Hashable, Sendable {
     package var histories: StartHistories
-    /// Whether the sender's data directory is a copy that not all nodes have verified, so no entry may depend on it.
+    /// Whether the sender runs on copied files that not all peers have confirmed as current, so it must not replicate.
     package var isUnverified = false
-    /// Whether the sender's handshake check suggests that the receiver's data directory was rolled back.
+    /// Whether the sender suspects, from the connection handshake, that the receiver's data was rolled back.
     package var suspectsReceiver = false
-    /// Whether the nodes diverged and the sender has a majority without the receiver, which must set its data aside.
+    /// Tells the receiver to start over empty: its log diverged from the sender's, which has a majority without it.
     package var replacesReceiver = false
 
     package init(_ histories: StartHistories) { self.histories = histories }

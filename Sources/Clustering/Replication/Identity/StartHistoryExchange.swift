@@ -19,26 +19,27 @@ protocol StartHistoryExchangeHost: ShardContext {
     func writeReplicaMetadata(_ replica: Replica)
 }
 
-/// Compares start histories, the recent node starts on each data directory, on every peer link. This keeps logs that
-/// diverged after a restore from merging; see the page "Lost disks".
+/// Exchanges with every peer the list of recent node starts on each data directory. The lists conflict if logs diverged
+/// after a backup was restored, and the two nodes then do not replicate to each other; see the page "Lost disks".
 ///
-/// Only the main shard holds the histories. A worker shard requests writes and messages through `StartHistoryNeeds`.
+/// Only the main shard (replication thread) holds the lists. Others ask it to write or send via `StartHistoryNeeds`.
 package final class StartHistoryExchange {
     /// The interval at which changes of the nodes' durable log positions are sent to peers.
     private static let messageInterval = Interval.seconds(1)
-    /// The minimum interval between writes of the nodes' durable log positions, which only accompany entries.
+    /// The minimum interval for saving how far each node has synced its log. Saving happens only along with entries.
     private static let recordInterval = Interval.milliseconds(100)
 
     private unowned let shard: any StartHistoryExchangeHost
-    /// The starts of all nodes that log entries may depend on, and this node's own newer starts.
+    /// The list of past node starts: all runs that may have taken part in replication, and this node's own newer runs.
     private var known = StartHistories()
-    /// Peers' start histories with starts that no entry depends on yet. They are merged before the next entry.
+    /// The lists of past node starts from peers, if they include a start that no Raft entry has followed yet. They are
+    /// merged into this node's list before it appends its next entry.
     private var offered: [NodeID: StartHistories] = [:]
-    /// Processes that appeared rolled back in the handshake, and may connect only to compare start histories.
+    /// Peers whose data looked rolled back in the handshake. They may connect only to compare lists of past starts.
     private var suspectedProcesses: Set<PeerIdentity> = []
-    /// Whether start histories were found on disk, which implies that all nodes can read that format.
+    /// Whether the list of past node starts was found on disk, which implies that all nodes support that format.
     private(set) var isRecorded = false
-    /// Whether the start histories have changed since they were written, or have a start that no entry depends on yet.
+    /// Whether the list of past node starts must be saved: it has changed, or no Raft entry has followed a start yet.
     private(set) var needsRecord = true
     private var nextRecord = Instant.zero
     private var nextMessage = Instant.distantFuture
@@ -54,7 +55,7 @@ package final class StartHistoryExchange {
     var nextDeadline: Instant { nextMessage }
     /// Whether this node must stay out of all replicated groups, because its data directory may be outdated.
     var isIsolated: Bool { verifiers != nil || isContradicted || shard.mainState.isIsolated }
-    /// Whether new node starts must be written before the next entry, regardless of the minimum write interval.
+    /// Whether a newly learned start of some node must be saved before the next Raft entry, without the usual delay.
     var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !offered.isEmpty) }
 
     /// Why a rolled-back, copied or diverged data directory keeps this node from serving; nil if none does.
@@ -67,7 +68,8 @@ package final class StartHistoryExchange {
 
     // MARK: This node's start
 
-    /// Loads the start histories. Must be called before the metadata group's `ReplicaMetadata` can be overwritten.
+    /// Loads the list of past node starts and adds the current one. The list is stored in the metadata group's
+    /// `ReplicaMetadata`, so call this before that record can be overwritten.
     func restore(_ recovered: RecoveredStore) {
         let storedMetadata = recovered.groups.first { $0.group == .topology }?.configuration
         if let recorded = storedMetadata.flatMap({ try? ReplicaMetadata(decoding: $0) })?.histories {
@@ -79,7 +81,7 @@ package final class StartHistoryExchange {
         known.add(StoreStart(incarnation: shard.incarnation, nonce: nonce, found: found), on: shard.store)
     }
 
-    /// Forgets all earlier starts, because an operator has accepted this data directory as an older copy.
+    /// Forgets all earlier node starts, because an operator has allowed this node to run on an outdated backup.
     func acceptOwnStart() {
         guard var start = known[shard.store].last else { return }
         start.isAccepted = true
@@ -88,8 +90,8 @@ package final class StartHistoryExchange {
         write()
     }
 
-    /// Isolates the node, whose data directory is a file-level copy that may be out of date, until all others have
-    /// accepted it. `ShardEvent.copyVerified` reports that.
+    /// Keeps this node out of replication because its files were copied and may be an old backup. It rejoins, and emits
+    /// `ShardEvent.copyVerified`, once all other nodes have confirmed that the data is current.
     package func startsOnUnverifiedCopy() {
         verifiers = []
         verifyCopy(by: shard.node)
@@ -97,7 +99,7 @@ package final class StartHistoryExchange {
 
     package var isOnUnverifiedCopy: Bool { verifiers != nil }
 
-    /// The nodes that have yet to accept this node's copied data directory.
+    /// The peers that have yet to confirm that this node's copied data directory is not an outdated backup.
     package var missingVerifiers: [NodeID] {
         guard let verifiers, let metadata = shard.replicas[.topology] else { return [] }
         return metadata.peers.filter { !verifiers.contains($0) }
@@ -125,14 +127,14 @@ package final class StartHistoryExchange {
         nextMessage = min(nextMessage, shard.now + Self.messageInterval)
     }
 
-    /// Merges the log positions saved before this node restarted, which may be newer than the stored start histories.
+    /// Updates how far each peer has synced its log, from positions that this node saved separately before restarting.
     func remember(_ frames: [StoreID: ProcessFrame]) {
         for (store, last) in frames { _ = known.raise(frame: last.frame, of: last.incarnation, on: store) }
     }
 
     // MARK: Suspected rollbacks
 
-    /// Marks a process as possibly rolled back, so that it may connect only to compare start histories.
+    /// Marks a peer's data as possibly rolled back. The peer may then connect only to compare lists of past starts.
     func suspect(_ process: PeerIdentity) {
         suspectedProcesses = suspectedProcesses.filter { $0.node != process.node }.union([process])
     }
@@ -145,7 +147,7 @@ package final class StartHistoryExchange {
 
     // MARK: Recording
 
-    /// The start histories to store on disk; nil while an older release might have to read the record.
+    /// The list of past node starts to store on disk; nil while an older release might have to read the data.
     var recordable: StartHistories? {
         isRecorded || shard.topology.isEnabled(.storeHistories) ? known : nil
     }
@@ -155,9 +157,9 @@ package final class StartHistoryExchange {
         shard.writeReplicaMetadata(metadata)
     }
 
-    /// Writes the start histories ahead of a replicated group's entries, so that the log never holds an entry without
-    /// the node starts that it may depend on.
-    /// - Parameter isNewTerm: the entry depends on votes, so the voters' log positions must be written at once.
+    /// Saves the list of past node starts before Raft entries are written. The log then always shows which runs of the
+    /// other nodes its entries may rely on.
+    /// - Parameter isNewTerm: the entry follows an election, so the voters' log positions must be saved at once.
     func recordBeforeEntries(isNewTerm: Bool) {
         guard shard.isMain else { return askForRecord(isNewTerm: isNewTerm) }
         guard isNewTerm || shard.now >= nextRecord, !isIsolated else { return }
@@ -176,13 +178,14 @@ package final class StartHistoryExchange {
         needs.isNewTerm = needs.isNewTerm || isNewTerm
     }
 
-    /// On a worker shard, returns how the start histories must be written or sent before the tick's output, if at all.
+    /// Returns a worker thread's requests that the main replication thread save or send the list of past node starts.
+    /// They must be served before the worker's entries and votes go out.
     func takeNeeds() -> StartHistoryNeeds? {
         defer { needs = StartHistoryNeeds() }
         return needs == StartHistoryNeeds() ? nil : needs
     }
 
-    /// Writes and sends the start histories for a worker shard.
+    /// Saves the list of past node starts, or sends it to peers, at the request of a worker thread.
     func meet(_ needs: StartHistoryNeeds) {
         if needs.hasEntries && needsRecord { recordBeforeEntries(isNewTerm: needs.isNewTerm || hasUnrecordedStarts) }
         for peer in needs.voters { send(beforeVoteTo: peer) }
@@ -208,18 +211,19 @@ package final class StartHistoryExchange {
 
     // MARK: Messages
 
-    /// Returns the process at the other end of the newest peer link to a node.
+    /// Returns a peer's node ID, data directory ID and start counter, as announced on its newest connection.
     package func process(on peer: NodeID) -> PeerIdentity? {
         guard let store = shard.peers[peer]?.store, let incarnation = shard.peers[peer]?.process else { return nil }
         return PeerIdentity(node: peer, store: store, incarnation: incarnation)
     }
 
-    /// Whether a peer is connected and has passed the comparison of start histories, or needs none.
+    /// Whether a peer is connected, and has passed the check for rolled-back or diverged data or needs no such check.
     func hasAdmitted(_ peer: NodeID) -> Bool {
         shard.peers[peer].map { $0.isLinked && !$0.isDistrusted && $0.historyCheck.admitsMessages } ?? false
     }
 
-    /// Begins to compare start histories on a new peer link. An older release gets only the handshake's rollback check.
+    /// Sends a newly connected peer the list of past node starts, to detect rolled-back disks. A peer on an older
+    /// release cannot compare such lists, and is checked only in the connection handshake.
     func peerLinkUp(_ peer: NodeID) {
         guard shard.linkedPeer(peer, knows: .storeHistories), !shard.planted(.mergesHistories) else {
             return verifyCopy(by: peer)
@@ -231,11 +235,12 @@ package final class StartHistoryExchange {
     func peerLinkDown(_ peer: NodeID) {
         shard.peers[peer]?.historyCheck = .unchecked
         offered[peer] = nil
-        // The peer's process may have ended. All nodes should learn its last log position before it restarts.
+        // The disconnected peer may restart from a backup. Tell all nodes now how far its log went, so they can notice.
         nextMessage = shard.now
     }
 
-    /// Sends this node's durable log position ahead of a vote, so the winner can detect a rollback that loses the vote.
+    /// Tells a candidate how far this node has synced its log, before sending it a vote. If this node's disk is later
+    /// rolled back and forgets the vote, the candidate can detect that.
     func send(beforeVoteTo peer: NodeID) {
         guard shard.isMain else { return needs.voters.contains(peer) ? () : needs.voters.append(peer) }
         guard shard.peers[peer]?.historyCheck == .compatible, shard.peers[peer]?.reportedFrame != ownFrame else {
@@ -269,7 +274,7 @@ package final class StartHistoryExchange {
         if nextMessage <= shard.now { sendToAll() }
     }
 
-    /// Compares a peer's start histories with the local ones, and admits or refuses the peer accordingly.
+    /// Compares a peer's list of past node starts with this node's, and refuses the peer if the lists conflict.
     func receive(histories content: Bytes, from peer: NodeID) throws(DecodingFailure) {
         let message = try StartHistoryMessage(decoding: content)
         guard let process = process(on: peer), shard.peers[peer]?.historyCheck != .unchecked else { return }
@@ -299,7 +304,7 @@ package final class StartHistoryExchange {
             needsRecord = true
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
-        // New node starts are sent to peers and written without delay. Only changes of log positions can wait.
+        // News that a node has restarted is passed on and saved without delay. Mere changes of log positions can wait.
         if !merged.hasSameStarts(as: previous) {
             nextMessage = shard.now
             nextRecord = shard.now
@@ -315,8 +320,8 @@ package final class StartHistoryExchange {
         }
     }
 
-    /// Refuses a peer whose data directory was rolled back before any entry depended on its new process. The next
-    /// handshake tells the peer whether to discard its data or stop voting.
+    /// Refuses a peer that restarted on rolled-back data and has not taken part in replication since. The next
+    /// connection handshake tells the peer whether to discard its data or stop voting.
     private func refuseRollback(of peer: NodeID) {
         // The peer must learn of its rollback before it is disconnected, or it could continue with other nodes.
         send(to: peer)
@@ -325,8 +330,8 @@ package final class StartHistoryExchange {
         shard.rollbacks.lostAcknowledged(peer)
     }
 
-    /// Handles a peer whose logs diverged from this node's after a restore. The two exchange only start histories from
-    /// now on, until the side with a majority tells the other one to set its data aside.
+    /// Handles a peer whose logs diverged from this node's after a backup was restored. Replication between them stops.
+    /// They exchange only their lists of past starts, until the side with a majority tells the other to start empty.
     private func diverge(from peer: NodeID, isReplaced: Bool) {
         if shard.peers[peer]?.historyCheck != .diverged {
             shard.peerLinkDown(peer, now: shard.now)

@@ -4,22 +4,22 @@ package import Primitives
 /// The highest durable log position reported for each peer's data directory, and the directories that are known to have
 /// lost acknowledged writes.
 ///
-/// The frame numbers of a node log never decrease. If a log ends before a frame that an earlier process reported as
-/// durable, the directory was rolled back or its disk lost synced writes, so votes and acknowledgements may be lost.
+/// A node's log position (the number of its last write batch) never decreases. If a node restarts below a position that
+/// it reported as synced, its disk was rolled back or dropped writes. It may have lost votes and acknowledged entries.
 package struct StoreHighWaterMarks {
     private struct DurableMark {
         var incarnation: Incarnation
-        /// The highest durable log frame reported by the newest known process.
+        /// The highest log position that the peer has reported as synced since its latest start.
         var frame: UInt64
-        /// The highest durable log frame reported by earlier incarnations.
+        /// The highest log position that the peer reported as synced before its latest start.
         var earlier: UInt64 = 0
     }
 
     private var marks: [StoreID: DurableMark] = [:]
-    /// For each data directory that has lost acknowledged writes, the process that was last found to lack them.
+    /// For each data directory that has lost acknowledged writes, the run of its node in which that was last noticed.
     private var rolledBack: [StoreID: Incarnation] = [:]
 
-    /// Whether saved log positions were restored at startup, which implies that rollback detection is enabled.
+    /// Whether peers' log positions were loaded at startup. They are saved only if rollback detection is enabled.
     package private(set) var isRestored = false
 
     package init() {}
@@ -35,7 +35,7 @@ package struct StoreHighWaterMarks {
         marks.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
     }
 
-    /// Discards a data directory's earlier log positions, because an operator has accepted its rollback.
+    /// Forgets how far a peer's log once reached, because an operator has allowed the peer to run on an old backup.
     /// - Returns: whether there was anything to discard.
     package mutating func accept(_ identity: PeerIdentity) -> Bool {
         guard let known = marks[identity.store],
@@ -60,14 +60,14 @@ package struct StoreHighWaterMarks {
         marks[identity.store] = known
     }
 
-    /// Records that a process lacks writes that were acknowledged from its data directory.
+    /// Records that a running peer has lost writes that it had acknowledged.
     package mutating func markRolledBack(_ identity: PeerIdentity) { rolledBack[identity.store] = identity.incarnation }
 
     package func isMarkedRolledBack(_ identity: PeerIdentity) -> Bool {
         rolledBack[identity.store] == identity.incarnation
     }
 
-    /// Returns a data directory's last durable log frame and the process that reported it; nil if there was no report.
+    /// Returns how far a peer's log was synced, and which run of the peer reported that; nil if there was no report.
     package func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
         marks[store].map { ($0.incarnation, $0.frame) }
     }
@@ -85,9 +85,9 @@ package struct StoreHighWaterMarks {
 }
 
 extension Incarnation {
-    /// Returns an incarnation above this one, for a node that must restart because its peers know of this one. The
-    /// random gap avoids collisions with the node's other data directories, which may return and continue their own
-    /// count, or may have been told to overtake the same incarnation.
+    /// Returns a start counter above `self`, for a node that must restart because its peers have already seen `self`.
+    /// The increase is random, because the node may later run on another of its disks. That disk continues its own
+    /// count, or may also have been told to exceed `self`, and must not arrive at the same number.
     package func overtaken(using randomness: inout some RandomNumberGenerator) -> Incarnation {
         Incarnation(min(rawValue, CounterBound.segment) + .random(in: 1_024..<65_536, using: &randomness))
     }

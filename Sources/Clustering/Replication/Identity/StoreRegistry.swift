@@ -17,13 +17,14 @@ protocol StoreRegistryHost: ShardContext {
 /// Keeps the metadata's record of each node's data directory up to date when directories are lost, replaced or return.
 package final class StoreRegistry {
     private static let reviewInterval = Interval.seconds(1)
-    /// How long a peer's announced data directory is distrusted after a replacement; longer than failure detection.
+    /// After a peer's disk is recorded as replaced, how long to ignore which disk its connection announced. The
+    /// connection may belong to a dead process, so the period is longer than failure detection takes.
     private static let distrustPeriod = Interval.seconds(2)
-    /// The most queues that one metadata command reports as no longer needing a replaced data directory.
+    /// The maximum number of queues in one command that reports which queues have stopped using a node's former disk.
     private static let batchLimit = 4_096
 
     private unowned let shard: any StoreRegistryHost
-    /// When to check which queues no longer need a replaced data directory; never while there is none.
+    /// When to next check which queues have stopped using a node's former disk; never if no disk was replaced.
     private var nextReview = Instant.distantFuture
 
     init(_ shard: any StoreRegistryHost) { self.shard = shard }
@@ -44,7 +45,7 @@ package final class StoreRegistry {
             || shard.topology.isRetired(store, of: node) && !isMetadataVoter(store)
     }
 
-    /// Whether groups have to go on without a node's data directory. It may still be allowed to return.
+    /// Whether a node's data directory was replaced or declared lost. A replaced one may still be allowed to rejoin.
     func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
         shard.topology.isReplaced(store, of: node) || shard.lossRecovery.isLost(store, of: node)
     }
@@ -59,7 +60,7 @@ package final class StoreRegistry {
         }
     }
 
-    /// Returns the data directory that a node uses; nil if that is not known now or the directory is retired.
+    /// Returns the data directory that a node runs on; nil if unknown, or permanently excluded from the cluster.
     private func presentStore(of peer: NodeID) -> StoreID? {
         guard peer != shard.node else { return isRetired(shard.store, of: shard.node) ? nil : shard.store }
         // A connection can stay open long after the process behind it has ended.
@@ -80,7 +81,7 @@ package final class StoreRegistry {
 
     // MARK: Replacing directories
 
-    /// On the metadata's leader, proposes to record that a node uses another data directory than the known one.
+    /// Proposes to update the cluster metadata if a node runs on a new data directory. Only the metadata leader does.
     func checkStore(of peer: NodeID) {
         guard let replica = shard.replicas[.topology], replica.isServing, let store = presentStore(of: peer),
             let known = shard.clusterStore(of: peer), known != store,
@@ -97,7 +98,7 @@ package final class StoreRegistry {
         shard.lossRecovery.reportLosses()
     }
 
-    /// The metadata has recorded another data directory for a node.
+    /// Handles the cluster metadata's decision that a node now runs on a different data directory.
     func storeReplaced(of peer: NodeID, by store: StoreID) {
         // Do not log replacements of data directories that are only being replayed at startup.
         if shard.isMain && !(shard.replicas[.topology]?.isCatchingUp ?? false) {
@@ -109,26 +110,26 @@ package final class StoreRegistry {
             shard.retransmit(metadata, to: peer)
         }
         if nextReview == .distantFuture { nextReview = shard.now + Self.reviewInterval }
-        // Check the peer's data directory again after a delay. It may have changed once more in the meantime, or the
-        // peer link may belong to a process that has ended.
+        // For a while, ignore which data directory the peer's connection announced. The peer may have switched disks
+        // again since it connected, or the connection may belong to a dead process.
         shard.peers[peer]?.storeDistrustedUntil = shard.now + Self.distrustPeriod
         checkStore(of: peer)
     }
 
     // MARK: Directories that may return
 
-    /// Schedules a check of the replaced data directories if a newly connected peer runs on one.
+    /// If a peer connects with a disk that was already replaced, schedules a check of whether that disk may rejoin.
     func peerLinkUp(_ peer: NodeID, on store: StoreID) {
         if isReplaced(store, of: peer) { nextReview = min(nextReview, shard.now + Self.reviewInterval) }
     }
 
-    /// Schedules a check of the replaced data directories if the restored metadata lists any that may still return.
+    /// After the cluster metadata is loaded, schedules a check of which queues still need the nodes' former disks.
     func metadataRestored() {
         if !shard.topology.returningStores.isEmpty { nextReview = min(nextReview, shard.now) }
     }
 
-    /// While replaced data directories may return, tells the metadata which queues no longer need them, and notices
-    /// when a connected one has been retired.
+    /// Periodically records in the cluster metadata which queues no longer need a node's former disk. Also notices when
+    /// a connected peer runs on a disk that is now permanently excluded from the cluster.
     func runTimers() {
         guard nextReview <= shard.now else { return }
         let returning = shard.topology.returningStores
@@ -149,7 +150,7 @@ package final class StoreRegistry {
         if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
     }
 
-    /// Whether some connected node uses a replaced data directory.
+    /// Whether a connected peer has come back with a data directory that the cluster has already replaced.
     private var isAnyBack: Bool {
         shard.peerNodes.contains { peer in
             guard let state = shard.peers[peer], state.isLinked, !state.isForeign, let store = state.store else {
@@ -159,7 +160,8 @@ package final class StoreRegistry {
         }
     }
 
-    /// Whether a group that this node leads no longer includes a data directory, and the directory's successor votes.
+    /// Whether a Raft group has removed the replica on a node's former disk, and any replica on the new disk is a
+    /// voter. False unless this node leads the group.
     private func hasLeft(_ store: StoreID, _ group: GroupID) -> Bool {
         guard let replica = shard.replicas[group], replica.isServing, !replica.isReconciling,
             replica.raft.configurationIndex <= replica.raft.commit

@@ -14,7 +14,7 @@ package struct DamagedEntries {
     var asked = 0
     /// Whether the damaged entries are the only reason that the replica may not lead.
     var barLeading = false
-    /// Since when the group has had a majority but no leader while these entries were damaged.
+    /// Since when this damaged replica has seen a majority of its group reachable, but no leader.
     var leaderlessSince: Instant?
 
     package init() {}
@@ -38,7 +38,7 @@ package struct DamagedEntries {
         terms.keys.sorted().prefix(count).map { ($0, terms[$0] ?? nil) }
     }
 
-    /// Returns whether a fetched entry is a missing one. If so, the caller has to write it.
+    /// Returns whether an entry from a peer replaces a damaged or missing one. If so, the caller must write it.
     package mutating func accept(_ entry: Entry) -> Bool {
         guard let term = terms[entry.index], arriving[entry.index] == nil, (term ?? entry.term) == entry.term else {
             return false
@@ -65,7 +65,7 @@ package struct DamagedEntries {
 }
 
 extension Replica {
-    /// Whether the state machine cannot reach `index` by applying the log.
+    /// Whether local damage keeps the state machine from applying the log up to the committed entry `index`.
     func isStuck(before index: LogIndex) -> Bool {
         applied < index && index <= raft.commit && (machine == nil || damaged.contains(applied.next))
     }

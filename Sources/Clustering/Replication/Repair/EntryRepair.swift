@@ -20,7 +20,7 @@ protocol EntryRepairHost: ShardContext {
     func release(_ location: EntryLocation)
 }
 
-/// Counts of the damage that a shard has found and repaired since it started.
+/// Counts of the log damage that one replication thread has found and repaired since it started.
 package struct RepairTotals: Hashable, Sendable {
     /// Damaged entries that recovery, a read or the scrub has found.
     package var found = 0
@@ -63,7 +63,7 @@ package final class EntryRepair {
 
     // MARK: Finding damage
 
-    /// Records the damage that recovery has found. The periodic sweep requests the entries once a member is connected.
+    /// Records the damaged entries found at startup. A periodic task fetches them once another member is connected.
     func noteDamage(of recovered: RecoveredGroup, _ replica: Replica) {
         for index in recovered.damaged where replica.locations[index] != nil {
             replica.damaged.insert(index, replica.locations[index]?.term)
@@ -86,7 +86,7 @@ package final class EntryRepair {
         shard.output.events.append(.entryDamaged(replica.group, location.index, at: location))
         totals.found += 1
         replica.damaged.insert(location.index, location.term)
-        // A replica that cannot apply its log could never serve, so it leads only as a last resort.
+        // A replica that cannot apply a damaged entry cannot serve clients, so it leads only as a last resort.
         if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.mayLeadDamaged {
             if replica.raft.mayLeadNow { replica.damaged.barLeading = true }
             replica.raft.forbidLeading()
@@ -95,8 +95,8 @@ package final class EntryRepair {
         requestEntries(replica)
     }
 
-    /// Handles the damage that the scrub has found in a cold segment. Must be called in the order of the node log's
-    /// completions.
+    /// Handles the damage that the background checksum scan found in an old segment. These reports and the log's write
+    /// completions must be delivered in the order in which they occurred.
     package func scrubbed(_ report: ScrubReport, now: Instant) {
         shard.now = now
         shard.workers.enqueue(.scrubbed(report))
@@ -115,8 +115,7 @@ package final class EntryRepair {
         noteDamage(replica, location)
     }
 
-    /// Reads all needed entries of a segment whose structure is damaged, because the scrub may have missed some of
-    /// them.
+    /// Reads every needed entry of a segment with damaged framing, because the background scan may have missed some.
     private func verifyEntries(in segment: UInt32) {
         guard scrub.isEmpty else { return }
         for group in shard.groups {
@@ -158,7 +157,7 @@ package final class EntryRepair {
         }
         guard !replica.damaged.isEmpty else { return finish(replica) }
         shard.activate(replica)
-        // Every member may have discarded an obsolete applied entry. Taking a snapshot makes its repair unnecessary.
+        // Peers may have compacted a damaged entry that is already applied. A snapshot can make its repair unnecessary.
         if replica.damaged.hasOne(above: replica.locations.base, upTo: replica.applied) {
             shard.snapshotTaker.takeNow(replica)
         }
@@ -246,7 +245,7 @@ package final class EntryRepair {
         var locations: [EntryLocation] = []
         var size = 0
         for (index, term) in wanted {
-            // Without a term, only a committed entry is known to be the requested one.
+            // If the requester does not know the entry's term, send only a committed entry: any other could differ.
             guard let location = replica.locations[index], size < Self.replyBytes,
                 term == location.term || (term == .zero && index <= replica.raft.commit)
             else { continue }
@@ -270,10 +269,10 @@ package final class EntryRepair {
 
     /// Lets a replica with damaged entries lead temporarily when its group finds no other leader.
     ///
-    /// Such a replica cannot serve, so it does not normally campaign. If it has the longest log, however, nobody else
-    /// can be elected, and if the others have replaced the damaged entries by a snapshot, only a leader can repair it.
-    /// The damaged leader sends a follower the rest of its log and hands the leadership over. This is as safe as any
-    /// election, because the index and term of every damaged entry are known.
+    /// Such a replica cannot serve clients, so it normally does not campaign. That can deadlock. If its log is the
+    /// longest, nobody else can be elected. If the others have compacted the entries, its repair needs a leader's
+    /// snapshot. So it leads, sends a follower the rest of its log, and transfers the leadership. This is as safe as
+    /// any election, because the index and term of every damaged entry are known.
     func considerLeadingDamaged(_ replica: Replica) {
         guard replica.damaged.barLeading, replica.unverified == .none, replica.raft.mayVoteNow else { return }
         if let leadership = replica.leadership { return transferLeadership(of: replica, leadership) }
@@ -295,7 +294,7 @@ package final class EntryRepair {
         guard shard.now - leadership.since < Self.damagedLeaderTimeout else {
             return shard.step(replica) { $0.quorumLost(into: &$1) }
         }
-        // Accept even a successor that is still replaying its log, because it may only be waiting for a commit.
+        // A follower may take over even if it is still applying its log: it may only be waiting for entries to commit.
         let complete = replica.raft.configuration.voters.first { voter in
             voter != shard.node && shard.isReachable(voter, of: replica) && replica.match(of: voter) >= leadership.noop
         }

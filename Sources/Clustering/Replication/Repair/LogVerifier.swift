@@ -12,11 +12,11 @@ protocol LogVerifierHost: ShardContext {
 
 /// The part of a replica's log that cannot be trusted after a crash or damage, and the progress of verifying it.
 struct LogVerification {
-    /// The unverified range of the log, as persisted in the `ReplicaMetadata`.
+    /// The part of the log that may have missing or stale entries. Persisted in `ReplicaMetadata`.
     fileprivate(set) var unverified = UnverifiedLogRange.none
-    /// Whether the replica is barred from voting or leading until a commit has verified its log.
+    /// Whether the replica is barred from voting or leading until a leader has confirmed its possibly damaged log.
     fileprivate(set) var isWaiting = false
-    /// The latest term in which an unverified entry can have arrived.
+    /// The latest term in which the replica can have received the entries that may now be missing or stale.
     fileprivate var term = Term.zero
     fileprivate var since = Instant.zero
 
@@ -29,22 +29,23 @@ struct LogVerification {
         self.since = now
     }
 
-    /// Keeps later commits from restoring the replica's right to vote or lead.
+    /// Makes a damaged replica's ban on voting or leading stay in force even after it has caught up with a leader.
     mutating func stopWaiting() { isWaiting = false }
 }
 
-/// Lets a replica vote and lead again after a crash or disk damage has left a part of its log unverified.
+/// Lets a replica vote and lead again once its log, left in doubt by a crash or disk damage, matches a leader's.
 final class LogVerifier {
-    /// A replica with an unverified log forces a new term when its group has been idle for this long.
+    /// A replica that may have lost entries forces an election, to regain its vote, after its group idles this long.
     private static let idleDelay = Interval.seconds(1)
-    /// How long a replica with an unverified log waits before it forces a new term in a group that is never idle.
+    /// In a busy group, how long a replica that may have lost entries waits to force an election and regain its vote.
     private static let busyDelay = Interval.seconds(10)
 
     private unowned let shard: any LogVerifierHost
 
     init(_ shard: any LogVerifierHost) { self.shard = shard }
 
-    /// Records that entries of a snapshot at `index` are about to be written among those of the log.
+    /// Records that a snapshot transfer is about to write entries up to `index`. After a crash, recovery could not tell
+    /// them from the replica's own entries, so it must distrust that part of the log.
     func noteTransfer(through index: LogIndex, _ replica: Replica) {
         replica.verification.term = replica.raft.term
         guard replica.unverified.transferredThrough < index else { return }
@@ -52,20 +53,20 @@ final class LogVerifier {
         shard.writeReplicaMetadata(replica)
     }
 
-    /// Marks the log as verified in one of three cases.
+    /// Trusts a replica's log again after a crash or damage left a range of it in doubt, in any of three cases.
     ///
-    /// 1. The log is committed through the end of the unverified range.
-    /// 2. A committed entry has a later term than all unverified ones. Its leader was elected without this replica's
-    ///    vote, by members that had everything which this replica's acknowledgements could have committed.
-    /// 3. Nothing was lost, and appends have verified the whole log. This needs no commit, because their leader may
-    ///    fail first and leave this replica as the only one that can be elected.
+    /// 1. The commit index has reached the end of the doubtful range.
+    /// 2. A committed entry has a later term than all doubtful ones. That term's leader was elected without this
+    ///    replica's vote, so it has every committed entry that this replica may have lost.
+    /// 3. No entry was lost, and AppendEntries has matched the whole log with a leader's. This case needs no commit:
+    ///    the leader may fail before committing, and leave this replica as the only one that can be elected.
     func resolveIfPossible(_ replica: Replica) {
         guard replica.unverified != .none, !replica.reception.isActive else { return }
         if replica.raft.commit < replica.unverified.through {
             let isOutlived = replica.raft.term(at: replica.raft.commit) ?? .zero > replica.verification.term
             let isGoneOver = replica.unverified.lostThrough == .zero && replica.raft.isAllVerified
             guard replica.verification.isWaiting, knowsMembers(replica), isOutlived || isGoneOver else { return }
-            // The disk may hold entries that a later start would mistake for the continuation of the log.
+            // Truncate stale entries on disk beyond the log's end, or the next startup would take them as part of it.
             shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
         }
         replica.verification.unverified = .none
@@ -78,8 +79,8 @@ final class LogVerifier {
         shard.eligibilityChanged(replica)
     }
 
-    /// Forces a new term once a replica that may not vote has caught up, preferably while the group is idle. Otherwise
-    /// its log could stay unverified for the rest of the term.
+    /// Forces an election once a replica that may have lost entries has caught up, preferably while the group is idle.
+    /// A commit in a new term restores the replica's right to vote, which it might otherwise lack for the whole term.
     func renewTermIfDue(_ replica: Replica) {
         guard replica.verification.isWaiting, replica.unverified.lostThrough > .zero, knowsMembers(replica),
             replica.isNamed
@@ -93,7 +94,8 @@ final class LogVerifier {
         shard.step(replica) { $0.renewTerm(into: &$1) }
     }
 
-    /// A replica that lost its `ReplicaMetadata` does not know the members until a configuration entry is committed.
+    /// Whether the replica knows its group's members. If its stored list (`ReplicaMetadata`) was lost, it first needs a
+    /// committed configuration entry.
     private func knowsMembers(_ replica: Replica) -> Bool {
         replica.unverified != .everything
             || replica.configurationIndex > .zero && replica.configurationIndex <= replica.raft.commit

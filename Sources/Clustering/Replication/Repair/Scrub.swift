@@ -26,6 +26,7 @@ package struct Scrub {
         return batch
     }
 
+    /// Removes the entries that were just read from the queue of entries to check for damage.
     /// - Parameter result: The number of entries read, or the error for the first entry.
     /// - Returns: The location of the damaged entry, if any.
     package mutating func endRead(_ result: Result<Int, EntryReadFailure>) -> EntryLocation? {

@@ -3,13 +3,13 @@ import Raft
 
 /// The range of a replica's log that cannot be trusted after a crash or damage. Persisted in `ReplicaMetadata`.
 package struct UnverifiedLogRange: Hashable, Sendable {
-    /// Entries up to this index may have come from a snapshot transfer. Zero if there are none.
+    /// Up to this index, the log may mix the replica's own entries with those of a snapshot transfer; zero if not.
     package var transferredThrough: LogIndex
     /// Entries up to this index may have been lost. Zero if none were.
     package var lostThrough: LogIndex
 
     package static let none = UnverifiedLogRange()
-    /// The worst case, assumed when the `ReplicaMetadata` is unreadable.
+    /// Distrusts the whole log. Used when the record that stores the doubtful range (`ReplicaMetadata`) is unreadable.
     package static let everything = UnverifiedLogRange(
         transferredThrough: LogIndex(RaftLimits.highestNumber), lostThrough: LogIndex(RaftLimits.highestNumber))
 
@@ -18,6 +18,6 @@ package struct UnverifiedLogRange: Hashable, Sendable {
         self.lostThrough = lostThrough
     }
 
-    /// The log counts as verified once this index is committed. Zero if nothing is unverified.
+    /// The log is trusted again once this index is committed. Zero if no part of it is in doubt.
     package var through: LogIndex { max(transferredThrough, lostThrough) }
 }
