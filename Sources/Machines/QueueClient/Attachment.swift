@@ -1,14 +1,15 @@
 import Primitives
 import QuorumQueue
 
-/// A queue leader's state for one gateway (an event loop that serves clients): incoming batches and outgoing events.
+/// A queue leader's state for one `QueueClient`: incoming batches and outgoing events. Each gateway (an event loop that
+/// serves connections) has its own client, which *attaches* to the leader with a handshake.
 struct Attachment: Sendable {
     enum Phase: Hashable, Sendable {
-        /// The gateway has asked to attach. The leader answers once it has applied all entries of earlier terms.
+        /// The client has sent its handshake. The leader answers once it has applied all entries of earlier terms.
         case waiting
-        /// The gateway is attached, and the leader sends it command results and deliveries.
+        /// The handshake is complete, and the leader sends command results and deliveries to the client.
         case streaming
-        /// The peer link was reset or a message from the gateway was lost. The gateway must attach again.
+        /// The connection between the nodes was reset, or a message was lost. The client must repeat its handshake.
         case gone
     }
 
@@ -16,35 +17,35 @@ struct Attachment: Sendable {
     let incarnation: Incarnation
     let epoch: UInt64
     var phase = Phase.waiting
-    /// The sequence number that the gateway's next command batch or flow-control message must have.
+    /// The sequence number that the client's next command batch or flow-control message must have.
     var expectedNumber: UInt64 = 1
-    /// The ID of the gateway's last command batch that this leader appended to its log in this term; 0 for none.
+    /// The ID of the client's last command batch that this leader appended to its log in this term; 0 for none.
     var acceptedThrough: UInt64 = 0
-    /// The sequence number of the next `LeaderEvents` message to the gateway. It restarts at 1 with each attachment.
+    /// The sequence number of the next `LeaderEvents` message to the client. It restarts at 1 with each handshake.
     var nextNumber: UInt64 = 1
-    /// The sessions that the gateway listed when it asked to attach; empty once the leader has answered.
+    /// The sessions that the client listed in its handshake; empty once the leader has answered.
     var sessions: [ResumedSession]
 
-    /// The answer to the gateway's request to attach, which must be sent before any event.
+    /// The answer to the client's handshake, which must be sent before any event.
     var reply: ResumeReply?
-    /// The events to send to the gateway in the next flush, such as command results.
+    /// The events to send to the client in the next flush, such as command results.
     var events: [LeaderEvent] = []
-    /// The deliveries that the state machine has produced for this gateway since the last flush.
+    /// The deliveries that the state machine has produced for this client since the last flush.
     var deliveries: [Delivery] = []
-    /// Unsent reports of how far each session's commands are applied. Each is sent after its session's deliveries.
+    /// Unsent confirmations of each session's applied commands. Each waits until its session's deliveries are sent.
     var applied: [(session: UInt64, through: UInt64)] = []
-    /// Consumers that the queue has removed. Each removal is reported again after the session's `applied` event,
-    /// because a gateway ignores the report until it knows that the consumer's `attach` command was applied.
+    /// Removed consumers that the leader must report a second time, after confirming their session's commands. The
+    /// client ignores the first report if it does not know yet that the consumer was registered.
     var replaced: [(session: UInt64, consumer: UInt32)] = []
     /// Deliveries that wait for a disk read or for send capacity, in order. Bounded by the prefetch limits of the
-    /// gateway's consumers.
+    /// client's consumers.
     var waiting = Ring<Delivery>()
-    /// Whether the last flush reached its byte limit with deliveries left, so that another can follow at once.
+    /// Whether the last flush stopped at its byte limit. The remaining deliveries can be flushed at once.
     var isPostponed = false
     /// The number of deliveries in `waiting` for each session. Used only for lookups, never iterated.
     var waitingSessions: [UInt64: Int] = [:]
-    /// The consumers that the gateway has paused, each with its withheld deliveries in order. These are older than the
-    /// consumer's deliveries in `waiting`, and do not delay the confirmation of their session's commands.
+    /// The deliveries withheld from each paused consumer, in order. They are older than that consumer's deliveries in
+    /// `waiting`. The leader confirms a session's commands without waiting for withheld deliveries.
     var paused: [ConsumerID: [Delivery]] = [:]
 
     init(_ request: ResumeRequest) {
@@ -63,7 +64,7 @@ struct Attachment: Sendable {
         SessionID(gateway: id, incarnation: incarnation, number: number)
     }
 
-    /// Detaches the gateway and drops its pending output. `acceptedThrough` is kept to recognize resent batches.
+    /// Detaches the client and drops its pending output. `acceptedThrough` is kept to recognize resent batches.
     mutating func leave() {
         phase = .gone
         sessions = []
@@ -108,8 +109,8 @@ struct Attachment: Sendable {
         events.append(.held(session: session, consumer: consumer, through: delivery.lastNumber))
     }
 
-    /// Answers a gateway's request to attach. For each session, the state machine supplies the last applied command,
-    /// and the command results and deliveries that the gateway may have missed.
+    /// Answers a queue client's handshake. For each session, the state machine supplies the last applied command,
+    /// and the command results and deliveries that the client may have missed.
     mutating func answer(_ term: Term, _ machine: borrowing QueueMachine) {
         guard phase == .waiting else { return }
         phase = .streaming

@@ -11,7 +11,7 @@ extension ClientMessage {
         case demand = 6
     }
 
-    /// Writes a tag (u8), the gateway (u16 node, u16 event loop) and the message's fields. Counters are varints, and
+    /// Writes a tag (u8), the sender (u16 node, u16 event loop) and the message's fields. Counters are varints, and
     /// byte strings have a varint length prefix.
     public func encode(into writer: inout ByteWriter) {
         switch self {
@@ -52,7 +52,7 @@ extension ClientMessage {
     }
 
     /// Decodes a message that occupies all of `bytes`. A command batch refers to that memory instead of copying it.
-    /// - Parameter node: the authenticated sender. The message may name only that node's gateways and sessions.
+    /// - Parameter node: the authenticated sender. The message may name only that node's event loops and sessions.
     /// - Throws: if the message is malformed. A batch is checked by `CommandReader.validate`, without body checksums,
     ///   because the peer link has its own checksums.
     public init(decoding bytes: Bytes, from node: NodeID) throws(DecodingFailure) {

@@ -1,13 +1,13 @@
 public import Primitives
 public import QuorumQueue
 
-/// A message from a gateway's `QueueClient` to the queue's leader.
+/// A message from a `QueueClient`, on the node that an application is connected to, to the queue's leader.
 public enum ClientMessage: Sendable {
     /// A batch of commands for the leader to append to the queue's log.
     case commands(CommandMessage)
-    /// Attaches the gateway to this leader before it sends commands or pauses. Attempts are numbered by their *epoch*.
+    /// The handshake that a client sends to a leader before commands or flow control. Each has a new number, its epoch.
     case resume(ResumeRequest)
-    /// Asks for the queue's message and consumer counts. The sender need not be attached to the leader.
+    /// Asks for the queue's message and consumer counts. It needs no prior handshake with the leader.
     case status(gateway: GatewayID, requestID: UInt64)
     /// Asks for the queue's message counts and the number of consumers that wait for a message. Unlike `status`, it
     /// does not count as a use of the queue. Requires the feature `links` on all nodes.
@@ -17,7 +17,7 @@ public enum ClientMessage: Sendable {
     /// Reads a stream, at its leader or another replica. It is sent only when all nodes know the feature `streams`.
     case stream(StreamReplicaRequest)
 
-    /// The sender, which receives the answer. Decoding checks that it belongs to the peer link's node.
+    /// The event loop that sent the message and gets the answer. Decoding checks that it is on the authenticated node.
     public var gateway: GatewayID {
         switch self {
         case .commands(let message): message.gateway
@@ -29,12 +29,12 @@ public enum ClientMessage: Sendable {
     }
 }
 
-/// A batch of queue commands from a gateway to the leader, numbered so that losses and duplicates are detected.
+/// A batch of queue commands from a queue client to the leader, numbered so that losses and duplicates are detected.
 public struct CommandMessage: Sendable {
     public var gateway: GatewayID
-    /// The number of the gateway's current attachment to the leader. The leader drops commands from any other.
+    /// The number of the client's latest handshake with the leader. The leader drops commands with another number.
     public var epoch: UInt64
-    /// The message's sequence number since the gateway attached, from 1. A gap forces the gateway to attach again.
+    /// The message's sequence number since the handshake, from 1. After a gap, the leader demands a new handshake.
     public var number: UInt64
     /// Identifies the batch across retransmissions, and increases in creation order. A leader ignores a batch that it
     /// has already appended in this term. A batch with id 0 is never deduplicated.
@@ -50,15 +50,15 @@ public struct CommandMessage: Sendable {
     }
 }
 
-/// A gateway's request to attach to a queue's leader and continue its sessions, as after a failover or peer link reset.
+/// A client's handshake with a queue's leader. It continues the client's sessions after a failover or reconnect.
 public struct ResumeRequest: Sendable, Equatable {
     public var gateway: GatewayID
     /// The start count of the sender's node. A leader that has seen a higher one ignores the request.
     public var incarnation: Incarnation
-    /// The number of this attempt to attach, which increases until the gateway's node restarts. The leader echoes it,
-    /// so that the gateway can drop replies to earlier attempts.
+    /// The number of this handshake, which increases until the client's node restarts. The leader echoes it, so that
+    /// the client can drop replies to earlier handshakes.
     public var epoch: UInt64
-    /// The gateway's open and closing sessions, by ascending number.
+    /// The queue client's open and closing sessions, by ascending number.
     public var sessions: [ResumedSession]
 
     public init(gateway: GatewayID, incarnation: Incarnation, epoch: UInt64, sessions: [ResumedSession]) {
@@ -69,14 +69,14 @@ public struct ResumeRequest: Sendable, Equatable {
     }
 }
 
-/// One session's progress, which a gateway reports when it attaches to a leader.
+/// One session's progress, which a client reports in its handshake with the queue's leader.
 public struct ResumedSession: Sendable, Equatable {
     public var number: UInt64
     /// The session's low-water mark: every answer up to this sequence number was received.
     public var answered: UInt64
     /// The highest sequence number given to a command so far, sent or not.
     public var lastSequence: UInt64
-    /// The consumers whose deliveries the gateway tracks, by ascending number; 0 stands for `basic.get`.
+    /// The consumers whose deliveries the client tracks, by ascending number; 0 stands for `basic.get`.
     public var consumers: [ResumedConsumer]
 
     public init(number: UInt64, answered: UInt64, lastSequence: UInt64, consumers: [ResumedConsumer]) {
@@ -87,7 +87,7 @@ public struct ResumedSession: Sendable, Equatable {
     }
 }
 
-/// The last delivery that a gateway received for a consumer, so that the leader can resend later ones.
+/// The last delivery that a queue client received for a consumer, so that the leader can resend later ones.
 public struct ResumedConsumer: Sendable, Equatable {
     /// The consumer's number in its session.
     public var number: UInt32

@@ -14,7 +14,7 @@ struct ClientSession: Sendable {
     var lastOutcome: UInt64 = 0
     /// The sequence number of the newest publish; 0 without any.
     var lastPublish: UInt64 = 0
-    /// The recent peak of unanswered commands, which estimates how many publishes the client sends before it waits.
+    /// The recent peak of unanswered commands. It estimates the publisher's window of unconfirmed messages.
     var peakUnanswered: UInt64 = 0
     /// The sequence number of the session's `close` command; 0 while the session is open.
     var closeSequence: UInt64 = 0
@@ -24,7 +24,7 @@ struct ClientSession: Sendable {
     var hasDetaching = false
     /// The acknowledged deliveries that are not yet encoded as `settle` commands.
     var settling: [SettlementRange] = []
-    /// The number of acknowledged deliveries that wait to be sent. Counting stops once there are enough to send.
+    /// The number of buffered acknowledgements. Counting stops once there are enough to send without a batching delay.
     var settlingCount: UInt64 = 0
 
     var isClosing: Bool { closeSequence != 0 }
@@ -37,7 +37,6 @@ struct ClientSession: Sendable {
         return found < consumers.count && consumers[found].number == number ? found : nil
     }
 
-    /// Adds a consumer, keeping `consumers` sorted by number.
     mutating func insert(_ consumer: ClientConsumer) {
         var index = consumers.count
         while index > 0 && consumers[index - 1].number > consumer.number { index -= 1 }
@@ -63,7 +62,7 @@ struct ClientSession: Sendable {
     }
 }
 
-/// The gateway's record of a consumer and the deliveries that it has received.
+/// The queue client's record of a consumer and the deliveries that it has received.
 struct ClientConsumer: Sendable {
     let number: UInt32
     /// The sequence number of the consumer's `attach` command, used to match a refusal to this consumer.

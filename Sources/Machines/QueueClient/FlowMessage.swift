@@ -1,11 +1,11 @@
 public import Primitives
 
-/// Tells a leader to pause or resume deliveries. It is not replicated, and holds until the gateway attaches again.
+/// Tells a leader to pause or resume deliveries. It is not replicated, and lasts until the client's next handshake.
 public struct FlowMessage: Sendable, Equatable {
     public var gateway: GatewayID
-    /// The number of the gateway's current attachment to the leader. The leader drops messages from any other.
+    /// The number of the client's latest handshake with the leader. The leader drops messages with another number.
     public var epoch: UInt64
-    /// The sequence number, shared with the gateway's command messages, which lets the leader detect a lost message.
+    /// The sequence number, shared with the client's command messages, which lets the leader detect a lost message.
     public var number: UInt64
     public var changes: [FlowChange]
 
@@ -34,7 +34,7 @@ public struct FlowChange: Sendable, Equatable {
     /// The consumer's number in its session.
     public var consumer: UInt32
     public var state: State
-    /// When deliveries resume, the leader skips those up to this number: the gateway has received or requeued them.
+    /// When deliveries resume, the leader skips those up to this number: the client has received or requeued them.
     public var received: UInt64
 
     public init(session: UInt64, consumer: UInt32, _ state: State, received: UInt64 = 0) {

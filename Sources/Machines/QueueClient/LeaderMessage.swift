@@ -1,16 +1,16 @@
 public import Primitives
 public import QuorumQueue
 
-/// A message from a queue's leader to a gateway.
+/// A message from a queue's leader to a queue client.
 public enum LeaderMessage: Sendable {
-    /// The node is not the leader. `term` is its current term, and `hint` is the leader if it knows one. `epoch`
-    /// identifies the gateway's attachment that is refused or ended; it is 0 for a request that needs no attachment.
+    /// The node is not the leader. `term` is its current term, and `hint` is the leader if it knows one. `epoch` echoes
+    /// the number of the client's handshake; it is 0 for a request that needs no handshake.
     case notLeader(epoch: UInt64, term: Term, hint: NodeID?)
-    /// The gateway must attach again: the leader does not know this attachment, or one of its messages was lost.
+    /// The client must repeat its handshake: the leader has no record of it, or a message from the client was lost.
     case resumeNeeded(epoch: UInt64)
-    /// The answer to a gateway's request to attach; the events that follow bring the gateway up to date.
+    /// The answer to a queue client's handshake; the events that follow bring the client up to date.
     case resumed(ResumeReply)
-    /// The next events for the gateway, in order.
+    /// The next events for the client, in order.
     case events(LeaderEvents)
     /// The queue's counts: messages ready, delivered and unacknowledged, and consumers.
     case status(requestID: UInt64, ready: UInt64, unacknowledged: UInt64, consumers: UInt64)
@@ -20,17 +20,17 @@ public enum LeaderMessage: Sendable {
     case stream(StreamAnswer)
 }
 
-/// The leader's answer to a gateway's request to attach. It tells the gateway which commands to retransmit.
+/// The leader's answer to a queue client's handshake. It tells the client which commands to retransmit.
 public struct ResumeReply: Sendable, Equatable {
-    /// The number of the attempt to attach, echoed from the request.
+    /// The number of the client's handshake that this reply answers.
     public var epoch: UInt64
     public var term: Term
-    /// The gateway's last batch that the leader appended in this term, or 0. Batches up to it are not retransmitted.
+    /// The client's last batch that the leader appended in this term, or 0. Batches up to it are not retransmitted.
     public var acceptedThrough: UInt64
-    /// The last applied command of each session in the request, in the same order. A session that the leader does not
-    /// know may still exist: it is known to be closed only once the state machine has refused one of its commands.
+    /// The last applied command of each session, in the order of the client's handshake. A session that the leader does
+    /// not know may still exist. Only the state machine's refusal of a command proves that a session is closed.
     public var sessions: [SessionProgress]
-    /// Sessions that the gateway opened since its node started and the queue still has, but the request does not list.
+    /// Sessions that the client opened but omitted from its handshake, and that are still open. The client closes them.
     public var unlisted: [SessionProgress]
 
     public init(
@@ -56,15 +56,15 @@ public struct SessionProgress: Sendable, Equatable {
     }
 }
 
-/// One numbered message in the leader's event stream to a gateway.
+/// One numbered message in the leader's event stream to a queue client.
 public struct LeaderEvents: Sendable {
-    /// The number of the gateway's attachment to the leader. The gateway drops events of earlier attachments.
+    /// The number of the client's handshake with the leader. The client drops events that carry an older number.
     public var epoch: UInt64
-    /// The message's sequence number since the gateway attached, from 1. After a gap, the gateway attaches again.
+    /// The message's sequence number since the handshake, from 1. After a gap, the client repeats the handshake.
     public var number: UInt64
-    /// The gateway that all sessions named in `events` belong to.
+    /// The receiving event loop, which opened all sessions named in `events`.
     public var gateway: GatewayID
-    /// The incarnation (start count) of the gateway's node, which completes the session IDs in `events`.
+    /// The start count of the client's node. It is part of every session ID, and `events` holds only session numbers.
     public var incarnation: Incarnation
     /// The events, in order. A command's result precedes its `applied` event and, for `basic.get`, the delivery.
     public var events: [LeaderEvent]
@@ -80,7 +80,7 @@ public struct LeaderEvents: Sendable {
     }
 }
 
-/// An event that the leader reports to a gateway. Events reflect only committed commands.
+/// An event that the leader reports to a queue client. Events reflect only committed commands.
 public enum LeaderEvent: Sendable {
     /// All commands up to this sequence number were applied.
     case applied(session: UInt64, through: UInt64)
@@ -90,7 +90,7 @@ public enum LeaderEvent: Sendable {
     case refused(session: UInt64, SessionRefusal)
     /// A command arrived out of order. `expected` is the sequence number that the session must send next.
     case outOfSequence(session: UInt64, expected: UInt64)
-    /// The leader closed the session because its gateway was unreachable for too long.
+    /// The leader closed the session because the client's node was unreachable for too long.
     case sessionClosed(session: UInt64)
     /// Messages for a consumer, numbered from `firstNumber`.
     case deliver(

@@ -2,13 +2,13 @@ public import Primitives
 public import QuorumQueue
 
 extension LeaderPort {
-    /// The total size of bodies, in bytes, at which a message to a gateway is sent and a new one is started.
+    /// The total size of bodies, in bytes, at which a message to a queue client is sent and a new one is started.
     static let messageSize = 1 << 20
-    /// When more `applied` events than this wait to be sent, only the newest of each session is kept.
+    /// When more command confirmations than this wait to be sent, only the newest of each session is kept.
     static let reportLimit = 1_024
 
-    /// Buffers the effects of an applied entry for the attached gateways. Other gateways are brought up to date from
-    /// the state machine when they attach.
+    /// Buffers the effects of an applied entry for the connected queue clients. Other clients are brought up to date
+    /// from the state machine at their next handshake.
     public mutating func perform(_ effects: [QueueEffect]) {
         guard isCaughtUp, !gateways.isEmpty else { return }
         for effect in effects {
@@ -30,7 +30,7 @@ extension LeaderPort {
                 gateways[index].events.append(.sessionClosed(session: id.number))
             case .consumerGone(let id):
                 guard let index = streaming(id.session) else { continue }
-                // Report the removal first, or the gateway could confirm a transaction whose messages were requeued.
+                // Report the removal first, or the client could confirm a transaction that acked requeued messages.
                 gateways[index].events.append(.consumerGone(session: id.session.number, consumer: id.number))
                 gateways[index].replaced.append((id.session.number, id.number))
             case .deliver(let delivery):
@@ -54,10 +54,10 @@ extension LeaderPort {
         return index
     }
 
-    /// Appends the messages for gateways to `out`. Call it after each event loop iteration and each read of bodies.
+    /// Appends the messages for clients to `out`. Call it after each event loop iteration and each read of bodies.
     /// - Parameters:
     ///   - isBackedUp: whether the peer link to a node is congested. Deliveries then wait, but answers are sent.
-    ///   - byteLimit: the budget for bodies per gateway. The rest waits for another flush; see `isPostponed`.
+    ///   - byteLimit: the budget for bodies per client. The rest waits for another flush; see `isPostponed`.
     public mutating func flush(
         from source: inout some MessageBodySource, isBackedUp: (NodeID) -> Bool, byteLimit: Int = .max,
         into out: inout [(GatewayID, LeaderMessage)]
@@ -72,8 +72,8 @@ extension LeaderPort {
 extension Attachment {
     var hasDeliveries: Bool { !deliveries.isEmpty || !waiting.isEmpty }
 
-    /// Sends the gateway its pending output: the `ResumeReply`, command results, deliveries whose bodies are in memory,
-    /// and `applied` events. Those wait for their session's deliveries, so that no delivery follows a confirmed cancel.
+    /// Sends a client its handshake reply, command results, deliveries whose bodies are in memory, and confirmations. A
+    /// confirmation waits for its session's deliveries, so that no delivery follows a confirmed consumer cancel.
     mutating func flush(
         from source: inout some MessageBodySource, isBackedUp: Bool, byteLimit: Int,
         into out: inout [(GatewayID, LeaderMessage)]
@@ -149,7 +149,7 @@ extension Attachment {
         }
     }
 
-    /// Emits the `applied` events of sessions that have no waiting deliveries.
+    /// Confirms the applied commands of each session whose deliveries have all been sent.
     private mutating func report() {
         precondition(waiting.isEmpty == waitingSessions.isEmpty, "waiting deliveries are miscounted")
         if waiting.isEmpty {
@@ -171,7 +171,8 @@ extension Attachment {
         if kept > LeaderPort.reportLimit { coalesceApplied() }
     }
 
-    /// Reports removed consumers again after the `applied` events, because the gateway ignores a premature report.
+    /// Reports removed consumers a second time, after the command confirmations. The client ignored the first report if
+    /// the consumer's registration was still unconfirmed.
     private mutating func reportReplaced() {
         guard !replaced.isEmpty else { return }
         let due = replaced
@@ -181,7 +182,7 @@ extension Attachment {
         }
     }
 
-    /// Keeps only each session's newest `applied` event, which bounds the list by the number of sessions.
+    /// Keeps only each session's newest confirmation, which covers the earlier ones, to bound the memory use.
     private mutating func coalesceApplied() {
         applied.sort { ($0.session, $0.through) < ($1.session, $1.through) }
         var kept = 0
@@ -211,7 +212,7 @@ extension Attachment {
     }
 }
 
-/// Counts and limits the bytes of message bodies that one flush sends to one gateway.
+/// Counts and limits the bytes of message bodies that one flush sends to one queue client.
 private struct ByteBudget {
     let limit: Int
     var total = 0

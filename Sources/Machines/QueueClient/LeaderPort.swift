@@ -1,9 +1,9 @@
 public import Primitives
 public import QuorumQueue
 
-/// The leader's side of one queue. It attaches gateways (the event loops that serve clients), admits their batches to
-/// the log once and in order, and turns the state machine's effects into one event stream per gateway. It performs no
-/// I/O.
+/// The leader's side of one queue. Each gateway (an event loop that serves connections) has one `QueueClient`. The port
+/// answers the clients' handshakes, admits their batches to the log once and in order, and turns the state machine's
+/// effects into one event stream per client. It performs no I/O.
 ///
 /// The host calls `lead` on election, `caughtUp` when the term's first entry is applied, `receive` for each client
 /// message, `perform` for each entry's effects, `flush` at the end of a loop tick, and `stepDown` on losing leadership.
@@ -12,9 +12,9 @@ public struct LeaderPort: Sendable {
     public private(set) var term: Term?
     /// Whether the state machine has applied every entry committed before this term.
     var isCaughtUp = false
-    /// The gateways that have attached to this leader in this term, by ascending ID.
+    /// The queue clients that have attached to this leader in this term, by ascending ID.
     var gateways: [Attachment] = []
-    /// The nodes whose peer link was reset in this term. The log may hold an unapplied `gatewayDown` command for them.
+    /// The nodes that disconnected in this term. A command that suspends their sessions may still be unapplied.
     var resetNodes: [NodeID] = []
     /// The nodes that have reconnected, and whose sessions a `gatewayUp` command must reactivate.
     var pendingUps: [(node: NodeID, incarnation: Incarnation)] = []
@@ -28,17 +28,17 @@ public struct LeaderPort: Sendable {
         self.term = term
     }
 
-    /// Whether any gateway has pending output.
+    /// Whether any queue client has pending output.
     public var needsFlush: Bool { gateways.contains { $0.hasOutput } }
 
     /// Whether the last flush reached its byte limit with deliveries left. The host should flush again soon.
     public var isPostponed: Bool { gateways.contains { $0.isPostponed } }
 
-    /// What the caller must do after `receive` has handled a gateway's message.
+    /// What the caller must do after `receive` has handled a queue client's message.
     public enum Action: Sendable {
         case none
-        /// The host must append the batch to the log, in the order returned. If it cannot, it must call `stepDown` or
-        /// `lead` before the next `receive`, so that no later batch overtakes this one.
+        /// The caller must append batches to the log in the order returned. If an append fails, it must call `stepDown`
+        /// or `lead` before the next `receive`, so that no later batch enters the log ahead of the failed one.
         case propose(CommandBatch)
     }
 
@@ -80,14 +80,14 @@ public struct LeaderPort: Sendable {
         out.append((message.gateway, .notLeader(epoch: epoch, term: term, hint: hint)))
     }
 
-    /// Answers the gateways that wait to attach. Call it when the state machine has applied the term's first entry.
+    /// Answers the clients' pending handshakes. Call it when the state machine has applied the term's first entry.
     public mutating func caughtUp(machine: borrowing QueueMachine) {
         guard let term, !isCaughtUp else { return }
         isCaughtUp = true
         answerResumes(term, machine)
     }
 
-    /// Sends `notLeader` to every attached gateway. Call it on losing leadership or failing to append a batch.
+    /// Sends `notLeader` to every attached client. Call it on losing leadership or failing to append a batch.
     /// - Parameters:
     ///   - term: the newest term the node knows.
     ///   - hint: the leader, if the node knows one.
@@ -98,8 +98,8 @@ public struct LeaderPort: Sendable {
         self = LeaderPort()
     }
 
-    /// Detaches the gateways of a node that is unreachable or whose peer link was lost. The leader remembers which of
-    /// their batches it has appended, to recognize retransmissions. Call it before proposing `gatewayDown`.
+    /// Disconnects the queue clients of a node whose connection was lost, but remembers their appended batches to
+    /// recognize retransmissions. Call it before proposing `gatewayDown`, which suspends the node's sessions.
     public mutating func peerLinkReset(_ node: NodeID) {
         guard term != nil else { return }
         pendingUps.removeAll { $0.node == node }
@@ -107,10 +107,10 @@ public struct LeaderPort: Sendable {
         for index in gateways.indices where gateways[index].id.node == node { gateways[index].leave() }
     }
 
-    /// Whether a gateway of the node has attached in this term, and may therefore have commands that are not applied.
+    /// Whether the node has sent a handshake in this term, so that the log may hold unapplied commands from it.
     public func hasResumed(_ node: NodeID) -> Bool { gateways.contains { $0.id.node == node } }
 
-    /// Whether a gateway of the node is currently attached.
+    /// Whether a queue client on the node is currently connected to this leader.
     public func isAttached(to node: NodeID) -> Bool {
         gateways.contains { $0.id.node == node && $0.phase != .gone }
     }
@@ -119,15 +119,15 @@ public struct LeaderPort: Sendable {
         gateways.contains { $0.id.node == node && $0.acceptedThrough > 0 }
     }
 
-    /// Asks the gateways of a node that is reachable again to reattach. They may not have noticed the outage.
+    /// Asks the queue clients on a reconnected node to repeat their handshake. They may not have noticed the outage.
     public mutating func nodeUp(_ node: NodeID, into out: inout [(GatewayID, LeaderMessage)]) {
         for gateway in gateways where gateway.id.node == node && gateway.phase == .gone {
             out.append((gateway.id, .resumeNeeded(epoch: gateway.epoch)))
         }
     }
 
-    /// Encodes a `gatewayUp` command for each reconnected node whose sessions the queue has suspended, or may be about
-    /// to. Call it after `receive` and `caughtUp`, and propose the result like any batch. Cheap if there is none.
+    /// Encodes a `gatewayUp` command for each reconnected node, so that the queue resumes deliveries to its sessions.
+    /// Call it after `receive` and `caughtUp`, and propose the result like any batch. Cheap if no node has reconnected.
     public mutating func ownCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
         guard !pendingUps.isEmpty else { return }
         for (node, incarnation) in pendingUps where !machine.sessions(of: node).isEmpty || hasAccepted(from: node) {
@@ -138,15 +138,15 @@ public struct LeaderPort: Sendable {
 }
 
 extension LeaderPort {
-    /// The gateway's index in `gateways`, or its insertion point.
+    /// The queue client's index in `gateways`, or its insertion point.
     func gatewayIndex(of id: GatewayID) -> Int {
         var index = 0
         while index < gateways.count && gateways[index].id < id { index += 1 }
         return index
     }
 
-    /// Checks that a gateway's message has the next expected sequence number, and advances that number.
-    /// - Returns: the gateway's index; nil if the message must be ignored.
+    /// Checks that a queue client's message has the next expected sequence number, and advances that number.
+    /// - Returns: the client's index; nil if the message must be ignored.
     @inline(__always)
     private mutating func admit(
         _ gateway: GatewayID, epoch: UInt64, number: UInt64, into out: inout [(GatewayID, LeaderMessage)]
@@ -156,11 +156,11 @@ extension LeaderPort {
             out.append((gateway, .resumeNeeded(epoch: epoch)))
             return nil
         }
-        // A message from an earlier attachment needs no answer, because the gateway has attached again since.
+        // Ignore a message that the client sent before its latest handshake.
         guard epoch >= gateways[index].epoch else { return nil }
         guard gateways[index].phase != .gone, epoch == gateways[index].epoch, number <= gateways[index].expectedNumber
         else {
-            // An earlier message was lost, so nothing is accepted until the gateway attaches again.
+            // An earlier message was lost, so accept nothing until the client repeats its handshake.
             gateways[index].leave()
             out.append((gateway, .resumeNeeded(epoch: epoch)))
             return nil
@@ -201,7 +201,7 @@ extension LeaderPort {
         for index in gateways.indices where gateways[index].phase == .waiting {
             gateways[index].answer(term, machine)
             let node = gateways[index].id.node
-            // Reactivate the node's sessions if an earlier leader suspended them, or this leader may have proposed to.
+            // The node is back. Reactivate its sessions if they are suspended, or an unapplied entry may suspend them.
             guard resetNodes.contains(node) || machine.suspendedNodes.contains(node) else { continue }
             resetNodes.removeAll { $0 == node }
             pendingUps.append((node, gateways[index].incarnation))

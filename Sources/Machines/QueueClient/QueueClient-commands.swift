@@ -3,7 +3,7 @@ public import QuorumQueue
 
 extension QueueClient {
     /// Opens a session.
-    /// - Parameter number: higher than any earlier one of this gateway since its node started; at most 2⁶² - 1.
+    /// - Parameter number: higher than any earlier one of this event loop since its node started; at most 2⁶² - 1.
     public mutating func openSession(number: UInt64) -> SessionID {
         precondition(number > highestSession && number <= CommandLimits.number)
         highestSession = number
@@ -30,7 +30,7 @@ extension QueueClient {
     /// Closes a session whose application has gone. Its consumers' messages are requeued without counting as failures.
     public mutating func leaveSession(_ session: SessionID) {
         guard let index = open(session) else { return }
-        // Use one batch, so that the next consumer is not served between a detach and the requeue of its messages.
+        // Use one log entry, or another consumer could get newer messages before the older ones are requeued.
         beginGroup(session, commands: 2 * sessions[index].consumers.count + 1, bytes: 0)
         for consumer in sessions[index].consumers where consumer.number != 0 {
             if consumer.detachSequence == 0 { _ = detach(session, consumer: consumer.number) }
@@ -69,10 +69,10 @@ extension QueueClient {
         return sequence
     }
 
-    /// Detaches a consumer. Deliveries may arrive until an `applied` event covers the returned sequence number.
-    /// The consumer's messages can still be settled or returned after that.
-    /// - Parameter isInTurn: the consumer still receives what the session published earlier. This requires
-    ///   the feature `orderedQueueCommands`.
+    /// Cancels a consumer. Deliveries may arrive until the command with the returned sequence number is confirmed. The
+    /// consumer's messages can still be acknowledged or requeued after that.
+    /// - Parameter isInTurn: whether the queue delivers the session's earlier publishes before it cancels the consumer.
+    ///   Requires the feature `orderedQueueCommands`.
     @discardableResult
     public mutating func detach(_ session: SessionID, consumer: UInt32, isInTurn: Bool = false) -> UInt64 {
         guard let index = open(session), let slot = sessions[index].consumer(consumer), consumer != 0,
@@ -102,8 +102,8 @@ extension QueueClient {
     }
 
     /// Acknowledges deliveries. Acknowledgements are buffered and merged into ranges, until a flush sends them (see
-    /// `Deferral`) or the session issues another command. Publishes, `annotate`, `reread` and stream commands may
-    /// overtake them.
+    /// `Deferral`) or the session issues another command. Publishes, `annotate`, `reread` and stream commands leave the
+    /// buffer alone, and may therefore reach the queue first.
     public mutating func settle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         guard let index = open(session) else { return }
         if settlingSessions.isEmpty { areSettlementsDue = false }
@@ -180,9 +180,8 @@ extension QueueClient {
         encoder.blocked(consumer: consumer, letters)
     }
 
-    /// Asks the queue to resend dead letters that their forwarding consumer holds. The copies arrive like `basic.get`
-    /// deliveries before the command is reported as applied, or not at all if the leader is lost meanwhile.
-    ///
+    /// Asks the queue to resend unsettled dead letters to the consumer that forwards them. The copies arrive like
+    /// `basic.get` deliveries, before this command is confirmed. They are not resent after a leader change.
     /// - Parameter first: the delivery number of the first copy; above those of all earlier copies.
     public mutating func reread(
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, numberedFrom first: UInt64

@@ -5,7 +5,7 @@ import QuorumQueue
 public enum Deferral: Int, CaseIterable, Sendable {
     /// A small batch of publishes is delayed, because its publishers are not waiting for confirms and will send more.
     case publishes
-    /// A small batch of publishes is delayed for longer, because the previous delay did collect more publishes.
+    /// A small batch of publishes is delayed for longer, because more publishes arrived while the last batch waited.
     case steadyPublishes
     /// A few consumer acknowledgements are delayed, because no application waits for their answer.
     case settlements
@@ -48,10 +48,10 @@ extension QueueClient {
         return sessions[index].unanswered < sessions[index].peakUnanswered
     }
 
-    /// Adapts the batching delay when a batch is finished. If the delay collected no further publish, the publishers
-    /// were waiting for confirms, so their estimated confirm windows are lowered.
+    /// Adapts the batching delay when a batch is finished. If no publish arrived during the delay, the publishers were
+    /// waiting for confirms. Their current number of unanswered commands then becomes their estimated confirm window.
     mutating func endDeferral() {
-        // Use the longer batching delay after a delay that collected a publish, and keep it while it collects two.
+        // Switch to the longer batching delay if a publish arrived while this batch waited. Staying there takes two.
         let gain = publishWait.count > 0 ? encodedPublishes - publishWait.count : 0
         if encodedPublishes > 0 && encodedPublishes < QueueClient.enoughPublishes {
             publishWait.isSteady = gain >= (publishWait.isSteady ? 2 : 1)

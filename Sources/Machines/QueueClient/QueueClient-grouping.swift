@@ -3,7 +3,8 @@ public import QuorumQueue
 
 /// A command group is a series of a session's commands that share one batch, and are therefore stored atomically.
 extension QueueClient {
-    /// Keeps the next `commands` commands in one batch, starting a new one if needed. Too many for one are still split.
+    /// Makes room for the next `commands` commands in one batch, so that they are stored atomically. They are still
+    /// split if they exceed the limits of a batch.
     /// - Parameter bytes: the total size of their message bodies.
     public mutating func beginGroup(_ session: SessionID, commands: Int, bytes: Int) {
         guard let index = open(session) else { return }

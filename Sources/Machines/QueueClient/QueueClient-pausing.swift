@@ -1,9 +1,9 @@
 import Primitives
 public import QuorumQueue
 
-/// Control messages for the current leader. They are not retransmitted: the client recomputes them when it reattaches.
+/// Control messages for the current leader. After a reconnect, the client recomputes them instead of resending them.
 struct EpochNotices: Sendable {
-    /// Batches that reopen or close sessions on which the leader and the client disagree.
+    /// Commands that reopen sessions unknown to the leader, or close sessions unknown to this client.
     var repairs: [CommandBatch] = []
     /// The unsent requests to pause, resume or end consumers' deliveries, in order.
     var flows: [FlowChange] = []
@@ -47,7 +47,7 @@ extension QueueClient {
         sessions[index].consumers[slot].heldThrough = max(sessions[index].consumers[slot].heldThrough, through)
     }
 
-    /// Tells the leader again which consumers are paused, because it forgets that when the client reattaches.
+    /// Tells the leader again which consumers are paused, because each new handshake clears the leader's record.
     mutating func repeatPauses() {
         notices.flows.removeAll()
         for session in sessions {
@@ -57,7 +57,7 @@ extension QueueClient {
         }
     }
 
-    /// Requeues the messages that the leader may have held back from a consumer whose detach was answered.
+    /// Once a consumer's cancel is confirmed, requeues the messages that it was assigned while paused but never sent.
     mutating func returnUnsent(of consumer: ClientConsumer, in session: UInt64) {
         guard consumer.wasPaused, consumer.received < CommandLimits.number else { return }
         `return`(id(session), consumer: consumer.number, consumer.received + 1...CommandLimits.number, .unused)

@@ -2,13 +2,13 @@ public import Primitives
 import QuorumQueue
 
 extension QueueClient {
-    /// Handles a message from the leader. Duplicates and messages from another node or an earlier attachment are
-    /// dropped, except `groupGone`, which any node may send. A gap in the leader's events makes the client reattach.
+    /// Handles a message from the leader. Drops duplicates, messages from before the last handshake, and those from
+    /// other nodes except `groupGone` (queue deleted). After a gap in the events, the client repeats its handshake.
     public mutating func receive(_ message: LeaderMessage, from node: NodeID, into events: inout [QueueClientEvent]) {
         guard !isGone else { return }
         switch message {
         case .notLeader(let epoch, let term, let hint):
-            // A reply to a status request names no attachment (epoch 0) and may be stale, so ignore it while attached.
+            // Epoch 0 marks a reply to a status request. It may be stale, so ignore it after a successful handshake.
             guard node == leader, epoch == self.epoch || (epoch == 0 && phase != .attached && term >= self.term) else {
                 return
             }
@@ -137,7 +137,7 @@ extension QueueClient {
         case .sessionClosed(let number):
             lost(number, .expired, into: &events)
         case .outOfSequence(let number, let expected):
-            // The queue missed a command, so reattach and retransmit, unless that command has been answered since.
+            // The queue missed a command. Unless it has been answered since, repeat the handshake and retransmit.
             guard let index = find(number), expected > sessions[index].answered else { return }
             startNewEpoch()
         case .deliver(let number, let consumer, let first, let history, let bodies):
@@ -153,7 +153,7 @@ extension QueueClient {
 
     private mutating func gone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
         guard let index = find(number), let slot = sessions[index].consumer(consumer) else { return }
-        // Ignore the reported removal of a consumer whose `attach` is not yet applied, or whose `detach` already is.
+        // A consumer that is not registered yet, or that this client cancelled, is rightly missing from the queue.
         let known = sessions[index].consumers[slot]
         let applied = sessions[index].knownApplied
         guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
@@ -194,7 +194,7 @@ extension QueueClient {
         guard let index = find(number) else { return }
         let isClosing = sessions[index].isClosing
         remove(index)
-        // A closing session is not reported as lost: the queue refuses a resent `close` if it applied the first one.
+        // Report no loss for a closing session: the queue may just have refused a duplicate of its `close` command.
         guard isClosing else { return events.append(.sessionLost(id(number), reason)) }
     }
 
@@ -216,7 +216,7 @@ extension QueueClient {
         guard last > received else { return }
         // A gap in delivery numbers is no loss: those messages were requeued while this node was unreachable.
         let next = max(first, received + 1)
-        // A delivery proves that the consumer's `attach` was applied, and all earlier command results have arrived.
+        // A delivery proves that the consumer was registered, so confirm the session's commands up to that `attach`.
         applied(number, sessions[index].consumers[slot].attachSequence, into: &events)
         guard let slot = sessions[index].consumer(consumer) else { return }
         sessions[index].consumers[slot].received = last

@@ -26,8 +26,8 @@ extension QueueClient {
         follow(member)
     }
 
-    /// Whether the client must try another member: the known leader is unreachable, or requests are outstanding and
-    /// there is neither a known leader nor a node to retry.
+    /// Whether the client must look for the leader on another replica. That is so if the known leader is unreachable,
+    /// or if requests are pending and the client knows no node to ask.
     public func needsRedirect(isUp: (NodeID) -> Bool) -> Bool {
         guard let leader else { return refusingNode == nil && needsTick }
         return !isUp(leader)
@@ -103,7 +103,7 @@ extension QueueClient {
         }
     }
 
-    /// How long the client waits for an answer before it tries to attach to a leader again.
+    /// How long the client waits for an answer before it repeats its handshake with the leader.
     private var stallTimeout: Interval {
         leader == nil && refusingNode != nil ? QueueClient.leaderRetry : QueueClient.answerTimeout
     }
@@ -117,7 +117,7 @@ extension QueueClient {
 }
 
 extension QueueClient {
-    /// Switches to the given leader, or to none, and abandons the attachment to the previous one.
+    /// Switches to the given leader, or to none. A new handshake is needed before commands are sent.
     mutating func follow(_ node: NodeID?) {
         leader = node
         refusingNode = nil
@@ -125,7 +125,7 @@ extension QueueClient {
         startNewEpoch()
     }
 
-    /// Abandons the attachment to the leader, so that the next flush reattaches. Late replies to it are dropped.
+    /// Makes the next flush start a new handshake with the leader. Late replies to the previous handshake are dropped.
     mutating func startNewEpoch() {
         phase = .detached
         epoch += 1
@@ -193,7 +193,7 @@ extension QueueClient {
         return span.lastSequence <= sessions[index].answered + UInt64(QueueClient.sendWindow)
     }
 
-    /// Whether the next batch is too large to resend before the leader has said whether it already has it.
+    /// Whether the next batch is so large that it waits for the handshake reply, which says if the leader needs it.
     var holdsLargeBatch: Bool {
         guard phase == .resuming, nextToSend < nextBatchID, let first = retained.first else { return false }
         return retained[Int(nextToSend - first.id)].batch.byteCount > EntryHeader.sizeLimit

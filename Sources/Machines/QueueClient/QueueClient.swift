@@ -1,7 +1,7 @@
 public import Primitives
 public import QuorumQueue
 
-/// The gateway's side of one queue. It numbers the commands of many sessions, retains them until they are answered,
+/// One event loop's queue client. It numbers the commands of many sessions, retains them until they are answered,
 /// tracks the leader, retransmits after a leader change or a peer link reset, and reports each delivery exactly once.
 ///
 /// There are no callbacks: commands return sequence numbers, `flush` returns messages and `receive` returns events. A
@@ -9,13 +9,13 @@ public import QuorumQueue
 public struct QueueClient: ~Copyable, Sendable {
     /// The number of unanswered commands at which publishers are blocked.
     public static let commandLimit = 16_384
-    /// The maximum number of commands in flight. A queue keeps a limited number of command results per session, and a
-    /// rejection that it has discarded would look like a success after a failover. Blocking publishers at
-    /// `commandLimit` does not suffice, because a transaction or one `basic.nack` can exceed that by any amount.
+    /// The maximum number of commands in flight. The queue keeps only a limited number of results per session. If it
+    /// discarded a rejection that the client had not seen, the publish would look successful after a failover. Blocking
+    /// publishers at `commandLimit` is not enough: one transaction or `basic.nack` can produce any number of commands.
     static let sendWindow = QueueSettings().outcomeLimit / 2
     /// The size of unanswered commands, including bodies, at which publishers are blocked.
     public static let byteLimit = 8 << 20
-    /// The byte limit for batches sent before the leader has answered the request to attach. They save a round trip
+    /// The byte limit for batches sent before the leader has answered the handshake. They save a round trip
     /// during a failover, but may be duplicates. A batch larger than `EntryHeader.sizeLimit` always waits.
     public static let eagerLimit = 256 << 10
     /// How long unanswered requests may make no progress before the client reattaches and retransmits.
@@ -29,19 +29,17 @@ public struct QueueClient: ~Copyable, Sendable {
 
     /// The queue's Raft group.
     public let group: GroupID
-    /// The gateway that owns this client.
+    /// The event loop that owns this client.
     public let gateway: GatewayID
-    /// The incarnation (start count) of the gateway's node; part of every session's id.
+    /// The start count of this node; part of every session's ID.
     public let incarnation: Incarnation
 
     /// The open and closing sessions, by ascending number.
     var sessions: [ClientSession] = []
     /// The index in `sessions` of the last session that was looked up.
     var lastFound = 0
-    /// The highest number given to a session.
     var highestSession: UInt64 = 0
 
-    /// The batch of commands that is being built.
     var encoder = CommandEncoder()
     /// The session of the last command in the batch that is being built; 0 for none.
     var encodingSession: UInt64 = 0
@@ -70,13 +68,13 @@ public struct QueueClient: ~Copyable, Sendable {
     /// The highest term that the client has seen.
     public internal(set) var term = Term.zero
     var phase = Phase.detached
-    /// The number of the current or next attempt to attach to a leader. Each one retransmits unanswered commands.
+    /// The number of the current or next handshake with a leader. Each handshake retransmits the unanswered commands.
     public internal(set) var epoch: UInt64
-    /// The sequence number of the next command batch or flow-control message. It restarts when the client reattaches.
+    /// The sequence number of the next command batch or flow-control message. It restarts with each handshake.
     var nextNumber: UInt64 = 1
     /// The sequence number that the leader's next `LeaderEvents` message must have.
     var expectedNumber: UInt64 = 1
-    /// The bytes of batches sent while the request to attach to the leader is unanswered.
+    /// The bytes of command batches sent before the leader answered the handshake.
     var eagerBytes = 0
     /// The id of the last batch that the leader reported as appended to its log.
     var acceptedThrough: UInt64 = 0
@@ -96,7 +94,7 @@ public struct QueueClient: ~Copyable, Sendable {
     /// When the stall timeout started, and how many answers had arrived by then; nil while nothing is outstanding.
     var watch: Watch?
 
-    /// The state of the client's attachment to the leader.
+    /// The state of the client's handshake with the leader.
     enum Phase: Hashable {
         /// The client must send a `ResumeRequest` to the leader before any commands.
         case detached
@@ -118,8 +116,8 @@ public struct QueueClient: ~Copyable, Sendable {
     }
 
     /// Creates a client without sessions.
-    /// - Parameter generation: must exceed that of this gateway's earlier clients of the queue since the node started,
-    ///   so that epochs and batch IDs keep increasing. A gateway that never replaces a client can omit it.
+    /// - Parameter generation: needed only if the event loop replaces its client of a queue. Pass a higher value each
+    ///   time, so that handshake numbers and batch IDs keep increasing until the node restarts.
     public init(group: GroupID, gateway: GatewayID, incarnation: Incarnation, generation: UInt32 = 0) {
         self.group = group
         self.gateway = gateway
@@ -140,7 +138,7 @@ extension QueueClient {
     /// The size of the unanswered commands, including bodies. A partly answered batch counts in full.
     public var unansweredBytes: Int { retainedBytes + encoder.byteCount }
 
-    /// Whether the gateway should stop reading from publishers' sockets. Settlements are not affected.
+    /// Whether the caller should stop reading from publishers' sockets. Settlements are not affected.
     public var isBlocked: Bool {
         unansweredCommands >= QueueClient.commandLimit || unansweredBytes >= QueueClient.byteLimit
     }
@@ -187,13 +185,13 @@ extension QueueClient {
     /// Whether there are unsent commands that the send window admits.
     private var hasSendable: Bool { nextToSend < nextBatchID ? !isWindowFull : hasPending }
 
-    /// Whether the client has sessions or commands, and therefore must attach to the leader.
+    /// Whether the client has sessions or commands, and therefore needs a handshake with the leader.
     var hasReasonToResume: Bool { !sessions.isEmpty || !retained.isEmpty || !encoder.isEmpty }
 
     /// The id of the batch under construction. It increases whenever a batch is closed.
     public var openBatch: UInt64 { nextBatchID }
 
-    /// Whether the batch was sent since the client last attached to a leader, or did not need retransmission.
+    /// Whether the batch was sent since the last handshake with a leader, or did not need retransmission.
     public func isSent(batch: UInt64) -> Bool { phase != .detached && batch < nextToSend }
 
     /// Whether all commands of a batch are answered.

@@ -29,6 +29,6 @@ public enum QueueClientEvent: Sendable {
 public enum SessionLoss: Hashable, Sendable {
     /// The state machine refused one of the session's commands.
     case refused(SessionRefusal)
-    /// The queue closed the session because its gateway was unreachable for too long.
+    /// The queue closed the session because this node was unreachable for too long.
     case expired
 }

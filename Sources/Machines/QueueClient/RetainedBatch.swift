@@ -5,7 +5,7 @@ struct RetainedBatch: Sendable {
     /// The batch's ID. A `QueueClient` numbers its batches consecutively.
     let id: UInt64
     var batch: CommandBatch
-    /// The batch's range in a running count of all retained commands, used to compute how many are in flight.
+    /// The positions of this batch's commands among those of all unanswered batches, for counting commands in flight.
     let commands: Range<Int>
     /// The batch's commands, grouped into consecutive commands of one session, in order.
     let spans: [BatchSpan]

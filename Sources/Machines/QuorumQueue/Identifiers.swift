@@ -6,9 +6,9 @@ public import Primitives
 /// incarnation, which grows with each restart, so it is never reused.
 public struct SessionID: Hashable, Comparable, Sendable {
     public var gateway: GatewayID
-    /// The incarnation (start count) of the node that opened the session. Session numbers may restart with each.
+    /// The start count of the node that opened the session. It is needed because a restart may reuse session numbers.
     public var incarnation: Incarnation
-    /// The session's number, which increases per gateway until its node restarts; at most 2⁶² - 1.
+    /// The session's number, at most 2⁶² - 1. Each event loop assigns increasing numbers until its node restarts.
     public var number: UInt64
 
     @inlinable public init(gateway: GatewayID, incarnation: Incarnation, number: UInt64) {

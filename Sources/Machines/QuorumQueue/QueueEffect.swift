@@ -17,8 +17,8 @@ public enum QueueEffect: Hashable, Sendable {
     case deliver(Delivery)
     /// The queue closed the session because its node restarted or was unreachable for too long.
     case sessionClosed(SessionID)
-    /// The queue detached the consumer: another one replaced it (its node is unreachable, or its shovel or federation
-    /// link reconnected), or an operator's command needs the dead letters that it could not forward.
+    /// The queue detached the consumer. Either a new consumer replaced it, after a node failure or a reconnect of a
+    /// shovel or federation link, or an operator is purging or requeueing dead letters that it could not forward.
     case consumerGone(ConsumerID)
     /// An AMQP 1.0 consumer has become, or has ceased to be, the single active consumer.
     case activity(ConsumerID, isActive: Bool)

@@ -80,11 +80,11 @@ public struct QueueRules: Hashable, Sendable {
         return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.defaultPriority
     }
 
-    /// A message is a *suspect* (possibly poison) once this many consumers disappeared while they held it. Nil without
-    /// a delivery limit.
+    /// A message is suspected to be poison once this many consumers disappeared while they held it. Nil without a
+    /// delivery limit.
     ///
-    /// Suspects are delivered one at a time, which is slow, so isolation starts only after half of the limit. The other
-    /// half is used to identify the poison message. A limit below 2 leaves no attempts for that.
+    /// Suspected messages are delivered one at a time to find the culprit. That is slow, so it starts only when half of
+    /// the delivery limit is used up. A limit below 2 leaves no attempts for the search.
     var suspectThreshold: UInt8? { deliveryLimit.map { UInt8(clamping: $0 / 2 + 1) } }
 
     func isSuspect(_ state: MessageState) -> Bool { suspectThreshold.map { state.losses >= $0 } ?? false }

@@ -9,7 +9,7 @@ public struct QueueSettings: Hashable, Sendable {
     /// The prefetch limit of a consumer that does not specify one.
     public var defaultPrefetch: UInt32
     /// The maximum number of command results that a session keeps for answering retransmissions. Beyond it, the oldest
-    /// eighth is discarded. A gateway has at most half this many commands in flight.
+    /// eighth is discarded. A queue client has at most half this many commands in flight.
     public var outcomeLimit: Int
 
     /// Creates settings. The limits and the prefetch must be positive.

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The grants and refusals of one vote or pre-vote round, by voter position.
+/// Records which voters granted or refused their vote in one election or pre-vote round.
 struct Ballot: Sendable {
     /// The term of the election; zero if there is no round.
     let term: Term

@@ -2,10 +2,11 @@
 package struct LeaderEligibility: Sendable {
     /// False while log entries are damaged, or must still be compared with a leader's log after a crash.
     var isLogIntact: Bool
-    /// The state machine is still applying the entries that recovery found. The replica can be elected, but it tells
-    /// its leader not to hand the leadership over.
+    /// Whether the state machine is still replaying the log after a restart. The replica can win an election, but it
+    /// asks the leader not to choose it for a leadership transfer.
     package var isReplaying = false
-    /// The replica may be elected despite damaged entries, in order to replicate its log and hand the leadership over.
+    /// Lets a replica with damaged log entries campaign, as a last resort when the group stays without a leader. If it
+    /// wins, it replicates its log and then transfers the leadership.
     package var mayLeadDamaged = false
 
     var mayCampaign: Bool { isLogIntact || mayLeadDamaged }

@@ -4,7 +4,8 @@ public import Primitives
 public struct FollowerProgress: Hashable, Sendable {
     /// The last index known to be durable on the follower.
     public var match: LogIndex
-    /// The match index that counts towards a quorum. It excludes acknowledgements sent while barred from voting.
+    /// The match index used for commits. It ignores acknowledgements that the follower sent while it had no right to
+    /// vote, for example after data loss.
     public var counted: LogIndex
     /// The next index to send.
     public var next: LogIndex
@@ -39,10 +40,11 @@ struct Progress: Sendable {
     var isVoter: Bool
     /// The last index known to match and be durable on the follower. Drops only if it restarts or reports lost records.
     var match = LogIndex.zero
-    /// The match index that counts towards a quorum. It excludes acknowledgements sent while barred from voting.
+    /// The match index used for commits. It ignores acknowledgements that the follower sent while it had no right to
+    /// vote, for example after data loss.
     var counted = LogIndex.zero
-    /// The index that the follower acknowledged in this term before it restarted; nil once it has replied again. It
-    /// must still have those entries, unless its disk was rolled back or lost synced writes.
+    /// The last index that a restarted follower had acknowledged in this term; nil once it has replied again. If the
+    /// follower now lacks that entry, its disk was rolled back or lost synced writes.
     var promised: LogIndex?
     /// The next index to send, above `match` and the snapshot index. Entries below it may have been lost in transit.
     var next: LogIndex
@@ -59,14 +61,14 @@ struct Progress: Sendable {
     /// The latest round of ReadIndex heartbeats that the follower has acknowledged.
     var echoed: UInt64 = 0
     var isPaused = false
-    /// The first entry that the leader has put off sending, because the quorum does not need this follower.
+    /// The first entry that the leader has put off sending to this follower, because the others suffice for a quorum.
     var deferredFrom: LogIndex?
     /// Whether the follower's last acknowledgement reported that it could lead.
     var mayLead = false
 
     var isProbing: Bool { state == .probe }
 
-    /// Whether the follower's next entry may be sent now, instead of waiting for `sendDeferredAppends`.
+    /// False if the leader has put off sending this follower's next entry until `sendDeferredAppends` is called.
     var isNextDue: Bool { deferredFrom.map { next < $0 } ?? true }
 
     /// The minimum index of the snapshot that the follower is waiting for, if any.
@@ -75,9 +77,9 @@ struct Progress: Sendable {
         return pending
     }
 
-    /// Gives up on the appends in flight and probes after the last acknowledged entry, or at the snapshot index if that
-    /// is later. A follower that has acknowledged nothing is probed at the current position, because it usually has
-    /// almost the whole log. If it has less, its rejection says where to continue.
+    /// Forgets the appends in flight, and restarts the search for the follower's last matching index. The search starts
+    /// at the last acknowledged entry, but not below the snapshot. Without any acknowledgement it starts at `next`,
+    /// because a follower usually has almost the whole log. If not, its rejection says where to continue.
     mutating func probe(base: LogIndex) {
         state = .probe
         isProbeInFlight = false

@@ -8,13 +8,13 @@ package enum RaftBug: Sendable {
     case changesTwice
     /// Learners count towards the commit quorum.
     case countsLearners
-    /// A removed replica's votes and acknowledgements count as those of its replacement on the same node.
+    /// After a node is removed and added again, votes and acknowledgements from its old replica count for the new one.
     case countsDismissed
     /// A leader keeps a follower's acknowledgements after the follower has restarted.
     case trustsRestarted
     /// A leader counts itself although its configuration does not include it.
     case countsItselfRemoved
-    /// The completed write of an overwritten entry counts for the entry that replaced it (ra #516).
+    /// An entry is replaced during its disk write. That write's completion marks the new entry as durable (ra #516).
     case countsOverwrittenWrites
     /// A leader counts its own entries before they are durable (etcd #14370).
     case countsUnwritten

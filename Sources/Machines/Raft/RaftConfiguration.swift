@@ -85,7 +85,8 @@ public enum RaftLimits {
     public static let pendingReads = 4_096
     /// The highest term, index or read context in a message, so that arithmetic on a peer's values cannot overflow.
     public static let highestNumber = CounterBound.received
-    /// The largest entry count accepted in a received append. It lets later releases send more, yet cannot overflow.
+    /// The largest entry count accepted in a received append. It leaves room for later releases to send larger appends,
+    /// and is small enough that index arithmetic cannot overflow.
     public static let decodedEntries: UInt64 = 65_536
 }
 

@@ -9,7 +9,7 @@ extension RaftCore {
         guard leader != id else { return }
         setLeader(nil, into: &ready)
         guard let refused = refusedPreVote, refused.message.term > term else { return }
-        // Reconsider the refused pre-vote, so that the replica that detected the failure first need not retry.
+        // A pre-vote was refused because the leader seemed alive. Answer it again, so that its sender need not retry.
         onPreVote(refused.message, from: refused.node, into: &ready)
     }
 
@@ -34,8 +34,8 @@ extension RaftCore {
         becomeCandidate(isTransfer: false, into: &ready)
     }
 
-    /// Increments the term to force a new election. A replica that is barred from voting after data loss needs an entry
-    /// of a later term to recover. Does nothing if this replica may vote or knows no leader.
+    /// Increments the term to force an election. A replica that lost data may vote again only after it has received an
+    /// entry of a later term. Does nothing if this replica may vote or knows no leader.
     public mutating func renewTerm(into ready: inout RaftReady) {
         guard !mayVote, role == .follower, leader != nil else { return }
         becomeFollower(term.next, leader: nil, into: &ready)
@@ -92,7 +92,8 @@ extension RaftCore {
         recordPreVote(at: position, isGranted: message.isGranted, into: &ready)
     }
 
-    /// Whether a pre-vote reply counts. A late grant does: a voter reconsiders once it suspects the leader too.
+    /// Whether to count a pre-vote reply. A grant counts even after a majority has refused, because voters change their
+    /// answer once they too notice that the leader is down.
     private func countsPreVote(_ message: VoteReply) -> Bool {
         guard preVotes.term == term.next, leader == nil else { return false }
         guard message.isGranted else { return role == .preCandidate }
@@ -118,7 +119,8 @@ extension RaftCore {
         if leader == node && asked > term { setLeader(nil, into: &ready) }
     }
 
-    /// Announces this leader to a campaigning voter, which missed the election. An idle group sends no heartbeats.
+    /// If this node leads, sends an append to a voter that campaigns because it knows of no leader. An idle group sends
+    /// no heartbeats, so the voter would not find out otherwise.
     private mutating func announceLeader(to node: NodeID, into ready: inout RaftReady) {
         guard role == .leader, let peer = peerPosition(node) else { return }
         replicate(to: peer, atLeastOne: true, into: &ready)
@@ -148,17 +150,17 @@ extension RaftCore {
         }
     }
 
-    /// Whether the committed configuration or a later one includes this replica. If not, the replica must not vote: it
-    /// is new and has yet to receive the entry that adds it, or it was removed, may have forgotten a vote, and could be
-    /// mistaken for its replacement. An uncommitted removal does not count, because it may be truncated.
+    /// Whether the committed configuration or a later one includes this replica. If not, the replica is either not
+    /// added yet or removed, and must not vote. A removed replica may have forgotten a vote, and peers could mistake it
+    /// for a new replica on the same node. An uncommitted removal is ignored, because it may be truncated.
     var isInConfiguration: Bool {
         if ownPosition != nil { return true }
         let named = planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
         return named.contains { $0.configuration.voters.contains(id) || $0.configuration.learners.contains(id) }
     }
 
-    /// Whether the leader may count this replica's acknowledgements, which requires membership in the newest
-    /// configuration. After a removal, the leader's configuration may refer to a replacement on the same node.
+    /// Whether this replica is in its newest configuration, so that the leader may count its acknowledgements. If a
+    /// node is removed and added again, replies from its old replica must not count for the new one.
     var isCounted: Bool {
         guard !planted(.countsDismissed) else { return isInConfiguration }
         return ownPosition != nil || configuration.learners.contains(id)

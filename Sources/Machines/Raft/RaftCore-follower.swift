@@ -113,7 +113,7 @@ extension RaftCore {
         let reply = AppendReply(
             term: term, isAccepted: false, index: message.prevIndex, hintIndex: hint,
             hintTerm: log.term(at: hint) ?? .zero, readContext: message.term == term ? message.readContext : 0,
-            // With `mayVote` false, the leader discards this follower's acknowledgements above `hintIndex`.
+            // False makes the leader forget that this follower acknowledged entries above `hintIndex`.
             mayVote: mayVote && isCounted && unverifiedAfter == nil)
         send(.appendReply(reply), to: node, into: &ready)
     }

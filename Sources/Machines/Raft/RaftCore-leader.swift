@@ -43,7 +43,7 @@ extension RaftCore {
         return index
     }
 
-    /// Whether a learner has acknowledged the active configuration's entry. Until then it might refuse to vote.
+    /// Whether a learner has acknowledged the newest configuration. If promoted earlier, it might refuse to vote.
     private func isCounted(_ learner: NodeID) -> Bool {
         planted(.promotesAtOnce) || progress(of: learner).map { $0.counted >= configurationIndex } ?? false
     }
@@ -86,7 +86,7 @@ extension RaftCore {
     public mutating func setPaused(_ node: NodeID, _ isPaused: Bool, into ready: inout RaftReady) {
         guard let peer = peerPosition(node) else { return }
         peers[peer].isPaused = isPaused
-        // In an idle group, no later append would carry a commit index that advanced during the pause.
+        // Send the commit index if it advanced while the follower was paused. An idle group sends no later append.
         replicate(to: peer, atLeastOne: needsCommit(peer), into: &ready)
     }
 
@@ -222,7 +222,7 @@ extension RaftCore {
         return append
     }
 
-    /// Whether an empty append would tell the peer a newer commit index, now or after its answer to a probe.
+    /// Whether the follower has not been sent the newest commit index, and can be sent an append now.
     func needsCommit(_ peer: Int) -> Bool {
         let progress = peers[peer]
         return progress.sentCommit < commit && !progress.isPaused && !(progress.isProbing && progress.isProbeInFlight)
@@ -250,8 +250,8 @@ extension RaftCore {
         return rank
     }
 
-    /// Whether sending to a follower can wait, because enough preferred followers keep up to form a quorum. Followers
-    /// that cannot lead are not counted: they could end up as the only ones with the last committed entries.
+    /// Whether appends to this follower can be delayed, because other followers suffice for a quorum. Those must be
+    /// able to lead: if the leader fails, they may be the only replicas with the last committed entries.
     func canDefer(_ peer: Int) -> Bool {
         guard case .quorum(let turn) = recipients, transferTarget == nil, peers[peer].isVoter, ownPosition != nil
         else { return false }
@@ -309,7 +309,7 @@ extension RaftCore {
         case .snapshot(let pending):
             onAckAwaitingSnapshot(reply, known: known, pending: pending, from: peer, into: &ready)
         case .probe where known < log.baseIndex:
-            // This reply predates the log's compaction, so wait for the reply to the probe at the snapshot index.
+            // The follower answered an append from before the last compaction. Wait for its answer to a newer one.
             break
         case .probe, .replicate:
             peers[peer].next = max(peers[peer].next, known.next)
@@ -334,7 +334,7 @@ extension RaftCore {
         guard progress.pendingSnapshot == nil else { return }
         if progress.isProbing {
             guard reply.index == progress.next - 1 else { return }
-            // A rejection of an acknowledged index is stale, and probing again would loop.
+            // The follower has since acknowledged the index that it rejects here. Retrying would loop for ever.
             guard reply.index > progress.match else { return }
             let limit = min(reply.hintIndex, reply.index - 1)
             let candidate = log.lastIndex(atMost: limit, termAtMost: reply.hintTerm)
@@ -345,7 +345,7 @@ extension RaftCore {
             peers[peer].next = max(candidate ?? progress.match, progress.match).next
             peers[peer].isProbeInFlight = false
         } else {
-            // A rejection of an acknowledged index is stale.
+            // Ignore an outdated rejection, such as one for an index that the follower has since acknowledged.
             guard reply.index > progress.match, reply.index < progress.next else { return }
             peers[peer].probe(base: log.baseIndex)
         }

@@ -45,7 +45,7 @@ extension RaftCore {
             peers[peer].startPipelining()
             peers[peer].next = max(peers[peer].match, known).next
         } else if reply.index >= pending {
-            // The follower has installed the snapshot, but the leader has compacted its log further in the meantime.
+            // The leader compacted its log again during the snapshot transfer, so the follower needs a newer snapshot.
             needSnapshot(peer, into: &ready)
         }
     }
@@ -138,7 +138,7 @@ extension RaftCore {
         ready.snapshotInstalled = index
     }
 
-    /// Records that the log matches a leader's log up to `index`, and that any later entries must still be compared.
+    /// Marks the entries after `index` as untrusted until appends from a leader have confirmed or replaced them.
     mutating func markUnverified(after index: LogIndex) {
         unverifiedAfter = index < log.lastIndex ? index : nil
     }

@@ -10,7 +10,7 @@ public import Primitives
 ///   intervals of 50–100 ms. The next round recovers from a lost pre-vote, vote or reply.
 /// - When a node is declared dead, call `leaderSuspected` on each group that it leads. Call it again whenever a later
 ///   ready reports that node as leader, because a buffered append may arrive after the failure was detected.
-/// - Do the same when a node's summary of the groups that it leads omits a group that it is believed to lead.
+/// - Each node announces which groups it leads. Call `leaderSuspected` if the presumed leader omits this group.
 /// - Call `peerReset` when a peer link is lost, and `retransmit` when it is restored.
 /// - On a leader, call `retransmit` when `awaitsReply(from:)` is true for a live node that has made no progress for
 ///   longer than a few round trips and fsyncs.
@@ -46,8 +46,8 @@ public struct RaftCore: Sendable {
     var durableHardState: HardState
     /// The last durable entry, `<= lastIndex`.
     public internal(set) var durableIndex: LogIndex
-    /// The last entry that was submitted to the disk before this term's hard state and not truncated since. Writes
-    /// complete in order, so the entry is durable once that hard state is.
+    /// The last log index when this replica entered the current term, lowered by later truncations. Disk writes
+    /// complete in order, so the log is durable up to this index once the new term is durable.
     var enteredIndex: LogIndex
 
     public internal(set) var role = RaftRole.follower
@@ -60,8 +60,8 @@ public struct RaftCore: Sendable {
     /// False if the replica may have lost durable records, and so must not vote; see `RestoredLog.mayVote`.
     var mayVote: Bool
     package var eligibility: LeaderEligibility
-    /// After recovery from a damaged log: the index up to which appends have shown that the log matches a leader's.
-    /// Later entries are untrusted. At least the snapshot index and below `lastIndex`; nil if the whole log is trusted.
+    /// After a restart with a damaged log, entries above this index are untrusted until a leader's appends confirm
+    /// them. At least the snapshot index and below `lastIndex`; nil if the whole log is trusted.
     var unverifiedAfter: LogIndex?
 
     /// Follower: the last index known to match the log of the leader of this term.
@@ -77,7 +77,7 @@ public struct RaftCore: Sendable {
     var refusedPreVote: RefusedPreVote?
     /// The replies to this node's vote requests in `term`. They count only while `isCandidacyOpen`.
     var votes = Ballot()
-    /// Whether this node can still win its election in `term`, even during a later pre-vote round.
+    /// Whether late votes can still elect this node in `term`, even if it has since begun another pre-vote round.
     var isCandidacyOpen = false
     /// Whether this node's election in `term` was started by a leadership transfer.
     package internal(set) var isTransferCandidacy = false
@@ -135,8 +135,8 @@ public struct RaftCore: Sendable {
     /// Whether this replica may campaign: it is a voter, its hard state is trusted, and it is eligible to lead.
     public var canCampaign: Bool { mayVote && eligibility.mayCampaign && (ownPosition != nil || isLeaving) }
 
-    /// Whether an uncommitted configuration removes this voter. If only this replica has that entry, it may be the only
-    /// electable one, so it campaigns without counting its own vote (thesis, section 4.2.2).
+    /// Whether an uncommitted entry removes this replica from the voters. It may have the longest log, so that no other
+    /// replica can win. It therefore still campaigns, without counting its own vote (thesis, section 4.2.2).
     private var isLeaving: Bool {
         configurationIndex > commit && configurationLog.previous?.configuration.position(of: id) != nil
     }
@@ -147,12 +147,12 @@ public struct RaftCore: Sendable {
     /// Whether the whole log is known to be a prefix of a leader's log.
     package var isAllVerified: Bool { verified >= log.lastIndex }
 
-    /// Whether this follower's matching log prefix and commit index both end at the leader's last known commit index.
+    /// Whether this follower has exactly the leader's last reported commit index, and no later entry from that leader.
     package var hasAllCommitted: Bool {
         role == .follower && acknowledged != nil && verified == commit && leaderCommit == commit
     }
 
-    /// Whether this follower's matching log prefix trails the leader's last known commit index by at most 64 entries.
+    /// Whether this follower's log is at most 64 entries behind the commit index that the leader last reported.
     package var isNearlyCaughtUp: Bool {
         role == .follower && acknowledged != nil && verified.rawValue + 64 >= leaderCommit.rawValue
     }
@@ -296,7 +296,7 @@ extension RaftCore {
         ownPosition = newest.position(of: id)
         guard role != .leader else {
             rebuildPeers()
-            // Recheck pending reads now, as no further reply may arrive. This is safe: old and new quorums overlap.
+            // The replies so far may confirm pending reads under the new quorum, which overlaps the old one.
             return confirmReads(into: &ready)
         }
         // Discard the votes received so far, because they are indexed by voter position in the old configuration.

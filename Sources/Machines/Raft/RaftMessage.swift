@@ -145,8 +145,8 @@ public struct AppendReply: Hashable, Sendable {
     public var hintTerm: Term
     /// The ReadIndex heartbeat round, echoed from the append; 0 for none.
     public var readContext: UInt64
-    /// False if the leader must not count this reply towards a quorum: the follower lost durable records, is not in its
-    /// own newest configuration, or rejects the append while part of its recovered log is untrusted.
+    /// False if the leader must not count this reply towards a quorum, because the follower lost durable data or does
+    /// not consider itself a member. Also false in a rejection if a crash may have left its log inconsistent.
     public var mayVote: Bool
     /// In an acknowledgement: whether the follower could be elected and serve at once, if its log is long enough.
     public var mayLead: Bool

@@ -38,11 +38,11 @@ public struct RestoredLog: Sendable {
     /// lost, old entries precede newer ones in a sequence that no leader had. The replica therefore rejects an append
     /// unless appends since the restart have verified every entry from the snapshot to its `prevIndex`.
     public var mayVote: Bool
-    /// False if a crash interrupted a snapshot transfer, so that the log mixes committed entries from the leader with
-    /// its own, and Log Matching may not hold. The replica then never campaigns, and rejects an append unless appends
-    /// since the restart have matched its log up to `prevIndex`. Its acknowledgements of matched entries count. It
-    /// still votes by its last recovered entry. That is safe because terms ascend and every committed entry that it
-    /// acknowledged is still present: neither another committed entry nor a later leader can conflict with one.
+    /// False if a crash interrupted a snapshot transfer. The log then mixes the leader's committed entries with the
+    /// replica's own, so Log Matching may not hold. The replica does not campaign. It accepts an append only if appends
+    /// since the restart have confirmed its log up to `prevIndex`, and those acknowledgements count. It still votes,
+    /// comparing candidates with its last recovered entry. That is safe: terms still ascend, and the transfer cannot
+    /// have removed a committed entry, because no committed entry or later leader conflicts with one.
     public var isJoined: Bool
     /// False while entries are damaged. The replica follows and votes by their indices and terms, but cannot campaign.
     public var mayLead: Bool

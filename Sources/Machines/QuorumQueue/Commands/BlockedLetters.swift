@@ -45,7 +45,7 @@ extension BlockedLetters {
 
     private static func readName(_ reader: inout ByteReader) throws(DecodingFailure) -> String {
         let name = try reader.readString(limit: CommandLimits.tag)
-        // Replacing invalid UTF-8 lengthens a name, and it must still fit into a snapshot.
+        // Check the length again: decoding replaces invalid UTF-8 with longer characters, and snapshots limit names.
         guard name.utf8.count <= CommandLimits.tag else { throw .invalid("name") }
         return name
     }

@@ -78,7 +78,7 @@ public enum Command: Hashable, Sendable {
     case serve
     /// Peeks at up to `count` ready messages after the first `skipped`, without removing them.
     case peek(skipped: UInt32, count: UInt32)
-    /// Seals the queue if the conditions hold. A sealed queue accepts nothing more and awaits deletion.
+    /// Freezes the queue ahead of its deletion if the conditions, such as if-empty, hold. It then accepts nothing more.
     case seal(SealConditions)
     /// A stream command from a client session. Requires the feature `streams` on all nodes.
     case stream(EmbeddedStreamCommand)
@@ -94,7 +94,8 @@ public enum Command: Hashable, Sendable {
     /// The consumer that forwards dead letters reports those that it cannot publish at present. `blocked` and `reread`
     /// require the feature `queue_rules_6`.
     indirect case blocked(consumer: UInt32, BlockedLetters)
-    /// Resends dead letters that their forwarding consumer holds, as `basic.get` deliveries that need no settlement.
+    /// Resends unsettled dead letters to the internal consumer that publishes them to the dead-letter exchange. The
+    /// copies arrive like `basic.get` deliveries, and need no acknowledgement.
     case reread(consumer: UInt32, ClosedRange<UInt64>, numberedFrom: UInt64)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
@@ -170,7 +171,8 @@ public enum BulkAction: Sendable {
     }
 }
 
-/// Consecutive messages of equal length and options under one enqueue header. One with a publishing ID stands alone.
+/// Consecutive published messages that share one command header, because they have the same length and options. A
+/// message with a deduplication ID always has its own header.
 public struct EnqueueRun: Hashable, Sendable {
     /// The number of messages, from 1 to 4,096.
     public var count: Int

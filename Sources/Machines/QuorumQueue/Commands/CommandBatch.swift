@@ -30,7 +30,7 @@ public struct CommandBatch: Hashable, Sendable {
     public func withdrawing(_ sequence: UInt64, of session: SessionID) -> CommandBatch? {
         headers.withUnsafeBytes { buffer in
             var reader = CommandReader(buffer)
-            // The sequence number of the next command; nil within another session's commands.
+            // The sequence number of the next command to be read; nil if that command does not belong to `session`.
             var next: UInt64?
             while true {
                 let start = reader.offset

@@ -198,7 +198,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(UInt64(count))
     }
 
-    /// Makes the queue deliver earlier messages before it applies the next command.
+    /// Makes the queue deliver its ready messages before the next command, not only at the end of the log entry.
     public mutating func serve() { sessionCommand(.serve) }
 
     /// Closes the queue to new commands ahead of its deletion, if the conditions (such as if-empty) hold.

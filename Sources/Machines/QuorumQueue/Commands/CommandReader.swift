@@ -101,7 +101,7 @@ public struct CommandReader {
 
     private mutating func readEnqueue() throws(DecodingFailure) -> EnqueueRun {
         let flags = try reader.read(UInt8.self)
-        // A message from a shovel or federation link (flag 128) must have a publishing ID (16) and `isKept` (32).
+        // Flag 128 (shovel or federation) requires 16 (deduplication ID) and 32 (sender keeps a rejected message).
         guard flags < 128 || flags & 48 == 48 else { throw .invalid("enqueue flags") }
         let count = Int(try reader.read(UInt16.self))
         guard (1...EntryHeader.commandLimit).contains(count) else { throw .invalid("enqueue count") }

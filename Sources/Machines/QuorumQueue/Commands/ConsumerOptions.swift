@@ -4,7 +4,8 @@ public import Primitives
 public struct ConsumerOptions: Hashable, Sendable {
     /// The maximum number of unsettled messages; 0 selects the queue's default.
     public var prefetch: UInt32
-    /// Whether the gateway settles each message once it is written to the socket. The queue assigns messages as usual.
+    /// Whether the client's node acknowledges each message after writing it to the socket. Until then, the queue tracks
+    /// the message as unacknowledged.
     public var autoAck: Bool
     /// Whether the consumer must be the only one.
     public var exclusive: Bool

@@ -41,11 +41,11 @@ public enum ConsumerRefusal: UInt8, Hashable, Sendable {
     case limit = 3
 }
 
-/// Why all commands of a session are refused. The gateway closes the channel.
+/// Why the queue refuses all commands of a client session. The client's node then closes the channel.
 public enum SessionRefusal: UInt8, Hashable, Sendable {
     /// No such session: it was closed, or it expired.
     case unknown = 1
-    /// The `open` command is outdated: its gateway has already opened this session or a later one.
+    /// The `open` command is outdated: its sender has already opened this session or one with a higher ID.
     case stale = 2
     /// The queue has as many sessions as its settings allow.
     case limit = 3

@@ -19,7 +19,7 @@ public struct PublishOptions: Hashable, Sendable {
     public var expiration: UInt64?
     /// The delay before the message can be delivered, in milliseconds.
     public var delay: UInt64?
-    /// The number of leading body bytes that do not count towards the queue's byte limit; below 2²⁸.
+    /// The size of the routing data and properties before the payload; below 2²⁸. The queue's byte limit excludes it.
     @inlinable public var headLength: UInt32 {
         get { headAndMarks & ~PublishOptions.marks }
         set { headAndMarks = headAndMarks & PublishOptions.marks | newValue & ~PublishOptions.marks }
@@ -30,8 +30,8 @@ public struct PublishOptions: Hashable, Sendable {
         get { headAndMarks & PublishOptions.kept != 0 }
         set { headAndMarks = newValue ? headAndMarks | PublishOptions.kept : headAndMarks & ~PublishOptions.kept }
     }
-    /// Whether the message is a forwarded dead letter. If so, only ready messages count against the target queue's
-    /// limits. Requires state machine version 5 on all nodes.
+    /// Whether another queue dead-lettered this message. The target queue then counts only its ready messages, not its
+    /// own dead letters, to decide whether it is full. Requires state machine version 5 on all nodes.
     @inlinable public var isDeadLetter: Bool {
         get { headAndMarks & PublishOptions.dead != 0 }
         set { headAndMarks = newValue ? headAndMarks | PublishOptions.dead : headAndMarks & ~PublishOptions.dead }
@@ -48,7 +48,7 @@ public struct PublishOptions: Hashable, Sendable {
     @inlinable static var kept: UInt32 { 1 << 31 }
     @inlinable static var dead: UInt32 { 1 << 30 }
     @inlinable static var linked: UInt32 { 1 << 29 }
-    /// This bit means `mayRepeat` for a message from a shovel or federation link, and `isAdmitted` for any other.
+    /// For a shovel or federation link, this bit marks a possible duplicate. Otherwise it overrides the length limits.
     @inlinable static var repeated: UInt32 { 1 << 28 }
     @inlinable static var marks: UInt32 { kept | dead | linked | repeated }
     /// The id for deduplication. The queue confirms and drops a duplicate.
@@ -71,11 +71,13 @@ public struct PublishOptions: Hashable, Sendable {
         headAndMarks |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
     }
 
-    /// Makes the queue store the message even if it is full, because the consumer acknowledgements in the same
-    /// transaction take effect regardless. Ignored for shovels and federation links. Requires state machine version 6.
+    /// Makes even a full queue store the message. A transaction that also acknowledges deliveries needs this: the
+    /// acknowledgements always take effect, so its publishes must too. Ignored for shovels and federation links.
+    /// Requires state machine version 6.
     public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
 
-    /// The header field that combines `headLength` (bytes exempt from the byte limit) with `isAdmitted` in bit 28.
+    /// The encoded field that holds `headLength` (bytes exempt from the byte limit) and, in bit 28, `isAdmitted` (store
+    /// the message even if the queue is full).
     var encodedHead: UInt32 {
         get { isAdmitted ? headLength | PublishOptions.repeated : headLength }
         set {

@@ -82,7 +82,7 @@ extension QueueMachine {
         case .link(let round): publishers.links.begin(round, by: sessions[index].id, at: time)
         case .seal(let conditions): record(seal(conditions), at: index, sequence: sequence, into: &effects)
         default:
-            // Only a repeated `open`, which has no effect, and `serve`, which is already handled, reach this case.
+            // Nothing to do: a repeated `open` command has no effect, and `prepare` has handled a `serve` command.
             break
         }
     }

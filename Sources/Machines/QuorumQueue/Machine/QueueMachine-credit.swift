@@ -30,9 +30,9 @@ extension QueueMachine {
         if let current { effects.append(.activity(current, isActive: true)) }
     }
 
-    /// Returns the state of an AMQP 1.0 consumer that its gateway may have missed while disconnected from the leader.
+    /// Returns the state of an AMQP 1.0 consumer for the client's node, which may have missed updates.
     ///
-    /// - Parameter received: the last delivery number that the gateway has.
+    /// - Parameter received: the last delivery number that the client's node has received.
     /// - Returns: nil for other consumers. No delivery up to `skippedThrough` will be sent any more.
     package func creditStatus(of consumer: ConsumerID, received: UInt64) -> (skippedThrough: UInt64, isActive: Bool)? {
         guard let index = known(consumer.session),

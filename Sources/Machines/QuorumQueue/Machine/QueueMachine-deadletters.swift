@@ -47,8 +47,8 @@ extension QueueMachine {
         }
     }
 
-    /// Detaches the consumer that forwards dead letters if it holds some that it cannot publish. They return to the
-    /// queue, so that an operator's purge or requeue includes them.
+    /// Detaches the internal consumer that forwards dead letters, if some of them cannot be published. Its dead letters
+    /// return to the queue, so that an operator's purge or requeue includes them.
     mutating func recallBlockedLetters(into effects: inout [QueueEffect]) {
         guard let slot = deadLetterSlot, deadLetters.blocked.count > 0 else { return }
         requeueAll(from: slot, .unused)
@@ -56,10 +56,10 @@ extension QueueMachine {
         detach(slot)
     }
 
-    /// Requeues the waiting dead letters and resets their counts of failed deliveries and lost consumers.
+    /// Makes the waiting dead letters ready again, and resets the counters that detect poison messages.
     mutating func reviveDeadLetters() {
         while var run = deadLetters.popFirst(limit: .max) {
-            // A rejected message has already been delivered.
+            // A consumer received and rejected this message, so its next delivery is a redelivery.
             if version >= 4, run.state.death == .rejected { run.state.redelivered = true }
             run.state.death = nil
             run.state.deliveryCount = 0

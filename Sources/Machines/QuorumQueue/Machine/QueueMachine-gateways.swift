@@ -28,7 +28,7 @@ extension QueueMachine {
                     gateway: GatewayID(node: NodeID(node), loop: number == 0 ? 0 : .max),
                     incarnation: Incarnation(number == 0 ? 0 : .max), number: number))
         }
-        // No session has the number `.max`, so that search finds the index after the node's last session.
+        // Session numbers are below `.max`, so searching for `.max` finds the index after the node's last session.
         return first(node.rawValue, 0)..<first(node.rawValue, .max)
     }
 
@@ -87,7 +87,8 @@ extension QueueMachine {
         sweep()
     }
 
-    /// Detaches a consumer that its gateway does not know. No client saw its messages, so they do not count as failed.
+    /// Detaches a consumer that the client's node has no record of. No application saw the consumer's messages, so they
+    /// are requeued without counting as failed deliveries.
     private mutating func detachUnknown(_ id: ConsumerID) {
         guard let index = known(id.session), let slot = sessions[index].slot(of: id.number) else { return }
         requeueAll(from: slot, .unused)

@@ -2,8 +2,8 @@
 extension QueueMachine {
     /// Removes the unsettled messages of a consumer that has gone. The caller must call `requeueLost` afterwards.
     ///
-    /// Only suspected poison messages count as failed deliveries or, if there are none, the oldest message. All
-    /// messages fetched with `basic.get` count as failed, because the client asked for each one in order to work on it.
+    /// Not every prefetched message counts as a failed delivery: only suspected poison messages do, or else the oldest.
+    /// All messages fetched with `basic.get` count, because the client asked for each one in order to work on it.
     mutating func takeLost(_ numbers: ClosedRange<UInt64> = 1...CommandLimits.number, from slot: Int) {
         guard version >= 2 else { return take(numbers, from: slot, .failed) }
         guard !consumers[slot].options.takesDeadLetters else { return take(numbers, from: slot, .unused) }

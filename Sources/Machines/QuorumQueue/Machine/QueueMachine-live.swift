@@ -20,7 +20,7 @@ extension QueueMachine {
         ready.forEachLevel { _, fresh in
             fresh.forEachRun { first, count, _ in entries.append(first.index...first.index + UInt64(count) - 1) }
         }
-        // Sorting is usually unnecessary: the delivered messages precede a backlog of a single priority.
+        // With one priority the ranges are usually sorted already, as delivered messages are older than the backlog.
         let isSorted =
             single == 0 || entries.count == single || entries[single - 1].lowerBound <= entries[single].lowerBound
         if !isSorted || !ready.others.isEmpty { entries.sort { $0.lowerBound < $1.lowerBound } }

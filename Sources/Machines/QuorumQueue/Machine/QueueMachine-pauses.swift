@@ -5,8 +5,8 @@ import Primitives
 extension QueueMachine {
     /// How many more messages consumers may get while nacked messages wait for their retry; it may be negative.
     ///
-    /// Each message in back-off counts against the consumers' prefetch, as it would if it were redelivered at once. It
-    /// is therefore overtaken only by messages that could have overtaken it without the back-off.
+    /// Each waiting message uses up one unit of prefetch, as if it had been redelivered at once. The retry delay
+    /// therefore lets no additional messages get ahead of it.
     var creditDuringBackOff: Int {
         consumers.reduce(-delayed.backOffCount) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 }
     }
@@ -29,7 +29,7 @@ extension QueueMachine {
         return first
     }
 
-    /// Resumes delivery to consumers whose pause has expired. Iterates by session, which is the same on all replicas.
+    /// Resumes delivery to consumers whose pause has expired, in session order so that all replicas agree.
     mutating func resumeConsumers() {
         service.nextResume = MessageState.never
         for slot in sessions.flatMap({ $0.consumers.map { Int($0.slot) } }) where consumers[slot].pausedUntil != 0 {

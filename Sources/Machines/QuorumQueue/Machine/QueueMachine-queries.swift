@@ -67,7 +67,7 @@ extension QueueMachine {
         }
     }
 
-    /// Returns those of the given consumers that are not attached: removed, or not yet applied. Skips the number 0.
+    /// Returns the given consumers that the queue has removed or not yet attached. Ignores number 0 (`basic.get`).
     public func replacedConsumers(of session: SessionID, among numbers: [UInt32]) -> [UInt32] {
         guard version >= 2, let index = known(session) else { return [] }
         return numbers.filter { number in

@@ -86,7 +86,7 @@ extension QueueMachine {
         sessions.append(session)
     }
 
-    /// Checks that the snapshot records the session as opened since its node last started.
+    /// Checks that a restored session dates from its node's latest start, and is not above the highest ID opened.
     private func checkOpened(_ id: SessionID) throws(DecodingFailure) {
         guard let node = nodes.first(where: { $0.id == id.gateway.node }), node.incarnation == id.incarnation,
             let gateway = gateways.first(where: { $0.id == id.gateway }), gateway.incarnation == id.incarnation,

@@ -36,7 +36,7 @@ extension QueueMachine {
         if rules.maxLengthBytes != nil {
             state.length = UInt32(clamping: run.countedLength)
         } else if version >= 5 {
-            // Record a length in case a byte limit is set later. Using the log entry's mean length saves memory.
+            // A byte limit may be set later, so record a size. Messages that share a mean size take less memory.
             state.length = context.meanLength ?? UInt32(clamping: run.countedLength)
         }
         defer {
@@ -55,7 +55,7 @@ extension QueueMachine {
             return true
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
-        // Preserve order: reject a session's dead letters until it has learned that an earlier one was rejected.
+        // Keep incoming dead letters in order: after rejecting one, reject the rest until the sender has seen that.
         if version >= 6, options.isDeadLetter, sessions[index].outcomes.last?.outcome == .rejected(.full) {
             for sequence in context.sequence - UInt64(count)..<context.sequence {
                 record(.rejected(.full), at: index, sequence: sequence, into: &effects)
@@ -85,10 +85,10 @@ extension QueueMachine {
         time.milliseconds + min(milliseconds, QueueRules.longestTime)
     }
 
-    /// Returns how many more messages with this state fit into a queue that rejects publishes when it is full.
+    /// Returns how many more such messages fit into a queue that rejects publishes when it is full.
     ///
-    /// The queue's own dead letters count against the limits until they leave, unless there is no dead-letter exchange.
-    /// They do not count for an incoming dead letter, because two full queues that dead-letter to each other would
+    /// Dead letters that wait to be forwarded to the dead-letter exchange count against the limits. They are ignored if
+    /// the new message is itself a dead letter. Otherwise two full queues that dead-letter to each other would
     /// deadlock.
     private func freeCapacity(for state: MessageState, isDeadLetter: Bool) -> Int {
         let areLeaving = (rules.hasDeadLetterExchange || version < 3) && !(isDeadLetter && version >= 5)
@@ -127,8 +127,8 @@ extension QueueMachine {
 
     mutating func expire() { expire(before: time.milliseconds + 1) }
 
-    /// Removes messages that expire strictly before `time`. During delivery that is the current time, so that a message
-    /// with a TTL of 0 still reaches a waiting consumer.
+    /// Removes messages that expire strictly before `time`. The delivery code passes the current time, so a new message
+    /// with a TTL of 0 survives long enough to reach a waiting consumer.
     mutating func expire(before time: UInt64) {
         while let run = ready.popExpired(before: time) { deadLetter(run, .expired) }
     }

@@ -3,7 +3,7 @@ import Primitives
 extension QueueMachine.CommandContext {
     /// Applies or refuses a session command. For a duplicate, it repeats the recorded outcome.
     ///
-    /// - Parameter messages: for an enqueue, its first message's number in the log entry and its bodies' end offset.
+    /// - Parameter messages: where an enqueue's messages lie in the log entry: first message number, end of bodies.
     mutating func apply(
         _ command: Command, at messages: (ordinal: Int, bodiesEnd: Int), of entry: Entry,
         to machine: inout QueueMachine, into effects: inout [QueueEffect]
@@ -79,7 +79,7 @@ extension QueueMachine.CommandContext {
     ) -> Int {
         let expected = machine.sessions[sessionIndex].lastApplied + 1
         let first = sequence
-        // A queue that awaits deletion answers only duplicates. Senders of new commands learn of the deletion instead.
+        // A queue that awaits deletion ignores new commands. Their senders are notified once it is deleted.
         if machine.isSealed && first + UInt64(count) > expected {
             isRefused = true
             return 0
@@ -128,7 +128,7 @@ extension QueueMachine {
         }
     }
 
-    /// Opens a session. A gateway's session IDs only increase, so a late duplicate cannot reopen a closed session.
+    /// Opens a session. Each sender's session IDs must increase, so a late duplicate cannot reopen a closed session.
     mutating func open(_ id: SessionID, context: inout CommandContext, into effects: inout [QueueEffect])
         -> SessionRefusal?
     {
@@ -142,7 +142,7 @@ extension QueueMachine {
         return nil
     }
 
-    /// Records `id` as the highest session ID that its gateway has opened. Returns false if it is not the highest.
+    /// Records `id` as the highest session ID that its sender has opened. Returns false if it is not the highest.
     private mutating func raiseOpened(_ id: SessionID) -> Bool {
         var at = 0
         while at < gateways.count && gateways[at].id < id.gateway { at += 1 }

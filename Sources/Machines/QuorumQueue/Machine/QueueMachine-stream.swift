@@ -68,8 +68,8 @@ extension QueueMachine {
 }
 
 extension Entry {
-    /// Whether an enqueue command carries stream chunks for the queue's archive of acknowledged messages, instead of
-    /// new messages. Its bodies end at the offset `end`.
+    /// A queue can archive acknowledged messages in a stream. Returns whether an enqueue command carries such archived
+    /// copies instead of new messages. The command's bodies end at the offset `end`.
     func hasCopiedChunks(_ run: EnqueueRun, _ end: Int) -> Bool {
         bodies.withUnsafeBytes {
             RestoredChunk.origin(of: UnsafeRawBufferPointer(rebasing: $0[end - run.length..<end]))

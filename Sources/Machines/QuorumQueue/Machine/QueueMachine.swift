@@ -37,7 +37,7 @@ public struct QueueMachine: Sendable {
     /// All consumers. A consumer's index here, its *slot*, is stable until it is freed, but differs between replicas.
     var consumers: [Consumer] = []
     var freeSlots: [UInt32] = []
-    /// Each gateway's highest session ID, sorted. Together with `nodes`, it keeps a late `open` from being applied.
+    /// The highest session ID opened by each sender, sorted. With `nodes`, it keeps a late `open` from being applied.
     var gateways: [GatewayRecord] = []
     var nodes: [NodeRecord] = []
     /// The number of messages that consumers hold unsettled.
@@ -55,7 +55,7 @@ public struct QueueMachine: Sendable {
     var activeSlot: Int?
 
     var scratch = Scratch()
-    /// The state of a stream, or of a queue's current or former archive of acknowledged messages; otherwise nil.
+    /// The stream state, if this is a stream or a queue that has ever archived acknowledged messages in one.
     package internal(set) var stream: StreamState?
     /// The bug that the simulator injects; not replicated. `planted(…)` is always false in a server.
     package var planted = BugSwitch<QueueBug>()
@@ -135,7 +135,7 @@ public struct QueueMachine: Sendable {
         trim()
     }
 
-    /// Delivers, expires and drops messages before a command that must see the effects of the entry's earlier commands.
+    /// Delivers messages and enforces TTLs and limits early, before a command such as `get` that must see the result.
     mutating func prepare(for command: Command, into effects: inout [QueueEffect]) {
         guard version >= 2 else { return }
         switch command {
@@ -186,8 +186,8 @@ public struct QueueMachine: Sendable {
         }
     }
 
-    /// The rounded mean body length of a log entry's messages, for the queue's byte count. Nil if one body is more than
-    /// twice as long as another, because the count would be far too high once the long message has left.
+    /// The rounded mean body length in a log entry, which stands in for each message's size. Nil if lengths differ by
+    /// more than a factor of two: the queue's byte count would be far too high after the long messages were consumed.
     private static func meanLength(in headers: UnsafeRawBufferPointer) -> UInt32? {
         var reader = CommandReader(headers)
         var bytes = 0

@@ -1,7 +1,7 @@
 import Primitives
 
-/// Messages that were never delivered, in log order. A *stretch* (consecutive log entries with equally many messages)
-/// takes 16 bytes. Each run of messages with the same expiry and length takes 32 more, unless no message has either.
+/// Messages that were never delivered, in log order and run-length encoded. A series of log entries with the same
+/// message count takes 16 bytes. If expiry times or lengths are tracked, each series of equal values takes 32 more.
 struct FreshRuns: Sendable {
     /// `entries` consecutive log entries with `count` messages each, starting at the same offset in every entry.
     private struct Run {
@@ -32,7 +32,8 @@ struct FreshRuns: Sendable {
 
     mutating func averageLengths() -> Int { states.averageLengths() }
 
-    /// Appends one log entry's messages, extending the last run if the previous entry has messages at the same offsets.
+    /// Appends one log entry's messages. If they lie at the same offsets as those of the previous entry, both entries
+    /// share one element of `runs`.
     private mutating func join(_ run: Run) {
         if var last = runs.last, last.count == run.count, last.entries < .max,
             last.first.advanced(entries: last.entries) == run.first

@@ -13,8 +13,8 @@ public struct MessageHistory: Hashable, Sendable {
     /// How many consumers disappeared while they held the message unsettled. Counted from state machine version 6.
     public var losses: UInt8 = 0
 
-    /// The number of deliveries that failed or whose consumer disappeared. It can exceed `deliveryCount`, which a
-    /// vanished consumer raises for only some of its messages, although it may have processed any of them.
+    /// The number of deliveries that failed or whose consumer disappeared. It can exceed `deliveryCount`: when a
+    /// consumer disappears, only some of its messages count as failed, although it may have processed any of them.
     public var unsuccessfulCount: UInt32 { max(deliveryCount, UInt32(losses)) }
 
     /// The defaults describe a message that was never delivered.

@@ -16,7 +16,8 @@ public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
 struct MessageState: Hashable, Sendable {
     /// The wall time at which the message expires, in milliseconds.
     var expiry = MessageState.never
-    /// The message's size for the queue's byte limit. If no limit was set at enqueue time, it may be an average.
+    /// The message's size for the queue's byte limit. If no limit was set at enqueue time, this may be the mean size of
+    /// neighbouring messages, which saves memory.
     var length: UInt32 = 0
     /// The number of failed deliveries.
     var deliveryCount: UInt32 = 0
@@ -133,8 +134,8 @@ struct StateRuns: Sendable {
         var count: Int
     }
 
-    /// Once this many runs of equal messages are stored, lengths are averaged to save memory. One average covers at
-    /// most `averagedCount` messages and `averagedBytes` bytes, which bounds the error in the queue's byte count.
+    /// Above this many stored elements, neighbouring messages share their mean length to save memory. One mean covers
+    /// at most `averagedCount` messages and `averagedBytes` bytes, which bounds the error in the queue's byte count.
     private static let exactRuns = 4_096
     private static let averagedCount = 256
     private static let averagedBytes = 64 << 10

@@ -24,8 +24,8 @@ struct ReadySet: Sendable {
     private(set) var bytes = 0
     /// The number of messages with an expiry time.
     private(set) var expiringCount = 0
-    /// Whether a delayed message that is due is delivered in log order within its priority. Before machine version 3,
-    /// it precedes all never-delivered messages of that priority.
+    /// Whether a message whose delay has ended waits behind older messages of its priority. Before state machine
+    /// version 3, it goes ahead of all never-delivered messages of that priority.
     var delayedWait = false
 
     var count: Int { returned.count + usual.count + otherCount }
@@ -103,7 +103,8 @@ struct ReadySet: Sendable {
         return run
     }
 
-    /// Removes expired messages. As in RabbitMQ, only the heads are checked: of requeued messages and of each priority.
+    /// Removes expired messages. As in RabbitMQ, only the front of the queue is checked: the first requeued message,
+    /// and the first message of each priority.
     mutating func popExpired(before time: UInt64) -> MessageRun? {
         guard expiringCount > 0 else { return nil }
         var run: MessageRun?

@@ -23,7 +23,6 @@ struct RunTree: Sendable {
 
     private var isEmpty: Bool { runs.isEmpty && children.isEmpty }
 
-    /// The run of consecutive messages that is delivered first.
     var first: MessageRun? { children.isEmpty ? runs.last : children[children.count - 1].first }
 
     /// Inserts a run of consecutive messages that overlaps no other, merging it with adjacent runs in the same leaf.
@@ -98,7 +97,6 @@ struct RunTree: Sendable {
         return run
     }
 
-    /// Visits the runs of consecutive messages in delivery order.
     func forEach(_ visit: (MessageRun) -> Void) {
         if children.isEmpty {
             for run in runs.reversed() { visit(run) }

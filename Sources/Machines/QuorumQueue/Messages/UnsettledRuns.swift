@@ -35,7 +35,6 @@ struct UnsettledRuns: Sendable {
     private var holes = 0
     private(set) var count = 0
 
-    /// The number of runs of consecutive unsettled messages.
     var runCount: Int { runs.count - head - holes }
 
     /// The message with the lowest delivery number.

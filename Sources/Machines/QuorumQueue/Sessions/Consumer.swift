@@ -45,7 +45,7 @@ struct Consumer: Sendable {
         pausedUntil = 0
     }
 
-    /// Returns copies of unsettled deliveries, renumbered from `first` and addressed like `basic.get` deliveries.
+    /// Copies unsettled deliveries for resending. The copies are numbered from `first`, under consumer 0 (`basic.get`).
     func copies(of numbers: ClosedRange<UInt64>, numberedFrom first: UInt64) -> [Delivery] {
         unsettled.parts(in: numbers).map { run in
             var copy = delivery(of: run)

@@ -5,24 +5,24 @@ import Primitives
 struct IncomingLink: Sendable {
     enum Verdict { case store, drop, refuse }
 
-    /// How long after a shovel or federation link restarts its resent messages are recognized by content hash, in ms.
-    /// The source may be slow to redeliver them, but an old hash could match a new message with identical content.
+    /// For this many milliseconds after a shovel or federation link restarts, content hashes detect resent messages. It
+    /// must allow for a slow source, but is limited because an old hash could match a new, identical message.
     private static let contentLifetime: UInt64 = 10 * 60_000
 
     var round: LinkRound
     /// The session through which the shovel or federation link publishes. Its messages from other sessions are refused.
     var session: SessionID
     var began: WallTime
-    /// Whether the queue has rejected a message. To preserve order, it rejects all later ones until the sender rewinds.
+    /// Whether the queue rejected a message. To keep order, it rejects all later ones until the link starts resending.
     var isBlocked = false
-    /// The deduplication fingerprints of the last `round.window` messages since the sender last reconnected or rewound.
+    /// The IDs or content hashes of the last `round.window` messages since the link reconnected or began to resend.
     var current = Ring<UInt64>()
-    /// The fingerprints of stored messages that the sender may resend, oldest first. 0 marks one that it has resent.
+    /// The IDs or content hashes of stored messages that the link may resend, oldest first; 0 once resent.
     var previous: [UInt64] = []
-    /// The index in `previous` of the next expected duplicate; 0 until the first duplicate is found.
+    /// The index in `previous` of the message that the link should resend next; 0 until the first duplicate arrives.
     var cursor = 0
 
-    /// The maximum number of message fingerprints that the queue keeps for this shovel or federation link.
+    /// The maximum number of message IDs or hashes kept to detect duplicates from this shovel or federation link.
     var capacity: Int { Int(round.window) + max(previous.count, Int(round.window)) }
 
     mutating func begin(_ next: LinkRound, by session: SessionID, at time: WallTime) {
@@ -86,8 +86,8 @@ struct IncomingLink: Sendable {
         previous[cursor...].firstIndex(of: fingerprint) ?? previous[..<cursor].firstIndex(of: fingerprint)
     }
 
-    /// Finds a duplicate by content hash. The sender resends a suffix of its earlier messages, in order, including at
-    /// least the last one. If identical messages make the suffix's start ambiguous, only the last message can match.
+    /// Finds a resent message by content hash. A restarted link resends its last few messages in order, so the first
+    /// match shows where it began. If that hash occurs more than once, it may match only the newest stored message.
     private mutating func matchContent(_ fingerprint: UInt64, at time: WallTime) -> Int? {
         if cursor == 0 && !isStale(at: time) {
             guard let last = previous.lastIndex(of: fingerprint) else { return nil }
@@ -109,7 +109,7 @@ struct IncomingLink: Sendable {
 struct IncomingLinks: Sendable {
     /// The byte that starts a snapshot's section on shovels and federation links. An empty section is omitted.
     static let marker: UInt8 = 0x4C
-    /// Limits on tracked shovel and federation links and their fingerprints. The least recently started is evicted.
+    /// Limits on the links and message hashes tracked for deduplication. The least recently started link is evicted.
     static let linkLimit = 1_024
     static let fingerprintLimit = 1 << 19
 

@@ -4,7 +4,8 @@ import Primitives
 struct Publishers: Sendable {
     struct Record: Sendable {
         let publisher: UInt64
-        /// The publisher's lowest tracked sequence number. Lower ones are accepted: a duplicate is better than a loss.
+        /// The publisher's lowest tracked sequence number. A message below it cannot be checked and is always accepted,
+        /// because a duplicate is better than a loss.
         var first: UInt64
         /// The highest sequence number received from the publisher.
         var last: UInt64

@@ -24,7 +24,8 @@ struct Session: Sendable {
     var consumers: [Consumer] = []
     /// Whether the node that opened the session is unreachable, so that its consumers get no deliveries.
     var isSuspended = false
-    /// The last log entry with a command of this session. With `touchedIndex`, it ensures one report per entry.
+    /// The last log entry with a command of this session. With `touchedIndex`, it ensures that the client gets one
+    /// confirmation per log entry, not one per command.
     var touchedBy = LogIndex.zero
     var touchedIndex = 0
 

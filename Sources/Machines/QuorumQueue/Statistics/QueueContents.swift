@@ -4,7 +4,7 @@ public struct QueueContents: Sendable {
     public var readyBytes: Int
     /// Bytes of the bodies of messages that consumers hold.
     public var unacknowledgedBytes = 0
-    /// The oldest message, considering the first ready ones and each consumer's first unsettled one.
+    /// The oldest message among those at the front of the queue and each consumer's first unacknowledged delivery.
     public var head: MessageID?
     /// The single active consumer, or the consumer that the next message will activate.
     public var active: (id: ConsumerID, tag: String)?
